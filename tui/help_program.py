@@ -16,22 +16,21 @@ SCREENS: Final[dict[str, Rows]] = {
          "solid bar and “own” are the stage's share of the total time without the stages nested in it; the thin line "
          "adds those. All own shares add up to 100 %, with “untimed” for time that no stage covers. “Mean” and “max” "
          "are per cycle and include nested stages. “+3” means that three nested stages are folded into the row; select "
-         "a row to unfold them. ▶ marks a stage that has been running for a second or more. The figures cover up to "
-         "2,000 timed cycles with the current switches. " + help_texts.WAITING_BARS),
+         "a row to unfold them. ▶ marks a stage that is still running. The figures cover recent "
+         "timed cycles with the current switches. " + help_texts.WAITING_BARS),
         help_texts.TAIL,
         ("Slowest cycles", "This table lists the slowest timed cycles with the current switches since this monitor "
-         "opened, each with its largest stages. A cycle is heavy if it takes more than three times the median."),
+         "opened, each with its largest stages. A cycle is heavy if it takes several times as long as usual."),
         ("Tries", "Each --try shows whether the new function's results were equal, its speed-up per call with a 95 % "
          "interval, and the effect on total time. The old function keeps deciding until you press the try's key, which "
          f"warns first if the new one has differed or was never compared. {NOT_A_SANDBOX}"),
         ("Cycle time", "This panel shows the loop's rate, and one column for each of the latest timed cycles."),
     ),
     "compare": (
-        ("Experiment", "An experiment alternates a switch in blocks of cycles, ordered A B B A or B A A B, and "
-         "compares their mean times, so the new code decides for real in half of the cycles. Above 1, the new code is "
-         "faster. A block lasts from one heavy cycle to the next if there are any. The experiment stops when the 95 % "
-         "interval is within ±2.5 %, or within 15 % of a large effect. Once the interval excludes 1, enter ends it and "
-         "keeps the faster setting."),
+        ("Experiment", "An experiment alternates a switch in blocks of cycles, and compares their mean times, so the "
+         "new code decides for real in half of the cycles. Above 1, the new code is faster. A block lasts from one "
+         "heavy cycle to the next if there are any. The experiment stops when its 95 % interval is narrow enough. "
+         "Once the interval excludes 1, enter ends it and keeps the faster setting."),
         ("Stages that changed", "A stage is listed if its change is too large for chance and matters to the cycle. U "
          "unfolds the statistics and all stages. “Alone” is the speed-up of the loop if only that stage's own time had "
          "changed; a stage that overlaps others has none."),

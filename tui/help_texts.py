@@ -1,4 +1,4 @@
-"""The help texts for screens, keys and terms, used by `?` and by docs/monitor.md."""
+"""The help texts for screens, keys and terms, used by `?` and by docs/reference/monitor.md."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "serialization"),
         Key("m", "consensus",
             "consensus: Byzantine (`bft` in settings), Raft, or auto, where critical decisions need a Byzantine"
-            " certificate. Raft and auto pay even on loopback, because they need fewer rounds of votes. To measure auto"
+            " certificate. Raft and auto pay even on loopback, because they need fewer voting phases. To measure auto"
             " over slow links: `tradetui bench toggles m`",
             "consensus"),
         Key("o", "optimistic",
@@ -63,7 +63,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("9", "all on", "all toggles to the optimised preset; the DTW kernel stays", "preset_9"),
         Key("⌫", "undo", "backspace undoes your last toggle, preset or kept setting; repeat it to undo more", "undo"),
         Key("t–w", "your own switches",
-            "the switches that your own strategy defines, if any (docs/strategy.md)",
+            "the switches that your own strategy defines, if any (docs/guides/strategy.md)",
             "switch_t switch_u switch_v switch_w"),
     ),
     "Look": (
@@ -86,12 +86,13 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "show the previous, the next or the slowest slow cycle; press W again for the next slowest. While a cycle"
             " is selected, ← and → select its neighbours",
             "previous_slow_cycle next_slow_cycle slowest_cycle"),
-        Key("D", "denials", "list the latest denied decisions, with the reason and the nodes that voted no", "denied"),
+        Key("D", "orders not sent",
+            "show why orders were not sent, and list the latest that the nodes vetoed or their rules denied", "denied"),
         Key("space", "freeze",
             "freeze or unfreeze the figures; the swarm keeps trading, and toggles and warnings stay live", "freeze"),
         Key("← →", "look back",
-            "step through this monitor's history: second by second for the last four minutes, in longer steps before"
-            " that. Hold shift for ten steps at a time. ctrl+home and ctrl+end jump to the start and to the present,"
+            "step through this monitor's history: second by second at first, and in longer steps further"
+            " back. Hold shift for ten steps at a time. ctrl+home and ctrl+end jump to the start and to the present,"
             " as do home and end if no row is selected. Use `tradetui replay` for the time before this monitor opened."
             " On the signals screen, these keys go through market steps",
             "earlier later much_earlier much_later start present"),
@@ -141,7 +142,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " control is notified", "control"),
         Key("S", "settings",
             "edit the configuration file; it is saved only if every changed value is valid. Use the setting `keys` to"
-            " rebind keys; your binding wins over a default key that a later release adds", "settings"),
+            " rebind keys; your binding wins over a default key", "settings"),
     ),
     "Tables": (
         Key("↑ ↓ k j", "rows",
@@ -156,7 +157,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "sort by the previous or next column and select the first row; clicking a column header also sorts",
             "sort_before sort_next"),
         Key("r", "reverse the order", "reverse the sort order", "turn_order"),
-        Key(".", "hide small spans", "hide or show spans whose own time is under 1 % of the cycle", "hide_small"),
+        Key(".", "hide small spans", "hide or show spans whose own time is a tiny part of the cycle", "hide_small"),
         Key("y", "copy the row", "copy the row to the clipboard, if the terminal supports OSC 52", "copy_row"),
         Key("Y", "save as CSV", "save the table as a CSV file in the session's `tables` folder", "save_table"),
         Key("esc", "back", "clear one thing per press: messages, filter, sort order, selection, zoom, frozen figures",
@@ -180,29 +181,26 @@ HOTTEST: Final = (
 
 TAIL: Final = (
     "Slowest 1 %",
-    "The second line splits by cause the time that the slowest 1 % of cycles took beyond a usual cycle. It covers up "
-    "to 2,000 cycles with the present settings. If those are too few, or none of the slowest has a trace, it names the "
-    "latest slow cycles instead.",
+    "The second line splits by cause the time that the slowest 1 % of cycles took beyond a usual cycle. If too few "
+    "cycles ran with the present settings, or none of the slowest has a trace, it names the latest slow cycles.",
 )
 WAITING_BARS: Final = (
     "The shaded part of a bar (░) is waiting, as for the disk, the network or another process; it is estimated from "
     "recent traced cycles. The solid part is CPU-bound: the process computes, or is queued for a CPU."
 )
 CYCLE: Final[Rows] = (
-    ("Cycles", "“Overview” shows the slowest cycle of each column's range, on a square-root scale; in “detail”, "
-     "each bar is one cycle. Click either to select a cycle. "
-     "! marks a slow cycle: one that took twice the recent median or 20 ms more, and lies outside the "
-     "usual scatter. Slow cycles are traced, and a usual one about every two seconds. Beyond the latest 2,000 cycles, "
-     "only traced ones remain (┄ marks the usual ones): the 100 slowest and the 200 latest slow cycles. The title "
-     "counts slow cycles that were skipped to limit the cost of tracing. Without a selection, the screen follows the "
-     "latest slow cycle; escape returns to that."),
+    ("Cycles", "“Overview” shows the slowest cycle of each column's range, on a square-root scale; in “detail”, each "
+     "bar is one cycle. Click either to select a cycle. ! marks a cycle that was much slower than usual. Slow cycles "
+     "are traced, and so is a sample of the usual ones. Of older cycles, only traced ones remain (┄ marks the usual "
+     "ones). The title counts slow cycles that were skipped to limit the cost of tracing. Without a selection, the "
+     "screen follows the latest slow cycle; escape returns to that."),
     ("Explanation", "The sentence names the largest part of the extra time, its process and, if known, the line of "
      "code. Below is the time by cause on the critical path, which is the chain of work and waiting that determined "
      "the cycle's length; + is the time beyond a usual cycle. For a cycle without a trace, the panel says why it has "
      "none. If a measured process lacks Linux's /proc, the last lines name the causes that cannot be detected."),
     ("Timeline", "The critical path and a usual cycle share one scale. Each process has a lane, and the stages "
      "follow in the order of their main work. ▇ is on the critical path, ▂ off it, and · is idle or not measured. "
-     "The colour is the cause. A piece under three cells is merged with a neighbour and drawn as the larger cause; "
+     "The colour is the cause. A very short piece is merged with a neighbour and drawn as the larger cause; "
      "enter lists a lane's exact times. + or a click on the axis zooms in, and ← → then pan. ↓ reaches hidden rows, "
      "and U shows the identifiers of spans."),
     ("Letters", "With NO_COLOR or a theme of 16 colours, letters mark the causes, in capitals on the critical path: "
@@ -214,67 +212,52 @@ CYCLE: Final[Rows] = (
 
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
-        ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and the key with "
-         "the largest estimated gain, which may act on another stage. No key is advised that is expected to delay "
-         "fills, and on a live or paced market only the time to the fill counts. "
-         "If the latest cycles waited for a CPU for over 20 % of their time, and "
-         "clearly longer than they computed and than the swarm's own processes explain, it says "
-         "instead that the machine is overloaded. If orders take longer than that wait, and most of the cycle, the "
-         "advice stays and the warning is below it. It also stays if other programs use at most 10 % of the cores, "
-         "which takes 2 s to measure and is unknown in a replay or on several hosts. "
-         "The bars show the mean cycle before the last key and after it, "
-         "divided into analysis (from market data to strategy), consensus, orders and other time."),
+        ("Slowest", "The sentence at the top names the stage that takes most of the cycle, and the key most likely "
+         "to help. If other programs slow the swarm down, it says that the machine is overloaded. The bars show the "
+         "mean cycle before the last key and after it, divided into analysis (from market data to strategy), "
+         "consensus, orders and other time."),
         ("To fill", "Beside the cycle time is the mean time from the cycle's start, or on a live market from the bar's "
          "close, until the gateway has an order's fill. ≥ means that some orders expired or were left waiting. They "
          "count with at least their lifetime, and the second line gives their number."),
-        ("Bar close to order", "On a live market, the top of this screen and the timeline (6) run from the bar's close "
-         "until the exchange acknowledges the step's first order: waiting for the bars, analysis, consensus, the "
-         "gateway's checks and journal, and the round trip to the exchange (for paper orders, to the embedded venue). "
-         "Medians cover the steps whose acknowledgement came within a second of the cycle's end; without any, the path "
-         "ends at the decision. The exchange's clock is estimated in whole ms, and lags by the shortest network delay "
-         "from the exchange, which these times therefore omit. The other panels cover only the cycle."),
+        ("Bar close to order", "On a live market, the top of this screen and the timeline (6) run from the bar's "
+         "close until the exchange acknowledges the step's first order: waiting for the bars, analysis, consensus, "
+         "the gateway's checks and journal, and the round trip to the exchange (for paper orders, to the embedded "
+         "venue). The other panels cover only the cycle."),
         TAIL,
         ("Time per stage", "Each stage has its mean time and its share of all time; a full bar is the whole cycle. "
-         "“Backlog” appears if, with c on, the leader waits for room at the gateway in 5 % of the time or more. "
-         f"{WAITING_BARS} "
-         "“Other” is time that no span covers. U unfolds the stages into spans, each indented below its parent: “self” "
-         "is a span's share without its nested spans, “+3” means that three spans are folded into the row, “rare” that "
-         "a span ran in too few cycles to have that percentile, and “in background” "
-         "marks work that continued after the cycle. The figures cover up to 200 cycles since the toggles changed, "
-         "and never mix two settings."),
+         f"“Backlog” is the leader's wait for room at the gateway, with c on. {WAITING_BARS} “Other” is time that no "
+         "span covers. U unfolds the stages into spans, each indented below its parent: “self” is a span's share "
+         "without its nested spans, “+3” means that three spans are folded into the row, “rare” that a span ran in "
+         "too few cycles to have that percentile, and “in background” marks work that continued after the cycle. The "
+         "figures cover recent cycles, and never mix two settings."),
         ("Optimisations", "A switch is off (○──) or on (━━●). A choice has one dot per value (○●○), and its key "
          "selects the next. Backspace undoes your last toggle or preset. A change "
          "takes effect on every node at the next cycle."),
         ("Last key", "This panel compares the cycles after the last change with those just before it. Its first "
-         "sentence is the verdict, and says so if fills came later or orders were lost. Below are the mean times of "
-         "the whole cycle, of an order until its fill, and of the stage that the key acts on; “≥” means that some "
-         "orders expired or were overdue. Each ratio has a 95 % interval that allows for changes in the machine's "
-         "own speed, and is final after 240 cycles. “Unclear” means that the interval contains 1; A then settles it "
-         "by alternating the toggle. Rounds, bytes and messages are medians per cycle, counted at the leader. For x, "
-         "the panel shows the streams in use on the leader's busiest link. For z, it shows how many reconnects were "
-         "resumed, and their mean time; kill node 1 (f) to cause some. A new leader, a fault, another condition or a "
-         "profile ends the comparison of cycles. If a toggle shows no gain, the panel says why, or names the "
-         "condition to try (i). A low panel omits the least important rows."),
-        ("Consensus", "A round is one vote among the nodes. The total counts the rounds since the nodes started; “+” "
-         "means that those of a node that restarted before this monitor opened would be missing. "
-         "Concurrent rounds are timed as one. The leader shows its last committed entry, and each follower how far it "
-         "is behind. “Reply” is the round trip of the leader's last heartbeat, including the time until both nodes "
-         "were free to handle it. ● leader, ○ follower, ! no link or not voting, × unreachable."),
+         "sentence is the verdict. Below are the mean times of the whole cycle, of an order until its fill, and of "
+         "the stage that the key acts on; “≥” means that some orders expired or were overdue. Each ratio has a 95 % "
+         "interval. “Unclear” means that the interval contains 1; A then settles it by alternating the toggle. "
+         "Rounds, bytes and messages are medians per cycle, counted at the leader. For x, the panel shows the "
+         "streams in use on the leader's busiest link. For z, it shows the resumed reconnects; kill node 1 (f) to "
+         "cause some. A new leader, a fault, another condition or a profile ends the comparison."),
+        ("Consensus", "In a round, the leader proposes a log entry and the nodes commit it. The total counts the "
+         "rounds since the nodes started; “+” means that those of a node that restarted before this monitor opened "
+         "would be missing. Concurrent rounds are timed as one. The leader shows its last committed entry, and each "
+         "follower how far it is behind. “Reply” is the round trip of the leader's last heartbeat, including the "
+         "time until both nodes were free to handle it. ● leader, ○ follower, ! no link or not voting, × "
+         "unreachable."),
         ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
          "that became unreachable, a new leader or a profile. Cycles without records, such as those under the "
-         "profiler, are averaged over their seconds. Under a pace, the first row has the rate of the last 30 steps, "
+         "profiler, are averaged over their seconds. Under a pace, the first row has the rate of the latest steps, "
          "and how late the last one started."),
     ),
     "compare": (
-        ("Experiment", "An experiment alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or "
-         "B A A B, and discards 2 cycles after each switch. If few cycles trade, a block spans whole periods between "
-         "trades. Steady drift of the machine cancels out in each group of four blocks (a replicate). The result is "
-         "the ratio of mean cycle times, A / B; above 1, B is faster. The "
-         "effect is always reported from off to on, even if the toggle was on at the start. The experiment stops when "
-         "the 95 % interval is within ±2.5 %, or, for a large effect, within 15 % of that effect. If the interval is "
-         "still wider after 300 replicates, the result is “cannot tell”. The bars show the cycle time under each "
-         "setting. U unfolds the statistics: “what-if” is the upper bound that Amdahl's law gives before the run, ● is "
-         "the estimate, ├─┤ its 95 % interval and ┊ no change."),
+        ("Experiment", "An experiment alternates the two values of a toggle in short blocks of cycles, so that "
+         "changes in the machine's speed affect both alike. The result is the ratio of mean cycle times, always from "
+         "off (A) to on (B); above 1, B is faster. The experiment stops when its 95 % interval is narrow enough, or "
+         "ends with “cannot tell”. The bars show the cycle time under each setting. U unfolds the statistics: "
+         "“what-if” is the upper bound that Amdahl's law gives before the run, ● is the estimate, ├─┤ its interval "
+         "and ┊ no change."),
         ("Choosing values", "The toggles s, m and d have more than two values. The dialog proposes the baseline value "
          "against the current one, or against the next one if they are the same. ← changes the first value and → the "
          "second. The current value is restored afterwards, even if it was not compared; enter then switches to the "
@@ -282,15 +265,13 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Time to the fill", "The mean time from a cycle's start until its orders are filled is compared in the same "
          "way. Expired and waiting orders count with at least their lifetime, and “≥” marks such a time. If the faster "
          "setting delays or loses fills, the verdict says so, and enter asks before keeping it."),
-        ("Settling a key", "The key A alternates the settings before and after the last toggle change. It uses shorter "
-         "blocks if cycles are slow, and stops at ±5 % or after about 90 s, but not before 8 replicates."),
-        ("While it runs", "While an experiment runs, the confidence interval of its speed ratio narrows with each "
-         "replicate (four blocks of cycles). It is wider than the final interval so that it stays valid however often "
-         "you look. Once it excludes 1, one setting is significantly faster: press enter to end the experiment and "
-         "keep that setting. If there is no real difference, this happens in at most 5 of 100 experiments. The p99 is "
-         "compared from the twelfth replicate on."),
+        ("Settling a key", "The key A alternates the settings before and after the last toggle change. It is quicker "
+         "and less precise than a full experiment."),
+        ("While it runs", "The confidence interval of the speed ratio narrows as the experiment runs. It is wider "
+         "than the final interval so that it stays valid however often you look. Once it excludes 1, one setting is "
+         "significantly faster: press enter to end the experiment and keep that setting."),
         ("Several toggles", "Selecting several toggles for an experiment runs a factorial design with main effects "
-         "and interactions. With four or more toggles only a fraction of the combinations runs, so some "
+         "and interactions. With many toggles only a fraction of the combinations runs, so some "
          "interactions cannot be told apart: they are joined by “=” and share one estimate."),
         ("Stages that changed", "A stage is listed if its change is too large for chance, given the number of spans, "
          "and matters to the cycle. U unfolds a table of all spans, in which only such changes are coloured. “Alone” "
@@ -304,25 +285,23 @@ SCREENS: Final[dict[str, Rows]] = {
          "“Reliably” means that others may be voting too: a node that lies, is catching up, or is hidden only from "
          "this monitor."),
         ("Vote", "The diagram shows one measured vote, from the leader's request for opinions to the commit. Each "
-         "node has a lane, and time runs to the right. The solid, numbered lines are the message delays: the chain of "
-         "messages that the leader waited for. • is the arrival of another message, » one beyond the scale, and × a "
-         "lost one. █ is a check, ▒ a sync to disk, ◆ a quorum and ✓ the commit. Marks that coincide are drawn side "
-         "by side, and work is at least two cells wide. In a low window, or with over five nodes, only the numbered "
-         "messages have lines; nodes may share a lane. The count includes repeats, and the backlog: votes on earlier "
-         "entries. Neither has dotted lines. + marks a lower bound. A new sample appears every 5 s; space holds it. "
-         "docs/measuring.md explains how votes are sampled."),
-        ("Byzantine delays", "The opinions take two delays, or none of their own with o. The votes take four through "
-         "the leader. Over slow links the nodes broadcast them instead, which takes three delays and more messages. "
-         "Each node chooses from its round-trip times and the number of voters."),
+         "node has a lane, and time runs to the right. The solid, numbered lines are the message delays: the chain "
+         "of messages that the leader waited for. • is the arrival of another message, » one beyond the scale, and × "
+         "a lost one. █ is a check, ▒ a sync to disk, ◆ a quorum and ✓ the commit; short work is drawn wider than it "
+         "was. If room is short, only the numbered messages have lines, and nodes may share a lane. The count "
+         "includes repeats, and the backlog: votes on earlier entries. + marks a lower bound. A new sample appears "
+         "every few seconds; space holds it. docs/reference/measurements.md explains how votes are sampled."),
+        ("Byzantine delays", "A Byzantine round has two phases of signed votes, which the leader relays. Over slow "
+         "links the nodes broadcast their votes instead, which saves a message delay and takes more messages. The "
+         "opinions take a round trip before the votes, unless o is on."),
         ("Two votes", "After m or o, the last vote before the change stays above the new one, on the same scale. Both "
-         "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
+         "are single samples; run an experiment (a) to measure the difference. Just after a change of leader, the "
          "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "
          "to the last election."),
-        ("Notes on a lane", "“Slow” marks a node whose replies all left or came at least 10 ms after the median "
-         "node's, and by at least a tenth of the vote's length. "
-         "“Vetoed” counts the decisions that it objected to; a node that gives false opinions vetoes many that "
-         "the others accept. A dashed lane was not measured. On several hosts, “clock ±” is how far the lane may be "
-         "shifted against the leader's, so a message can seem to arrive before it left."),
+        ("Notes on a lane", "“Slow” marks a node whose replies were all clearly later than the others'. “Vetoed” "
+         "counts the decisions that it objected to; a node that gives false opinions vetoes many that the others "
+         "accept. A dashed lane was not measured. On several hosts, “clock ±” is how far the lane may be shifted "
+         "against the leader's, so a message can seem to arrive before it left."),
         ("Nodes", "The leader shows its last committed entry, and each follower how far it was behind the leader when "
          "it last reported; enter shows its own indices. ● leader, ○ follower, × unreachable, ! caught lying or not "
          "voting. In the bar, ■ is committed, □ pending and · missing; the thin line shows how much of that log the "
@@ -339,33 +318,33 @@ SCREENS: Final[dict[str, Rows]] = {
     ),
     "orders": (
         ("Profit", "The chart shows the profit since the session's start: gains above the zero line, losses below. • "
-         "is buy-and-hold: equal amounts of all that is listed, bought at the first close without fees, and again with "
-         "each pass through recorded prices. If it moves over four times as far as the profit, it gets the upper "
-         "chart, with its own scale. The strip below is the drawdown, "
-         "the fall from an earlier high. ≈ marks a drawdown from a node that missed steps, or from an earlier release; "
-         "`tradetui pnl` gives the exact figure."),
+         "is buy-and-hold: equal amounts of all that is listed, bought at the first close without fees, and again "
+         "with each pass through recorded prices. If it dwarfs the profit, it gets the upper chart, with its own "
+         "scale. The strip below is the drawdown, the fall from an earlier high. ≈ marks an approximate drawdown, as "
+         "from a node that missed steps; `tradetui pnl` gives the exact figure."),
         ("Positions", "Each bar is a position's value: short to the left, long to the right. Its profit includes "
          "closed trades. › marks the instrument of the price chart and the book; enter selects it."),
-        ("Price", ("The chart shows the closing prices of one instrument, one column per market step, updated every "
-        "second. ▲ bought and ▼ sold mark our fills; ┄ is the average price of the position. Recorded prices "
-        "are traded in a loop, and the prices start again with each pass.")),
-        ("Life cycle", "This panel counts the latest orders by state, with reasons. Orders denied by the gateway were "
-         "never sent. Below, it counts the trades of the whole session that were cut, vetoed, denied or left "
-         "unfilled; → names the setting that controls each reason. Press D on any screen for all reasons, and "
-         "for the latest denied decisions with each node's opinion."),
-        ("Orders", ("This table lists the latest 200 orders, plus the selected one; the price chart and the order book "
-        "follow the selection. Totals cover the whole session. “Unfilled” counts orders that the venue rejected "
-        "or that ended before they were filled. “Refused” counts trades that were vetoed or denied, and “cut by rules” "
-        "each time that a limit or the lot size reduced a trade or dropped it.")),
+        ("Price", "The chart shows the closing prices of one instrument, so it changes only when a bar closes. Its "
+         "times are in UTC. ▲ bought and ▼ sold mark our fills; ┄ is the average price of the position. Recorded "
+         "prices are traded in a loop, and the prices start again with each pass."),
+        ("Life cycle", "This panel counts the latest orders by state, with reasons. Below, it counts the trades of "
+         "the whole session that differed from the strategy's request; → names the setting that controls each "
+         "reason. Nodes veto an order, the swarm's rules or the gateway deny it, and the venue rejects it. An order "
+         "that was too late has expired. Press D on any screen for all reasons."),
+        ("Orders", "This table lists the latest orders; the price chart and the order book follow the selection. "
+         "Totals cover the whole session. “Unfilled” counts orders that ended before they were filled, including "
+         "those that the venue rejected. “Not sent” counts orders that were vetoed or denied, or that expired "
+         "because their prices were old. “Cut by rules” counts each time that a limit or the lot size reduced a "
+         "trade or dropped it."),
         ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (
         ("Ranking", "This table ranks the parts of the cycle by own time, which excludes nested parts; “rest of "
          "orders” is the time of that stage outside its parts. “If halved” and “if removed” give the speed-up of the "
          "whole cycle if the part took half its time, or no time (Amdahl's law). “Try” has the key that the first "
-         "screen advises, and other useful keys after “then”. “Worth it” marks 10 % of the cycle or more. A part "
-         "“stalls” if its p99 is over five times its p50 and it accounts for most of the delay of slow cycles. No "
-         "part gets a verdict while the first screen blames an overloaded machine."),
+         "screen advises, and other useful keys after “then”. “Worth it” marks a large part of the cycle. A part "
+         "“stalls” if it is usually quick, but causes most of the delay of slow cycles. No part gets a verdict while "
+         "the first screen blames an overloaded machine."),
         ("Percentiles", "U replaces the ranking with every span's identifier and percentiles, which include nested "
          "spans. They come from HDR histograms of all cycles under the current toggles since this monitor opened, "
          "whichever node was leader."),
@@ -382,16 +361,16 @@ SCREENS: Final[dict[str, Rows]] = {
         ("The sentence", "The screen opens with the selected instrument: the position that the strategy wanted, what "
          "the limits allowed, what was held before this step, and what was traded. Each rule that made a difference "
          "follows, with the setting that controls it. ↑ and ↓ select an instrument, here and for the orders screen."),
-        ("Steps", "The screen shows the latest market step, updated every second. ← and → pin an earlier or later "
-         "step while trading or the replay continues, and escape follows the latest again. If steps come too fast to "
-         "keep them all, the line below the sentence says how many are kept. Panels that the strategy does not use are "
-         "left out, and what a recording lacks reads “not recorded”."),
+        ("Steps", "The screen shows the latest market step, so its figures change when a bar closes. ← and → pin an "
+         "earlier or later step while trading or the replay continues, and escape follows the latest again. If steps "
+         "come too fast to keep them all, the line below the sentence says how many are kept. Panels that the "
+         "strategy does not use are left out, and what a recording lacks reads “not recorded”."),
         ("Instruments", "Each row has the signal as a bar from -1 (short) to +1 (long), the target position within "
          "the limits, the position held, earlier orders that were still open (“pending”, counted as filled), and the "
          "outcome with its reasons. “Gap too small” means that the position is within the no-trade band around its "
          "target. That band also shortens most orders, which only the sentence mentions. “Bad precedents” is a veto "
-         "by the trade memory. Nodes veto an order, the gateway denies it, and the venue rejects it; the title "
-         "counts all three as refused. Type `/vetoed` to list only vetoes. Enter opens the instrument's price chart."),
+         "by the trade memory. The title counts vetoed, denied and expired orders as not sent. Type `/vetoed` to "
+         "list only vetoes. Enter shows the instrument's price chart on the orders screen."),
         ("Closest pattern", "The upper curve is the instrument's latest prices, and the lower one the most similar "
          "pattern in the library, both scaled to the same mean and deviation. Dotted lines join some of the moments "
          "that DTW matched: a slanted one means that it stretched time. A distance of 0 is a perfect match. Below is "
@@ -404,9 +383,7 @@ SCREENS: Final[dict[str, Rows]] = {
          "“Planned value at risk” is that of the targets, which are scaled down to its limit. “Value at risk” is that "
          "of the positions held; orders that would exceed its limit are vetoed. Both, and today's loss, are shares of "
          "equity. Losses should exceed the value at risk in 2.5 % of steps, or 25 of 1,000; many more mean that it "
-         "understates the risk. The value at risk is the larger of two estimates from the last 252 closes, or fewer in "
-         "a short recording: the 97.5 % quantile of the one-step losses, without interpolation (the seventh largest of "
-         "251), and that of a normal distribution fitted to them."),
+         "understates the risk."),
     ),
 }  # fmt: skip
 """The help for each panel, by screen."""
@@ -415,12 +392,12 @@ EVERYWHERE: Final[Rows] = (
      "whether the swarm is trading."),
     ("market", "The first line, or in a narrower window the second last, shows as much as fits of the market, its "
      "time (the timestamp of the step's bar, in UTC), the step, the pass through the recorded prices, and the "
-     "session. A live market also shows "
-     "the age of the last price and “budget”, the share of a step's duration that the last cycle took. An order is "
-     "denied as too old once its prices are a whole step old. That age includes time spent waiting for prices "
-     "and for the gateway, so orders can be too old even with a budget far below 100 %. “clock” appears if "
-     "the leader's machine is ahead of (+) or behind (-) the exchange's clock. With bars of 5 s or more, “next bar” "
-     "is the time until the next cycle, and between bars the first screen names the last cycle and the positions."),
+     "session. Events have your local time. A live market also shows the age of the last price and “budget”, the "
+     "share of a step's duration that the last cycle took. An order expires once its prices are a whole step old. "
+     "That age includes time spent waiting for prices and for the gateway, so orders can expire even with a small "
+     "budget. “clock” appears if the leader's machine is ahead of (+) or behind (-) the exchange's clock. With long "
+     "bars, “next bar” is the time until the next cycle, and between bars the first screen names the last cycle and "
+     "the positions."),
     ("red and yellow lines", "These lines are alerts that need your attention, most severe first; they are shown "
      "above dialogs too. An alert disappears when its cause ends, except for misbehaviour proven by a node's "
      "signatures, which stays. The setting on_alert (S) sends alerts to a command or a URL."),
@@ -439,7 +416,8 @@ DETAILS: Final[Rows] = (
     "the first nodes to respond judged it, its log entry, its way through the gateway and the venue, and its fills. "
     "If the order ended early, the page shows where and why.")),
     ("a node", "A node's page shows its activity, memory and CPU use, log position, links and latest events."),
-    ("an instrument", "An instrument's page shows its price chart and order book."),
+    ("an instrument", "An instrument or a position has no page. Enter selects it for the price chart and the order "
+     "book of the orders screen."),
     ("an event", "The full text."),
 )  # fmt: skip
 """The help for the details pages that Enter opens, by kind of row."""
@@ -461,16 +439,16 @@ REFUSALS: Final[dict[str, str]] = {
     "clock skew": "the clocks of two nodes are too far apart",
     "short sale": "the order would sell more than may be sold short",
     "bar differs": "the node received different prices from the exchange",
-    "replaced gateway": "another gateway took over while the order was being decided",
+    "replaced gateway": "the gateway was replaced while the order was being decided",
     "in doubt": "an earlier order of this instrument may or may not have reached the venue",
 }
-"""Why a node or the swarm's rules deny a decision, keyed by the name of each `core.model.proposals.Veto`."""
+"""Why a node vetoes an order or the swarm's rules deny it, keyed by the name of each `core.model.proposals.Veto`."""
 
 GLOSSARY: Final[Rows] = (
     ("0-RTT", "resuming a connection with data in the first packet, without waiting for a handshake"),
     ("Amdahl's law", "speeding up one part helps the whole only as far as that part's share of the time allows"),
     ("basis point", "one hundredth of a per cent"),
-    ("batch", "several proposals in one message and one voting round"),
+    ("batch", "several proposals in one message and one round"),
     ("budget", "on a live market, the share of a step's duration that a cycle took"),
     ("Byzantine", "consensus that stays safe even if some nodes lie; 4 nodes tolerate one faulty node, 7 tolerate two"),
     ("certificate", "the signatures that prove the nodes agreed; the gateway sends no order without one"),
@@ -478,38 +456,46 @@ GLOSSARY: Final[Rows] = (
     ("commit index", "the index of the last log entry that the nodes agreed on"),
     ("critical path", "the chain of work and waiting that determined how long a cycle took"),
     ("cycle", "one pass from a market step to its orders"),
-    ("decision", "a proposal after the vote: accepted or denied"),
+    ("decision", "a proposal after the vote: accepted, vetoed or denied"),
+    ("denied", "not sent, because the order failed a check by the swarm's rules or by the gateway"),
     ("drawdown", "how far equity fell from an earlier high"),
     ("drift", "a slowdown of the cycles although the toggles and the leader are unchanged"),
     ("DTW", "dynamic time warping: the similarity of two price curves, allowing either to be stretched in time"),
     ("epoch", "a period with the same voting nodes and the same protocol"),
     ("equity", "cash plus all positions at their last prices"),
     ("equivocate", "to sign two statements that contradict each other"),
-    ("gateway", "the only process that holds the venue's keys and sends orders; a standby can take over"),
+    ("expired", "too late: the order's prices grew old, or its time ran out before it was filled"),
+    ("failover", "a standby gateway replaces the active one"),
+    ("gateway", "the only process that holds the venue's keys and sends orders; a standby can replace it"),
     ("inclusive time", "a span's time including its nested spans"),
     ("interval", "the 95 % confidence interval: the range that contains the true value 95 times out of 100"),
     ("lag", "the number of log entries by which a node is behind the leader"),
     ("lap", "one pass through a recording, which then starts again"),
-    ("leader", "the node that runs the trading cycle; if it fails, another node takes over"),
+    ("leader", "the node that runs the trading cycle; if it fails, another node replaces it"),
     ("lot, tick", "the smallest increment of a quantity, and of a price"),
     ("mark", "the last price, used to value a position"),
     ("microprice", "the mid price weighted by size: closer to the side of the book with less quantity"),
+    ("not sent", "an order that was vetoed or denied, or that expired before it left the gateway"),
+    ("opinion", "a node's signed judgement of a proposal, which may be a veto"),
     ("order flow", "net quantity added to the best bid or removed from the best ask; above 0 means buying pressure"),
     ("own time", "a span's time excluding its nested spans; all own times add up to the cycle"),
     ("p50, p95, p99", "percentiles: 50 % (the median), 95 % and 99 % of cycles are faster than these times"),
+    ("phase", "one step of voting within a round; Byzantine consensus has two, and Raft has one"),
     ("proposal", "buy, sell or hold, with size and price; the leader makes one for each instrument"),
     ("Raft", "a consensus protocol that assumes honest nodes and needs fewer messages"),
     ("realised", "profit on closed positions, after fees; unrealised profit is on open positions"),
+    ("rejected", "sent to the venue, which did not accept the order"),
     ("replicate", "one run of every setting in an experiment; more replicates narrow the interval"),
     ("Retry", "QUIC's request that a client prove its address; normal when many clients connect at once"),
-    ("round", "one vote among the nodes"),
+    ("round", "the nodes' agreement on one log entry, or on several that they commit together"),
     ("round trip", "the time from sending a request to receiving its response"),
     ("shed", "a message is shed (dropped) if its receiver is down or too slow; consensus resends what it needs"),
     ("span", "a timed part of the cycle"),
+    ("takeover", "a new session inherits the positions of an earlier one"),
     ("term, view", "one leader's period in office: a term in Raft, a view in Byzantine consensus"),
     ("toggle", "an optimisation that can be switched while the swarm trades"),
     ("untimed", "the part of a cycle that no span covers; always shown"),
     ("value at risk", "the loss that is exceeded in 2.5 % of steps"),
     ("venue", "where orders are matched: the embedded exchange or an external one"),
-    ("veto", "a node's signed rejection of a proposal, with the reason"),
+    ("veto", "a node's signed objection to a proposal, with the reason"),
 )

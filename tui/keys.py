@@ -47,7 +47,7 @@ BINDINGS: Final = (
     Binding("T", "guide", "guided tour", show=False, id="tour"),
     Binding("U", "unfold", "unfold the stages", show=False, id="unfold"),
     Binding("C", "control", "take or release control", show=False, id="control"),
-    Binding("D", "denied", "denied decisions", show=False, id="denied"),
+    Binding("D", "denied", "orders not sent", show=False, id="denied"),
     Binding("S", "settings", "settings", show=False, id="settings"),
     Binding("f", "fault", "inject a fault", show=False, id="inject_fault"),
     Binding("i", "condition", "inject a condition", show=False, id="inject_condition"),

@@ -421,7 +421,7 @@ class SwarmClient(SwarmLink):
         self._must_be_operator()
         holder = self.holder()
         if holder is not None and holder.operator != self.operator:
-            raise SessionError(f"{holder.name} is in control; press C to take over")
+            raise SessionError(f"{holder.name} is in control; press C to take control")
         self._place.signal(node, number)
 
     def _greet(self, peer: int) -> None:

@@ -199,7 +199,9 @@ class SwarmNews:
         """
         if last.started_ns >= self._since_ns:
             pause_s = max(0.0, (first.started_ns - last.started_ns) / 1e9 - last.wall_ms / 1e3)
-            text = f"node {first.leader} took over {pause_s:.2f} s after the last cycle reported by node {last.leader}"
+            text = (
+                f"node {first.leader} began to lead {pause_s:.2f} s after the last cycle reported by node {last.leader}"
+            )
             self.add_events([EventRow(first.started_ns, Severity.INFO, "monitor", text)])
 
     def _add_events(self, sender: int, events: tuple[EventRow, ...]) -> None:

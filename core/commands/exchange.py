@@ -55,7 +55,7 @@ _FAULTS: Final = (
     ("--late", "9s", "delay of the orders selected by --late-rate"),
     ("--late-rate", 0.0, "share of WebSocket orders that are matched late"),
     ("--lag", "0ms", "delay before trades, orders and klines appear in history queries"),
-    ("--reject-rate", 0.0, "share of orders that the exchange refuses"),
+    ("--reject-rate", 0.0, "share of orders that the exchange rejects"),
     ("--drop-rate", 0.0, "share of requests that get no response"),
     ("--disconnect-rate", 0.0, "share of requests on which the exchange drops the connection"),
     ("--shutdown-every", "0s", "announce a shutdown and close every connection at this interval"),

@@ -21,7 +21,7 @@ from net.former_names import forward
 _TRADING: Final = {
     "kill": "kill switch: send no further order and cancel the open ones",
     "reduce": "only allow orders that bring a position closer to zero",
-    "resume": "resume trading after `tradetui kill` or `tradetui reduce`",
+    "resume": "resume trading after `tradetui kill`, `reduce` or `flatten`",
 }
 
 

@@ -223,7 +223,7 @@ class ExitObstacle(StrEnum):
 
 _OBSTACLE_TEXTS: Final = {
     ExitObstacle.UNFILLED: "its orders have not filled so far",
-    ExitObstacle.REFUSED: "its order was refused, and the strategy decides again at the next bar",
+    ExitObstacle.REFUSED: "its order was not sent or was rejected, and the strategy decides again at the next bar",
     ExitObstacle.UNCONFIRMED: "too few nodes have confirmed the exit to the gateway",
     ExitObstacle.NO_RESPONSE: "the gateway does not respond",
     ExitObstacle.NO_QUOTE: "the venue has no fresh quote",

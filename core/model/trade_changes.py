@@ -18,10 +18,16 @@ CUT: Final = "cut"
 VETOED: Final = "vetoed"
 """The nodes' own checks refused the proposal."""
 DENIED: Final = "denied"
-"""The replicated limits, the gateway or the venue refused the order."""
+"""The replicated limits or the gateway denied the order. Stored counts and JSON include `EXPIRED` and `REJECTED`."""
 UNFILLED: Final = "unfilled"
 """The order was sent, and ended with a remainder."""
 KINDS: Final = (CUT, VETOED, DENIED, UNFILLED)
+
+EXPIRED: Final = "expired"
+"""The word shown for an order that reached the gateway too late to be sent."""
+REJECTED: Final = "rejected"
+"""The word shown for an order that the venue did not accept."""
+NOT_SENT: Final = (VETOED, DENIED, EXPIRED)
 
 
 _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
@@ -53,12 +59,12 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (DENIED, "stale state"): ("the limits were checked against an outdated state", ""),
     (DENIED, "halted"): ("the kill switch was on", "tradetui resume"),
     (DENIED, "reducing"): ("only orders that reduce a position were allowed", "tradetui resume"),
-    (DENIED, "replaced gateway"): ("another gateway took over while the order was being decided", ""),
+    (DENIED, "replaced gateway"): ("the gateway was replaced while the order was being decided", ""),
     (DENIED, "in doubt"): ("an earlier order of the instrument had no known outcome", "order_lifetime_s"),
     (DENIED, "gateway: old prices"): ("the decision arrived more than one step late", "step"),
     (DENIED, "gateway: no quote"): ("the venue had no recent quote", ""),
     (DENIED, "gateway: filter"): ("price, quantity or value broke a rule of the exchange", ""),
-    (DENIED, "gateway: other"): ("the gateway refused the order; the order's row shows why", ""),
+    (DENIED, "gateway: other"): ("the gateway denied the order; the order's row shows why", ""),
     (DENIED, "venue: balance"): ("the account could not pay for the order", "starting_cash, account"),
     (DENIED, "venue: filter"): ("price, quantity or value broke a rule of the venue", "lot_sizes"),
     (DENIED, "venue: market closed"): ("the instrument was halted, or had no bar", "venue_halts"),
@@ -67,7 +73,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (UNFILLED, "no fill"): ("nothing was offered within the limit price", "limit_prices, venue_spread_bps"),
     (UNFILLED, "partial fill"): ("too little was offered within the limit price", "limit_prices, venue_depth_notional"),
     (UNFILLED, "cash"): ("the step's sales brought in less cash than planned", ""),
-    (UNFILLED, "reason unknown"): ("the order ended before the gateway restarted or took over", ""),
+    (UNFILLED, "reason unknown"): ("the order ended before the gateway's restart or failover", ""),
     (UNFILLED, "cancelled"): ("the order was cancelled before it was filled", ""),
     (UNFILLED, "not delivered"): ("the order did not reach the venue, or the venue lost it", ""),
 }
@@ -75,6 +81,9 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
 
 BY_GATEWAY: Final = "gateway: "
 """Prefix of the reasons for which the gateway denied an order. It may be followed by the name of a `Veto`."""
+BY_VENUE: Final = "venue: "
+"""Prefix of the reasons for which the venue rejected an order."""
+TOO_LATE: Final = f"{BY_GATEWAY}old prices"
 
 INCOMPLETE: Final = (
     "the counts are incomplete: the session ran under rules 1 or 2, or the reporting node missed a part of the log"
@@ -89,6 +98,15 @@ class ChangeCount:
     """One of `KINDS`."""
     reason: str
     count: int
+
+    @property
+    def word(self) -> str:
+        """What screens and messages call this change. Unlike `kind`, it tells expired and rejected from denied."""
+        if self.reason == TOO_LATE:
+            return EXPIRED
+        if self.reason.startswith(BY_VENUE):
+            return REJECTED
+        return self.kind
 
     @property
     def meaning(self) -> str:
@@ -109,7 +127,7 @@ class ChangeCount:
         """Describe the count, as in `20 cut (position limit): the position was capped …; see position_notional_max`."""
         meaning = f": {self.meaning}" if self.meaning else ""
         setting = f"; see {self.setting}" if self.setting else ""
-        return f"{self.count:,} {self.kind} ({self.reason}){meaning}{setting}"
+        return f"{self.count:,} {self.word} ({self.reason}){meaning}{setting}"
 
     def to_dict(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in ("kind", "reason", "count", "meaning", "setting")}

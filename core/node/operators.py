@@ -127,7 +127,7 @@ class ControlClaims:
             return "an observer has read-only access"
         if kind in SIGNED or kind == Control.CLAIM or self.holder is None or self.holder.operator == sender:
             return None
-        return f"{self.holder.name} is in control; press C to take over"
+        return f"{self.holder.name} is in control; press C to take control"
 
     def _held_by(self) -> str:
         return "nobody is in control" if self.holder is None else f"{self.holder} is in control"

@@ -138,7 +138,7 @@ class Replay:
 
     async def denied_decisions(self) -> list[DeniedDecision]:
         raise ValueError(
-            "cannot list denied decisions in a replay: a recording keeps how many decisions were denied, not which"
+            "cannot list these orders in a replay: a recording keeps how many were vetoed or denied, not which"
         )
 
     async def process_use(self, node: int) -> ProcessUse:

@@ -87,11 +87,11 @@ def _summary(report: Report) -> Section:
     which = "all" if s.cycles == report.evidence.cycles_recorded else "the last"
     orders = (
         f"In {which} {s.cycles:,} recorded cycles, across all toggle settings, the nodes decided {s.decisions:,}"
-        f" proposals and refused {s.denied:,} of them. {s.orders_sent:,} orders were sent, {s.orders_filled:,} filled,"
-        f" {s.orders_rejected:,} unfilled or expired."
+        f" proposals and vetoed or denied {s.denied:,} of them. {s.orders_sent:,} orders were sent,"
+        f" {s.orders_filled:,} filled, {s.orders_rejected:,} rejected, unfilled or expired."
     )
     if s.orders_denied:
-        orders += f" The gateway denied {s.orders_denied:,} more, which were never sent."
+        orders += f" The gateway did not send {s.orders_denied:,} more."
     ran = report.evidence.by_toggles
     settings = tuple((report.evidence.in_words(toggles), *_setting_cells(cycles)) for toggles, cycles in ran.items())
     blocks: list[Block] = [
@@ -450,7 +450,7 @@ def changes_section(changes: tuple[ChangeCount, ...], *, is_complete: bool = Tru
     blocks: list[Block] = []
     if changes:
         rows = tuple(
-            (plain(each.kind), plain(each.reason), each.meaning, each.setting, f"{each.count:,}") for each in changes
+            (plain(each.word), plain(each.reason), each.meaning, each.setting, f"{each.count:,}") for each in changes
         )
         columns = ("change", "reason", "meaning", "controlled by", "count")
         caption = "Each instrument counts once per market step and reason."

@@ -748,7 +748,7 @@ def test_resizing_through_every_layout_leaves_whole_lines():
             text = await settle(app, pilot)
             if columns >= 79 and rows >= 20:
                 assert "Slowest: consensus" in text
-                assert "guided minute" in text
+                assert "a guided tour" in text
                 assert "pattern matching" in text
 
     drive(SIZES[0], body)

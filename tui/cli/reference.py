@@ -1,6 +1,6 @@
 """Generates the reference pages from the code.
 
-`python -m tui.cli.reference docs/commands.md docs/monitor.md` writes commands and settings to the first file, and
+`python -m tui.cli.reference COMMANDS_FILE MONITOR_FILE` writes commands and settings to the first file, and
 the monitor's keys, screens, spans and words to the second, which may be left out.
 """
 
@@ -48,7 +48,7 @@ def reference() -> str:
 
 def monitor_page() -> str:
     """Return the Markdown page of the monitor's keys, toggles, screens, spans and glossary."""
-    lines = ["# The monitor", "", GENERATED]
+    lines = ["# The monitor", "", _MONITOR, "", GENERATED]
     lines += ["", "## Toggles", "", "| key | | baseline (`0`) | optimised (`9`) |", "|---|---|---|---|"]
     for each in KEY_GROUPS["Toggles"]:
         if each.key in FIELD_OF_KEY:
@@ -61,26 +61,35 @@ def monitor_page() -> str:
     for each in (each for keys in KEY_GROUPS.values() for each in keys if each.names):
         lines.append(f"| `{each.key}` | {' '.join(f'`{name}`' for name in each.names.split())} |")
     for number, (mode, panels) in enumerate(SCREENS.items(), 1):
-        lines += ["", f"## Screen {number}: {mode}", "", f"![{mode}](../screenshots/{mode}-120x40.png)"]
+        lines += ["", f"## Screen {number}: {mode}"]
         for name, text in panels:
             lines += ["", f"**{name}**: {text}"]
     lines += ["", "## On every screen", *(f"\n**{_sentence(name)[:-1]}**: {text}" for name, text in EVERYWHERE)]
-    lines += ["", "## What Enter opens on a row", "", "![a span](../screenshots/span-120x40.png)"]
+    lines += ["", "## What Enter opens on a row", "", "![a span](../../screenshots/span-120x40.png)"]
     lines += [f"\n**{_sentence(name)[:-1]}**: {text}" for name, text in DETAILS]
+    lines += ["", "## How figures are computed", "", _METHODS]
     lines += ["", "## Spans", "", "| span | |", "|---|---|"]
     for name, depth in zip(NAMES, DEPTH, strict=True):
         lines.append(f"| {'&emsp;' * depth}`{name}` | {_sentence(MEANING[name])} |")
-    lines += ["", "## Why decisions are denied", "", "| reason | |", "|---|---|"]
+    lines += ["", "## Why an order is not sent", "", "| reason | |", "|---|---|"]
     lines += [f"| {reason} | {_sentence(text)} |" for reason, text in REFUSALS.items()]
     lines += ["", "## Glossary", "", "| word | |", "|---|---|"]
     lines += [f"| {word} | {_sentence(text)} |" for word, text in GLOSSARY]
     return "\n".join(lines) + "\n"
 
 
-GENERATED = (
-    "This page is generated from the code by `python -m tui.cli.reference docs/commands.md docs/monitor.md`; a test "
-    "checks that the page is up to date."
-)
+GENERATED = "`make docs` generates this page from the code, and a test checks that it is up to date."
+_MONITOR = "This is the help behind the key `?`. [The screens](../guides/screens.md) is a shorter guide, with pictures."
+_METHODS = """\
+[Measurements](measurements.md) gives the methods behind verdicts, experiments, advice and slow cycles.
+
+**Bar close to order**: The medians cover the steps whose acknowledgement came within a second of the cycle's end.
+Without any, the path ends at the decision. The exchange's clock is estimated in whole milliseconds, and lags by the
+shortest network delay from the exchange, which these times therefore omit.
+
+**Value at risk**: This is the larger of two estimates from the last 252 closes, or fewer in a short recording: the
+97.5 % quantile of the one-step losses, without interpolation (the seventh largest of 251), and that of a normal
+distribution fitted to them."""
 _SETTINGS = (
     "Every setting can be given in a TOML file (`--config`) or as an environment variable, such as"
     f" `{ENVIRONMENT_PREFIX}NODES`. Flags override the environment, which overrides the file."

@@ -49,7 +49,7 @@ _ADVICE: Final = {
         " --price-band-bps"
     ),
     IdleCause.NOT_FILLED: (
-        "the orders for {lost} of the targets were vetoed, denied or unfilled; see the settings that their counts name"
+        "the orders for {lost} of the targets were not sent or not filled; see the settings that their counts name"
     ),
     IdleCause.DRIFT: "positions that were not rebalanced were {lost} smaller than requested; set rebalance=True",
 }

@@ -54,7 +54,7 @@ async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float
     with scratch() as folder:
         file = folder / "minutes.parquet"
         for instruments in INSTRUMENTS if rounds else ():
-            run.say(f"{instruments} × {bars:,} bars, {rounds} rounds")
+            run.say(f"{instruments} × {bars:,} bars, {rounds} repetitions")
             write_minute_bars(file, HISTORY + bars, instruments)
             yield await _compared(file, rounds, has_peer)
         for length in years:

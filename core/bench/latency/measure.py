@@ -265,7 +265,7 @@ async def bench_latency(
         installation.compile_kernels()
 
     async def block(client: Client) -> None:
-        run.say(f"round {len(client.blocks_ms) + 1} of {rounds}: {client.name}")
+        run.say(f"repetition {len(client.blocks_ms) + 1} of {rounds}: {client.name}")
         await measure_block(client, bars, open_venue)
 
     try:

@@ -181,6 +181,6 @@ async def bench_orders(run: Run, latency_ms: Sequence[float], rounds: int) -> Ro
         "certificates": "not checked",
     }
     for each in latency_ms:
-        run.say(f"measuring orders with an injected venue latency of {each:g} ms, in {rounds} rounds")
+        run.say(f"measuring orders with an injected venue latency of {each:g} ms, in {rounds} repetitions")
         yield await _latency_rows(each, rounds)
     yield [await _book_row(rounds)]

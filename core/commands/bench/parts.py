@@ -38,7 +38,7 @@ def add_kernel_bench(subjects: Commands) -> None:
         help=f"which kernels to measure: {', '.join(GROUPS)}; or `start`, which measures the start-up of whole swarms "
         "and takes minutes",
     )
-    add_number(kernels, "--rounds", 15, "number of interleaved measurement rounds, at least 6; their medians are shown")
+    add_number(kernels, "--rounds", 15, "number of interleaved repetitions, at least 6; their medians are shown")
     kernels.add_argument(
         "--no-python", action="store_true", help="skip the plain Python version of the kernels, which takes minutes"
     )
@@ -113,7 +113,7 @@ def add_consensus_benches(subjects: Commands) -> None:
     consensus.add_argument(
         "--fast-path",
         action="store_true",
-        help="also measure the one-round fast path of Byzantine consensus, with 4 or 5 nodes",
+        help="also measure the one-phase fast path of Byzantine consensus, with 4 or 5 nodes",
     )
     consensus.add_argument(
         "--qh3",
@@ -223,7 +223,7 @@ def add_backtest_bench(subjects: Commands) -> None:
         bench,
         "--rounds",
         6,
-        "number of rounds in the speed comparison with backtesting.py, at least 6; 0 skips the comparison",
+        "number of repetitions in the speed comparison with backtesting.py, at least 6; 0 skips the comparison",
     )
     bench.add_argument(
         "--years",

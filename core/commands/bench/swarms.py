@@ -80,10 +80,10 @@ def add_bench_cycles(subjects: Commands) -> None:
         cycles,
         "--rounds",
         6,
-        "number of measurement rounds; medians are shown, and 6 or more give confidence intervals",
+        "number of repetitions; medians are shown, and 6 or more give confidence intervals",
         low=1,
     )
-    add_number(cycles, "--seconds", 3.0, "seconds for which each configuration is measured in each round", above=0)
+    add_number(cycles, "--seconds", 3.0, "seconds for which each repetition measures a configuration", above=0)
     add_number(cycles, "--load N", 0, "number of CPU-bound processes to run as background load", low=0, high=64)
     _add_toggles_flag(cycles)
     measured_by(cycles, "speed.cycles:bench_cycles")

@@ -92,7 +92,7 @@ async def _symbol(look: ExchangeLook | CcxtLook, view: ExchangeView, rules: Symb
     if not refused and quantity * limit > cash:
         refused = f"it costs {(quantity * limit).normalize():f} {rules.quote}, the account has {cash.normalize():f}"
     if refused:
-        return name, False, f"an order to buy {terms} would be refused: {refused}"
+        return name, False, f"an order to buy {terms} would be rejected: {refused}"
     held = view.holding(rules.base)
-    sales = f"{held.normalize():f} can be sold" if held >= step or view.kind == "margin" else "a sale would be refused"
+    sales = f"{held.normalize():f} can be sold" if held >= step or view.kind == "margin" else "a sale would be rejected"
     return name, True, f"an order to buy {terms} {look.verdict}; {sales}; commission {await look.commission(name)}"

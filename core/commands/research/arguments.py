@@ -204,7 +204,7 @@ def add_sim_command(commands: Commands) -> None:
         choices=families,
         default="all",
         help="kinds of cluster to simulate, by consensus mode and type of fault; `gateways` simulates gateway "
-        "takeovers and lost journals",
+        "failovers and lost journals",
     )
     add_number(
         sim, "--events N", 2_000, "minimum number of events to simulate in each cluster; ignored by `--family gateways`"

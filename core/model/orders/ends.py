@@ -13,7 +13,7 @@ from typing import Final
 from core.model.orders import Order
 from core.model.proposals import Veto
 from core.model.records import OrderState
-from core.model.trade_changes import BY_GATEWAY, DENIED, UNFILLED
+from core.model.trade_changes import BY_GATEWAY, BY_VENUE, DENIED, EXPIRED, UNFILLED, VETOED
 
 LATE_VETO_REASONS: Final = {
     veto.value: f"vetoed after the commit: {veto.name.lower().replace('_', ' ')}" for veto in Veto if veto
@@ -100,6 +100,15 @@ def was_too_late(reason: str) -> bool:
     return _matching(_GATEWAY, reason) == "old prices"
 
 
+def state_word(state: OrderState, reason: str) -> str:
+    """Name an order's state for the user. The journal stores late vetoes and late decisions as denied orders."""
+    if state is OrderState.DENIED and reason in LATE_VETOES:
+        return VETOED
+    if state is OrderState.DENIED and was_too_late(reason):
+        return EXPIRED
+    return str(state)
+
+
 def may_follow_rule_change(reason: str) -> bool:
     """Return whether a change of the venue's status, tick size, lot size or minimums could explain this refusal."""
     return _ABOUT_RULES.search(reason) is not None
@@ -116,7 +125,7 @@ def classify_end(state: OrderState, reason: str, *, has_fills: bool) -> tuple[st
     if state is OrderState.DENIED:
         return DENIED, BY_GATEWAY + _matching(_GATEWAY, text)
     if state is OrderState.REJECTED:
-        return DENIED, f"venue: {_matching(_VENUE, text)}"
+        return DENIED, BY_VENUE + _matching(_VENUE, text)
     if reason.endswith(LACKS_CASH):
         return UNFILLED, "cash"
     if any(words in text for words in _UNDELIVERED):

@@ -58,7 +58,7 @@ _SETTINGS: Final[dict[Idle | Exit, str]] = {
     Exit.FLATTEN: "tradetui resume",
 }
 _END_MEANINGS: Final = {
-    End.GATEWAY: "the gateway refused to send the order",
+    End.GATEWAY: "the gateway denied the order",
     End.VENUE: "the venue rejected the order",
     End.EXPIRED: "the order expired before it was filled",
     End.CANCELLED: "the order was cancelled before it was filled",
@@ -87,6 +87,8 @@ def why(code: Code) -> Why:
     name = code.name.lower().replace("_", " ")
     if isinstance(code, Idle | Exit):
         return Why(code, name, code.value, _SETTINGS.get(code, ""))
+    if code is End.GATEWAY:  # Its value is a released constant.
+        return Why(code, "denied by the gateway", _END_MEANINGS[code])
     if isinstance(code, End):
         return Why(code, code.value, _END_MEANINGS[code])
     if isinstance(code, Cause):

@@ -84,6 +84,6 @@ class ReportCommitter:
             elif payloads:
                 await self._agreement.commit(payloads[0])
         except RefusedError as error:
-            text = f"the gateway's reports were rejected, retrying: {error}; check that its key matches the roster"
+            text = f"the gateway's reports were refused, retrying: {error}; check that its key matches the roster"
             self._event(Severity.ERROR, text)
             await asyncio.sleep(REPORTS_TIMEOUT_S)

@@ -110,7 +110,9 @@ class ResignationPolicy(LogFollower):
         """An alert text while every order of several consecutive cycles has been denied; otherwise empty."""
         streak = self._denied
         return (
-            f"every order of the last {streak.cycles:,} cycles was denied: {streak.reason}" if streak.is_fault else ""
+            f"every order of the last {streak.cycles:,} cycles was vetoed or denied: {streak.reason}"
+            if streak.is_fault
+            else ""
         )
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:

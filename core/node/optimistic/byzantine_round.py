@@ -30,9 +30,10 @@ RETRY_AFTER_S: Final = 60.0
 QUICK_CYCLES: Final = 10
 """Cycles without a slow round that end the fallback sooner. An overloaded swarm has a quick round now and then."""
 _FAILED: Final = (
-    f"the single round did not finish; if this node leads in the next {RETRY_AFTER_S:g} s, it takes two rounds"
+    f"the optimistic round did not finish; if this node leads in the next {RETRY_AFTER_S:g} s, it gathers the "
+    "opinions first"
 )
-_SLOW: Final = "taking two rounds while the nodes respond slowly; if this recurs, check their load and links"
+_SLOW: Final = "gathering the opinions first while the nodes respond slowly; if this recurs, check their load and links"
 
 
 class ByzantineLog(Log, Protocol):

@@ -1,4 +1,4 @@
-"""A voter's side of the single round in Byzantine mode: rules S1 to S4 of docs/single-round.md.
+"""A voter's side of the single round in Byzantine mode: rules S1 to S4 of docs/internals/single-round.md.
 
 A batch without opinions changes prices, steps and exits as soon as it is committed. A node therefore votes for one only
 after it has judged the batch itself, and found nothing to dispute.
@@ -141,7 +141,7 @@ class VoteGate(LogFollower):
             self._report(step, _NOT_JUDGED)
 
     def _report(self, step: int, reason: str) -> None:
-        self._notices.report(Severity.WARNING, step, f"abstained from the single round: {reason}")
+        self._notices.report(Severity.WARNING, step, f"abstained from the optimistic round: {reason}")
 
     def _vouches_for(self, batch: DecisionBatch) -> bool:
         state = self._state

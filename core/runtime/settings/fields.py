@@ -62,7 +62,7 @@ class Settings(BaseSettings):
     cycles: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 0
     """Number of cycles to trade before the swarm pauses; 0: no limit."""
     data_reading: str = ""
-    """Options for reading your own data: `gaps=carry,without=NVDA`; see docs/markets.md."""
+    """Options for reading your own data: `gaps=carry,without=NVDA`; see docs/reference/markets.md."""
     lot_sizes: str = ""
     """Order quantities are multiples of this: `0.001`, or per instrument `BTCUSDT=0.00001,PEPEUSDT=1`; empty: derived
     from prices and cash."""
@@ -194,17 +194,17 @@ class Settings(BaseSettings):
     """Delay before the supervisor restarts a process that died."""
     on_alert: Annotated[str, Field(exclude=True, repr=False)] = ""
     """Where alerts go: a command, run without a shell, that receives the alert as JSON on standard input, or a webhook
-    URL to which it is posted; see docs/operations.md."""
+    URL to which it is posted; see docs/guides/going-live.md."""
     alert_rate_max_minute: Annotated[int, Field(ge=1, le=60)] = 6
     """Maximum number of alerts per minute sent to `on_alert`; the rest wait. Halts and failures never wait."""
     keys: Annotated[str, Field(exclude=True)] = ""
-    """Your own key bindings in the monitor: `inject_fault=F,next_row=down n`; docs/monitor.md lists the names."""
+    """Your own key bindings in the monitor: `inject_fault=F,next_row=down n`; see docs/reference/monitor.md."""
     kept_sessions: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 10
     """Stopped sessions to keep under TRADETUI_HOME; each start removes older ones and names them. 0 keeps all.
     Sessions that traded at an outside venue are never removed this way."""
     serve_proxies: Annotated[str, Field(exclude=True)] = ""
     """Public names under which `tradetui serve` may be opened, such as a reverse proxy's:
-    `https://monitor.example.org,desk.lan:8443`; see docs/operations.md."""
+    `https://monitor.example.org,desk.lan:8443`; see docs/reference/sessions.md."""
     venue_fee_bps: Annotated[float, Field(ge=-1, le=1_000)] = -1.0
     """Fee of the embedded venue, in basis points of the traded value; -1: 10 for takers and 5 for makers on a
     recording, the exchange's own fees on a live market."""
@@ -225,7 +225,7 @@ class Settings(BaseSettings):
     memory_veto: bool = False
     """Let nodes veto an order of your own strategy if similar trades lost money; runs can then differ."""
     gateways: Annotated[int, Field(ge=1, le=2)] = 1
-    """Number of gateways; the second is a standby that takes over if the active one is dead, frozen or cut off."""
+    """Number of gateways; the second is a standby that replaces an active one that is dead, frozen or cut off."""
     order_lifetime_s: Annotated[float, Field(ge=3, le=600)] = 8.0
     """An order that has not reached the venue this long after its decision, plus 10 ms per instrument, expires. Raise
     it if a slow venue makes orders queue; an order in doubt then blocks its instrument for longer."""

@@ -68,7 +68,7 @@ class RefusedExits:
             if each.times >= REFUSALS_MIN and held[at]
         ]
         more = f" and {len(stuck) - 3} more" if len(stuck) > 3 else ""
-        return f"exits keep being refused: {', '.join(stuck[:3])}{more}" if stuck else ""
+        return f"exits keep failing: {', '.join(stuck[:3])}{more}" if stuck else ""
 
     @property
     def waiting(self) -> list[WaitingExit]:

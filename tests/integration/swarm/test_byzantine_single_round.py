@@ -219,7 +219,7 @@ def test_a_leader_keeps_two_rounds_until_an_overload_is_over(tmp_path: Path, mon
         async with virtual_swarm(tmp_path, **flags) as swarm:
             await swarm.cycles(10 + QUICK_CYCLES)
             assert len(terms_of(swarm)) == 1
-            await swarm.told("step 6: taking two rounds while the nodes respond slowly")
+            await swarm.told("step 6: gathering the opinions first while the nodes respond slowly")
             await swarm.rest()
         return swarm
 
@@ -232,8 +232,8 @@ def test_both_sides_report_a_single_round_that_fails(tmp_path: Path, monkeypatch
 
     async def run() -> None:
         async with virtual_swarm(tmp_path, strategy=resizing_strategy(tmp_path), toggles=ONE_ROUND, cycles=5) as swarm:
-            await swarm.told("step 3: abstained from the single round: this node had not judged the proposals")
-            await swarm.told("step 3: the single round did not finish")
+            await swarm.told("step 3: abstained from the optimistic round: this node had not judged the proposals")
+            await swarm.told("step 3: the optimistic round did not finish")
 
     asyncio.run(run())
 

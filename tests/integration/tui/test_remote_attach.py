@@ -97,7 +97,7 @@ async def operators_hand_control_over(swarm: RunningSwarm) -> None:
         await until(lambda: elsewhere.cycles and elsewhere.snapshot().gateway_connected, 30, "it is linked")
         await here.take_control_if_free()
         await until(lambda: here.in_control and elsewhere.holder() == here.holder(), 60, "both see who")
-        assert "is in control; press C to take over" in await elsewhere.press("b")
+        assert "is in control; press C to take control" in await elsewhere.press("b")
         assert "is in control" in await refused(lambda: elsewhere.set_fault(2, Fault.SLOW))
         await elsewhere.take_control_if_free()
         assert not elsewhere.in_control, "it is not free"
@@ -132,7 +132,7 @@ async def the_command_shows_it(swarm: RunningSwarm) -> None:
         await until(shows("operator-0"), 60, "it says who has it now")
         monitor.send(b"b")
         try:
-            await until(shows("press C to take over"), 60, "and refuses nothing silently")
+            await until(shows("press C to take control"), 60, "and refuses nothing silently")
         except AssertionError:
             print(monitor.text())
             raise

@@ -104,7 +104,7 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
             "proposed by node 2, because of momentum; confidence 0.71",
             "node 0 agreed, confidence 0.65",
             "node 1 did not veto, though its own agents say hold",
-            "node 3 refused it, price band: the limit price is too far from the last price",
+            "node 3 vetoed it, price band: the limit price is too far from the last price",
             "entry 8,412 of the log, epoch 1",
             "IOC; the venue responded after 0.90 ms",
             "partially filled 15 at 125.67, fee 1.89",
@@ -130,7 +130,7 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
     async def body(app, client, pilot):
         app._table_directory = tmp_path
         await pilot.press("4", "tab")
-        assert " D  decisions that the nodes denied" in await settle(app, pilot)
+        assert " D  orders that were not sent" in await settle(app, pilot)
         await pilot.press("D")
         assert "none since this node started" in await settle(app, pilot)
         await pilot.press("escape")
@@ -142,9 +142,9 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
         await pilot.press("D")
         text = " ".join((await settle(app, pilot)).split())
         assert "step 3,447 buy 40 AAPL at 125.67 price band: the limit price is too far from the last price" in text
-        assert "refused by node 3, not by node 0 and node 1" in text
+        assert "vetoed by node 3, not by node 0 and node 1" in text
         assert "buy 1,000,000 PEPE[b] at 0.00001234 exposure limit" in text
-        assert "refused by the rules of the swarm, not by node 0" in text
+        assert "denied by the rules of the swarm, not by node 0" in text
         await pilot.press("slash", *"band", "enter", "Y")
         assert "1 of 2" in await settle(app, pilot)
         for saving in [each for each in app.workers if each.group == "tables"]:
@@ -165,7 +165,7 @@ def test_enter_in_the_life_cycle_of_orders_opens_the_denied_decisions():
         assert isinstance(app.focused, LifeCyclePanel)
         await pilot.press("enter")
         await pilot.pause()
-        assert "Denied decisions" in screen_text(app)
+        assert "Orders not sent" in screen_text(app)
 
     drive(SIZES[1], body)
 

@@ -151,7 +151,7 @@ def test_a_live_path_without_an_acknowledgement_ends_at_the_decision(orders, rea
     [
         (1.0, 1, "Slowest: consensus. Next: press b"),
         (900.0, 1, "Slowest: exchange.$"),
-        (1.0, 2, "Omits 50 ?% of steps: refused, or over 1 s.$"),
+        (1.0, 2, "Omits 50 ?% of steps: failed, or over 1 s.$"),
     ],
 )
 def test_a_live_headline_suggests_only_what_shortens_the_path_and_names_omitted_steps(exchange_ms, timed_every, ending):

@@ -10,7 +10,8 @@ from typing import Final
 from core.model.cuts import Cut
 from core.model.proposals import Veto
 from core.model.signals import InstrumentSignal, Missing, Outcome, Trade
-from core.model.signals.reasons import Code, Exit, Why
+from core.model.signals.reasons import Code, End, Exit, Why
+from core.model.trade_changes import DENIED, EXPIRED, TOO_LATE, kind_of_veto
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import one_line
 from tui.figures import plain
@@ -75,6 +76,16 @@ def reason_name(reason: Why) -> str:
     return next((name for code, name in _PLAIN_NAMES if code is reason.code), plain(reason.name))
 
 
+def order_state(trade: Trade) -> tuple[str, str]:
+    """Name the state of an order that has not been filled, for the table and for a sentence."""
+    for reason in trade.reasons:
+        if reason.code is End.GATEWAY and reason.name == TOO_LATE:
+            return EXPIRED, EXPIRED
+        if isinstance(reason.code, Veto) and kind_of_veto(reason.name) == DENIED:
+            return _ORDER_STATES[Outcome.DENIED]
+    return _ORDER_STATES[trade.outcome]
+
+
 def outcome_text(trade: Trade, *, is_sentence: bool = False) -> str:
     """Describe what became of a proposal: `bought 1,200`, `sell 300 vetoed`."""
     if trade.outcome is Outcome.UNDECIDED:
@@ -87,7 +98,7 @@ def outcome_text(trade: Trade, *, is_sentence: bool = False) -> str:
         return filled
     if trade.outcome is Outcome.PARTLY_FILLED:
         return f"{filled} of {ordered}"
-    state, predicate = _ORDER_STATES[trade.outcome]
+    state, predicate = order_state(trade)
     if trade.filled:
         return f"{filled} of {ordered}, the rest {predicate if is_sentence else state}"
     order = f"{'buy' if trade.ordered > 0 else 'sell'} {ordered}"

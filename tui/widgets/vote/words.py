@@ -156,9 +156,9 @@ def veto_line(vote: Round, width: int) -> Row:
     if vote.vetoed:
         lanes = [lane for lane in lanes if lane.vetoes != lane.outvoted]
     reasons = dict.fromkeys(_VETO_NAMES.get(code, "unknown") for lane in lanes for code in lane.veto_codes)
-    effect = "Too few vetoes to deny a decision"
+    effect = "Too few vetoes to stop a decision"
     if vote.vetoed:
-        effect = f"Vetoes denied {vote.vetoed:,} of {_counted(vote.proposals, 'decision')}"
+        effect = f"Vetoes stopped {vote.vetoed:,} of {_counted(vote.proposals, 'decision')}"
     objection = f"{effect}: {node_names([lane.node for lane in lanes])} objected"
     why = f" ({', '.join(reasons)})"
     rest = ""
@@ -186,8 +186,8 @@ def _is_broadcast(vote: Round) -> bool:
 
 def _method(vote: Round) -> str:
     if any(message.kind is MessageKind.FINAL_VOTE for message in vote.messages):
-        return "two rounds of signed votes"
-    return "one round of signed votes" if _is_signed(vote) else "one round of acknowledgements"
+        return "two phases of signed votes"
+    return "one phase of signed votes" if _is_signed(vote) else "one phase of acknowledgements"
 
 
 def explanation(vote: Round, mode_key: str) -> Row:

@@ -187,7 +187,7 @@ class BinanceWire:
 
     def _close_if_done(self) -> None:
         if self._is_retired and not self._pending:
-            self.close("another connection has taken over")
+            self.close("another connection has replaced it")
 
     def _note_limits(self, reply: Mapping[str, Any], answered: _Pending | None) -> None:
         """Update the budget with a response's rate-limit counts, and pause requests if the exchange demands it."""

@@ -6,11 +6,12 @@ from dataclasses import replace
 
 import pytest
 
+from core.model.orders.ends import classify_end
 from core.model.records import OrderState, ResultsRow
 from core.model.trade_changes import ChangeCount
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
-from tui.widgets.orders.life_cycle import changes_rows
+from tui.widgets.orders.life_cycle import LifeCyclePanel, changes_rows
 from tui.widgets.orders.profit import results_rows
 from tui.widgets.orders.trading import PanePanel, order_rows
 
@@ -53,9 +54,37 @@ def test_the_reason_of_a_denied_order_is_not_cut_off(width):
 
 
 @pytest.mark.parametrize(
-    ("width", "end"), [(55, "759 sent  15 refused"), (80, "759 sent  15 refused  139 cut by rules")]
+    ("width", "end"), [(55, "759 sent  15 not sent"), (80, "759 sent  15 not sent  139 cut by rules")]
 )
 def test_the_pane_says_what_happened_to_orders(width, end):
     changes = (ChangeCount("cut", "lot size", 139), ChangeCount("vetoed", "memory", 15))
     snapshot = replace(SNAPSHOT, orders_sent_total=759, results=replace(SNAPSHOT.results, changes=changes))
     assert lines(PanePanel().rows(ViewBuilder().build(snapshot, snapshot.taken_ns), width, 6))[0].endswith(end)
+
+
+@pytest.mark.parametrize(
+    ("state", "reason", "word", "total"),
+    [
+        (OrderState.DENIED, "no fresh quote", "denied", "not sent"),
+        (OrderState.DENIED, "decided on old prices", "expired", "not sent"),
+        (OrderState.REJECTED, "Market is closed.", "rejected", "rejected"),
+    ],
+)
+def test_every_panel_has_the_same_word_for_an_order(state, reason, word, total):
+    order = replace(SNAPSHOT.orders[0], state=state, reason=reason)
+    change = ChangeCount(*classify_end(state, reason, has_fills=False), 1)
+    snapshot = replace(SNAPSHOT, orders=(order,), results=replace(SNAPSHOT.results, changes=(change,)))
+    view = ViewBuilder().build(snapshot, snapshot.taken_ns)
+    totals, row = lines(PanePanel().rows(view, 140, 4))
+    assert totals.endswith(f" sent  1 {total}")
+    assert word in row
+    assert lines(LifeCyclePanel().rows(view, 80, 9))[0].startswith(word)
+    assert lines(changes_rows(snapshot, 200, 9))[1].startswith(f"1 {word} (")
+    assert change.sentence().startswith(f"1 {word} (")
+    assert change.to_dict()["kind"] == "denied", "the value in JSON is released"
+
+
+def test_an_order_that_was_vetoed_after_its_commit_is_not_called_denied():
+    order = replace(SNAPSHOT.orders[0], state=OrderState.DENIED, reason="vetoed after the commit: memory")
+    view = ViewBuilder().build(replace(SNAPSHOT, orders=(order,)), SNAPSHOT.taken_ns)
+    assert lines(LifeCyclePanel().rows(view, 80, 9))[0].startswith("vetoed")

@@ -11,6 +11,7 @@ from core.model.instrument_state import Cause
 from core.model.proposals import Veto
 from core.model.signals import Outcome, Trade
 from core.model.signals.reasons import End, Exit, Idle, why
+from core.model.trade_changes import TOO_LATE
 from tests.support.tui.signals import instrument, trade
 from tui.widgets.signals.words import explanation, reason_name, small_percent, units
 
@@ -101,3 +102,16 @@ def test_only_the_leaders_reasoning_shows_that_no_rule_applied():
 def test_reasons_whose_names_do_not_fit_are_counted():
     filled = trade(Outcome.FILLED, *Cut, ordered=5, filled=5)
     assert sentence(trade=filled).endswith(f"(see position_notional_max). {len(Cut) - 1} more rules applied.")
+
+
+@pytest.mark.parametrize(
+    ("outcome", "reason", "predicate"),
+    [
+        (Outcome.VETOED, why(Veto.DAILY_LOSS), "was vetoed"),
+        (Outcome.VETOED, why(Veto.EXPOSURE_LIMIT), "was denied"),
+        (Outcome.DENIED, replace(why(End.GATEWAY), name=TOO_LATE), "expired"),
+    ],
+)
+def test_an_order_that_was_not_sent_has_the_word_under_which_it_is_counted(outcome, reason, predicate):
+    stopped = replace(trade(outcome, ordered=-30), reasons=(reason,))
+    assert f"the order to sell 30 {predicate}." in sentence(width=200, trade=stopped)

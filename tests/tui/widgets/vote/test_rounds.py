@@ -98,8 +98,8 @@ def test_a_lane_ends_with_what_stands_out(changes, note):
 
 def test_a_veto_is_shown_with_its_reason_and_effect():
     vote = with_last_lane(RAFT, vetoes=2, veto_codes=(Veto.MEMORY,))
-    assert "Too few vetoes to deny a decision: node 3 objected (bad precedents)" in drawn(latest=vote)
-    assert "Vetoes denied 2 of 20 decisions" in drawn(latest=replace(vote, vetoed=2))
+    assert "Too few vetoes to stop a decision: node 3 objected (bad precedents)" in drawn(latest=vote)
+    assert "Vetoes stopped 2 of 20 decisions" in drawn(latest=replace(vote, vetoed=2))
     assert "node 3 was outvoted 1 time." in drawn(76, latest=with_last_lane(replace(vote, vetoed=1), outvoted=1))
 
 

@@ -310,7 +310,7 @@ def test_an_order_that_the_gateway_denied_was_never_sent(session):
     summary = report.profile.summary
     assert (summary.orders_rejected, summary.orders_denied) == (2, 7)
     assert summary.orders_sent == summary.orders_filled + summary.orders_rejected
-    assert "The gateway denied 7 more, which were never sent." in to_markdown(document_of(report))
+    assert "The gateway did not send 7 more." in to_markdown(document_of(report))
 
 
 def test_the_first_page_needs_no_explanation(report):

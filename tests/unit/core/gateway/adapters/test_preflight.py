@@ -71,7 +71,7 @@ def test_doctor_tells_the_exchange_s_own_words(tmp_path: Path, monkeypatch: pyte
     console = Console(width=200, record=True)
     with served(exchange):
         assert not doctor_venue(settings_at(exchange, tmp_path, monkeypatch, symbols=1), console)
-    assert "would be refused: -2015 Invalid API-key, IP, or permissions" in " ".join(console.export_text().split())
+    assert "would be rejected: -2015 Invalid API-key, IP, or permissions" in " ".join(console.export_text().split())
 
 
 def test_doctor_wants_an_address() -> None:

@@ -124,7 +124,7 @@ def test_denied_cycles_are_reported_until_an_order_is_accepted() -> None:
     for step in range(4):
         assert not policy.denied_cycles
         policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
-    assert policy.denied_cycles == "every order of the last 4 cycles was denied: daily loss"
+    assert policy.denied_cycles == "every order of the last 4 cycles was vetoed or denied: daily loss"
     policy.applied(cycle(4, 0, Veto.NONE), 4)
     assert not policy.denied_cycles
 

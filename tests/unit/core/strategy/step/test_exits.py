@@ -66,7 +66,7 @@ def test_an_exit_that_keeps_being_refused_raises_an_alert_until_one_is_accepted(
         exits.applied(Applied(batch(rows), denied=2, vetoes=(Veto.PRICE_BAND, Veto.PRICE_BAND)))
     assert not exits.alert
     exits.applied(Applied(ended=((order, REPORT_STATES.index(OrderState.DENIED), 0),)))
-    assert exits.alert == f"exits keep being refused: {state.spec.symbols[0]} (3 times, last: denied by the gateway)"
+    assert exits.alert == f"exits keep failing: {state.spec.symbols[0]} (3 times, last: denied by the gateway)"
     exits.applied(Applied(ended=((order, REPORT_STATES.index(OrderState.FILLED), 0),)))
     assert not exits.alert
 
