@@ -115,11 +115,13 @@ compare: $(READY)
 	$(BIN)/tradetui compare $(BASELINE) $(SCRATCH) --print-only
 	@rm -rf $(SCRATCH)
 
-# Every figure of docs/bench.md, from one run on a quiet machine: hours, or at most 20 minutes with FORM=--short.
+# Every figure of docs/reference/bench.md, from one run on a quiet machine: hours, or less with FORM=--short.
+# The short form stops within 20 minutes; run it again to measure what is left.
 # If a task fails, the page is still written, and names that task.
 bench: $(TESTS_READY) kernels
-	$(BIN)/tradetui bench all $(FORM) --json docs/bench.json; status=$$?; \
-		$(BIN)/tradetui bench table docs/bench.json --md docs/bench.md --readme README.md && exit $$status
+	$(BIN)/tradetui bench all $(FORM) --json docs/reference/bench.json; status=$$?; \
+		$(BIN)/tradetui bench table docs/reference/bench.json --md docs/reference/bench.md --readme README.md \
+		&& exit $$status
 
 # Measures the baseline again. Run it on a quiet machine.
 baseline: $(READY)
@@ -130,11 +132,12 @@ baseline: $(READY)
 
 # The pages that are made from the code: commands, settings, keys, screens and spans.
 docs: $(READY)
-	$(BIN)/python -m tui.cli.reference docs/commands.md docs/monitor.md
-	$(BIN)/python -m tui.cli.api_reference docs/api.md
+	$(BIN)/python -m tui.cli.reference docs/reference/commands.md docs/reference/monitor.md
+	$(BIN)/python -m tui.cli.api_reference docs/reference/api.md
 
+# Needs an idle machine. PICTURES="flame cycle" retakes only those.
 screenshots: $(TESTS_READY)
-	$(BIN)/python -m tests.support.tui.screenshots
+	$(BIN)/python -m tests.support.tui.screenshots $(PICTURES)
 
 # Each `prove` test is in one target: hosts and installation take theirs by path, and the others divide the rest by marker.
 HOSTS := tests/integration/hosts

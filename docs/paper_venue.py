@@ -1,4 +1,4 @@
-"""A venue without a market: every limit order is filled whole, at its limit, once. See `docs/extending.md`."""
+"""A venue without a market: every limit order is filled whole, at its limit, once. See docs/internals/extending.md."""
 
 from __future__ import annotations
 

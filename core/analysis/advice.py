@@ -23,7 +23,7 @@ CONTENDED_RATIO: Final = 1.25
 1.04 on an idle machine, and 1.8 to 3.2 with four other busy processes. With seven nodes it was 1.0 to 1.7 and 3.6 to
 4.5, so the threshold grows with `crowding`."""
 LARGE_LIBRARY_PATTERNS: Final = 10_000
-"""Pruning pays with 40,000 patterns and not with 1,000 (docs/bench.md); the limit lies between the two."""
+"""Pruning pays with 40,000 patterns and not with 1,000 (docs/reference/bench.md); the limit lies between the two."""
 _PAYS_UNDER: Final = {
     "b": Condition.REGION,
     "m": Condition.CONTINENTS,

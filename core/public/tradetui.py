@@ -73,7 +73,7 @@ def backtest(
     whole_account: bool = False,
     **settings: Any,
 ) -> BacktestResult:
-    """Run [`tradetui backtest`](strategy.md#backtests) in this process: `backtest(MyStrategy, prices, fill="close")`.
+    """Run [`tradetui backtest`](../guides/backtest.md) in this process: `backtest(MyStrategy, prices, fill="close")`.
 
     `backtest` takes the strategy as a class or a file. `data` is a path, the name of a bundled data set, or a pandas
     or Polars DataFrame in any layout that `--data` reads. `start` corresponds to the command's flag `--from`, and the

@@ -255,7 +255,7 @@ class Market:
     @property
     def known(self) -> NDArray[np.bool_]:
         """Whether each bar is known, bool[n, t]. An unknown bar repeats the last known close, with volume 0. An
-        instrument [has no prices until its listing](strategy.md#late-listings); then earlier bars repeat its first.
+        instrument [has no prices until its listing](strategies.md#late-listings); then earlier bars repeat its first.
         """
         if self._past is None:
             return np.broadcast_to(np.True_, self.closes.shape)
@@ -481,9 +481,9 @@ class Targets(NamedTuple):
 
 
 class Weights(NamedTuple):
-    """`Weights` describe [a portfolio](strategy.md#weights): `Weights([0.6, 0.4])`. When a weight changes, every
-    position is traded to its weight; otherwise the positions drift. `tolerance` and the exits are one value for all
-    instruments, or one value per instrument.
+    """`Weights` describe [a portfolio](../guides/strategy.md#weights): `Weights([0.6, 0.4])`. When a weight changes,
+    every position is traded to its weight; otherwise the positions drift. `tolerance` and the exits are one value for
+    all instruments, or one value per instrument.
     """
 
     weights: Any
@@ -536,8 +536,8 @@ class Strategy:
         """Return the signals of every bar in `market`: an array shaped like `closes`, or a DataFrame with a row per
         bar and a column per symbol, or `Targets` or `Weights`, whose fields may be such tables.
 
-        Implement `all_signals` instead of `signals` for [faster backtests](strategy.md#vectorised-strategies). A bar's
-        values may depend only on the last `history` bars up to that bar, and not on the account.
+        Implement `all_signals` instead of `signals` for [faster backtests](strategies.md#vectorised-strategies). A
+        bar's values may depend only on the last `history` bars up to that bar, and not on the account.
         """
         raise NotImplementedError(f"{type(self).__name__} does not implement signals()")
 

@@ -11,7 +11,12 @@ from tests.support.paths import REPOSITORY
 DOCS = REPOSITORY / "docs"
 SCREENSHOTS = REPOSITORY / "screenshots"
 PAGES = sorted(DOCS.rglob("*.md"))
-ALL_PAGES = [*PAGES, REPOSITORY / "README.md", REPOSITORY / "CONTRIBUTING.md", REPOSITORY / "tests/released/README.md"]
+ALL_PAGES = [
+    *PAGES,
+    REPOSITORY / "README.md",
+    REPOSITORY / "CONTRIBUTING.md",
+    *sorted(REPOSITORY.glob("tests/**/*.md")),
+]
 _LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")
 
 

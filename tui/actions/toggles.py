@@ -42,7 +42,7 @@ class ToggleActions(TradingActions):
             self._say(f"{key} ignored: an experiment sets the toggles; press a to stop it")
             return
         if key in SWITCH_OF_KEY and key not in self._live.snapshot.loop.keys:
-            self._say(f"{key} is for a switch of your own strategy; see docs/strategy.md")
+            self._say(f"{key} is for a switch of your own strategy; see docs/guides/strategy.md")
             return
         if key in ("d", UNDO):  # their warnings depend on the keys that are still waiting
             self._ask_for(key)

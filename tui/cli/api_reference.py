@@ -1,4 +1,4 @@
-"""Generate the reference of the `tradetui` package from its source: `python -m tui.cli.api_reference docs/api.md`."""
+"""Generate the reference of the `tradetui` package from its source: `python -m tui.cli.api_reference FILE`."""
 
 from __future__ import annotations
 
@@ -14,15 +14,16 @@ from core.public import tradetui
 
 INTRODUCTION = """# The `tradetui` package
 
-This page lists what a strategy can import from `tradetui`; [Your own strategy](strategy.md) shows examples. In array
+This page lists what a strategy can import from `tradetui`; [the guide](../guides/strategy.md) shows examples. In array
 shapes, `n` is the number of instruments, `t` the number of market steps and `k` the number of order book levels.
 
 `make docs` generates this page from `core/public/tradetui.py`, `core/strategy/api.py` and `core/probe/probe.py`."""
 
 PROBE_INTRODUCTION = """## `tradetui.probe`
 
-These functions [mark the loop of any program](profile.md#your-own-loop) for `tradetui profile`, and do nothing without
-it. A `Mark` is a context manager and a decorator. This module's `Switch` is true while its key is on."""
+These functions [mark the loop of any program](../guides/profile.md#your-own-loop) for `tradetui profile`, and do
+nothing without it. A `Mark` is a context manager and a decorator.
+This module's `Switch` is true while its key is on."""
 
 
 def api_page() -> str:

@@ -10,7 +10,7 @@ interval's half-width, on the log scale, therefore has four parts. The first thr
    host slows a virtual machine without such waits, so a change common to the analysis stages counts as load too.
 
 The last two apply only to the share of the time that depends on the machine, so cycles that mostly wait for a distant
-peer get a narrow interval. The constants are empirical; docs/measuring.md has the coverage on recorded cycles.
+peer get a narrow interval. The constants are empirical; docs/internals/testing.md has the coverage on recorded cycles.
 """
 
 from __future__ import annotations

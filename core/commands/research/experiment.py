@@ -171,7 +171,7 @@ def design_of(client: SwarmClient, keys: str) -> Design:
     if keys != "aa" and (missing := [key for key in keys if key in SWITCH_OF_KEY and key not in own]):
         raise ValueError(
             f"the toggle key `{missing[0]}` is reserved for a strategy's own switch, but the running strategy has no "
-            "switch on that key: see docs/strategy.md"
+            "switch on that key: see docs/guides/strategy.md"
         )
     return pair_design(base, base) if keys == "aa" else toggle_design(base, tuple(keys))
 

@@ -39,7 +39,7 @@ GROUPS: Final = {
         *("service", "permit", "exchange", "keys", "completion", "help"),
     ),
 }
-"""Commands by heading, in the order of `tradetui help commands` and docs/commands.md."""
+"""Commands by heading, in the order of `tradetui help commands` and docs/reference/commands.md."""
 COMMANDS: Final = frozenset(name for names in GROUPS.values() for name in names)
 _MORE_HELP: Final = {
     "help commands": f"list all {len(COMMANDS)} commands, and what each does",

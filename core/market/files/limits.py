@@ -1,4 +1,4 @@
-"""Limits on a market file's size and on how far it may expand. `docs/security.md` lists them."""
+"""Limits on a market file's size and on how far it may expand. `docs/reference/security.md` lists them."""
 
 from __future__ import annotations
 

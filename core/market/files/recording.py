@@ -60,7 +60,7 @@ class Recording:
         try:
             units = units_for(names, ticks, [found.highest for found in ranges], lots, wanted)
         except ValueError as error:
-            raise MarketDataError(self.source, str(error), "See lot_sizes in docs/markets.md") from error
+            raise MarketDataError(self.source, str(error), "See lot_sizes in docs/reference/markets.md") from error
         return with_fine_ticks(units, ranges, wanted.cash) if wanted.fine_ticks and not self.tick_size else units
 
 

@@ -64,7 +64,7 @@ def open_market(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
         with ThreadPoolExecutor(1) as thread:
             return thread.submit(asyncio.run, _open(choice, address, step, wanted)).result()
     except (SourceError, ValueError) as error:
-        raise MarketDataError(name, str(error), "See docs/markets.md") from error
+        raise MarketDataError(name, str(error), "See docs/reference/markets.md") from error
 
 
 async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -> OpenedMarket:

@@ -1,4 +1,4 @@
-"""The leader's side of single-round execution (toggle `o`); docs/single-round.md explains the protocol.
+"""The leader's side of single-round execution (toggle `o`); docs/internals/single-round.md explains the protocol.
 
 The entry holds no opinions. They go to the gateway with the certificate, and into the log with the next entry. The
 gateway decides each order once: it sends it, or reports it as vetoed, which closes the decision in the log.

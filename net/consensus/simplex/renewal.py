@@ -7,7 +7,8 @@ committing and no next view comes. The nodes therefore move to view v + n, which
 2. Every node that sees both of its votes does the same, and keeps voting in v meanwhile.
 3. A quorum of these *advance votes* starts view v + n, as any quorum of NULLIFY votes starts the following view.
 
-This module only chooses when to cast NULLIFY votes, which cannot affect safety. docs/consensus.md has the argument.
+This module only chooses when to cast NULLIFY votes, which cannot affect safety.
+docs/internals/consensus.md has the argument.
 
 Nodes of release 0.4 and earlier follow step 3, but take neither step 1 nor step 2. So a node that abstains without
 requesting a renewal gets one after a delay, and if too few nodes cast advance votes, they change the leader instead.

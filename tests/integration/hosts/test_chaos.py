@@ -1,4 +1,4 @@
-"""Seeded faults on real processes, judged by the exchange's record (docs/testing.md)."""
+"""Seeded faults on real processes, judged by the exchange's record (docs/internals/testing.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands of docs/hosts.md, over real ssh: set up a swarm, then destroy and replace each host while it trades."""
+"""The commands of docs/guides/hosts.md, over real ssh: set up a swarm, then replace each host while it trades."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The settings file of docs/hosts.md, and its commands that share one `tradetui exchange`, over real ssh."""
+"""The settings file of docs/guides/hosts.md, and its commands that share one `tradetui exchange`, over real ssh."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def test_the_oracle_notices_a_gateway_that_ignores_opinions(behaviour, tmp_path,
 
 @pytest.mark.virtual
 def test_the_swarm_and_the_oracle_notice_the_orders_of_a_repeated_entry(tmp_path, monkeypatch):
-    """The gateway cannot know that an entry is a copy; see "What is not covered" in docs/security.md."""
+    """The gateway cannot know that an entry is a copy; see "What is not covered" in docs/reference/security.md."""
     scenario = Scenario(seed=0, behaviour=RepeatsEntry, market=Market.LOCKSTEP, delay_ms=0)
 
     async def trade() -> None:

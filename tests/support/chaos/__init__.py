@@ -1,1 +1,1 @@
-"""Chaos on real processes: `python -m tests.support.chaos --help`, and docs/testing.md."""
+"""Chaos on real processes: `python -m tests.support.chaos --help`, and docs/internals/testing.md."""

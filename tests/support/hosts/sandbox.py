@@ -42,7 +42,7 @@ def why_unavailable(*more_tools: str) -> str:
         return "hosts in network namespaces need root on Linux"
     missing = [tool for tool in (*TOOLS, *more_tools) if shutil.which(tool) is None]
     if missing := missing + ([] if libfaketime() else ["libfaketime"]):
-        return f"hosts in network namespaces need {', '.join(missing)}; docs/testing.md lists the packages"
+        return f"hosts in network namespaces need {', '.join(missing)}; docs/internals/testing.md lists the packages"
     trial = subprocess.run([*UNSHARE, "true"], capture_output=True, text=True, check=False)
     return f"this machine does not allow namespaces: {trial.stderr.strip()}" if trial.returncode else ""
 

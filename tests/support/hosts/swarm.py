@@ -1,4 +1,4 @@
-"""A swarm with one host for each member, set up and repaired with the commands of docs/hosts.md."""
+"""A swarm with one host for each member, set up and repaired with the commands of docs/guides/hosts.md."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ class HostedSwarm:
         self.names[host] = re.findall(r"^admitted ([\w-]+)", output.decode(), re.MULTILINE)[-1]
 
     def gather(self, folder: Path) -> Session:
-        """Copy the operator's session and every member's state into one session, as docs/hosts.md describes."""
+        """Copy the operator's session and every member's state into one session, as docs/guides/hosts.md describes."""
         shutil.copytree(session_of(self.operator).directory, folder)
         for host in self.roles:
             shutil.copytree(session_of(host).directory / self.names[host], folder / self.names[host])

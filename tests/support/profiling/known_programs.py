@@ -1,4 +1,4 @@
-"""Unmodified trading frameworks in environments of their own, with the examples of docs/profile.md and planted bots.
+"""Unmodified trading frameworks in separate environments, with the examples of docs/guides/profile.md and planted bots.
 
 A variable such as `TRADETUI_TEST_FREQTRADE` names an existing environment, which saves installing it.
 """

@@ -11,7 +11,7 @@ from tui.cli.api_reference import api_page
 
 
 def test_the_page_is_up_to_date() -> None:
-    page = Path(tui.__file__).parents[1] / "docs" / "api.md"
+    page = Path(tui.__file__).parents[1] / "docs" / "reference" / "api.md"
     assert page.read_text(encoding="utf-8") == api_page(), "run `make docs`"
 
 

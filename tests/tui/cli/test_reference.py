@@ -8,11 +8,11 @@ from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser
 from tui.cli.reference import monitor_page, reference
 
-DOCS = REPOSITORY / "docs"
+DOCS = REPOSITORY / "docs" / "reference"
 
 
 def test_the_pages_are_what_the_code_says():
-    again = "python -m tui.cli.reference docs/commands.md docs/monitor.md"
+    again = "run `make docs`"
     assert (DOCS / "commands.md").read_text(encoding="utf-8") == reference(), again
     assert (DOCS / "monitor.md").read_text(encoding="utf-8") == monitor_page(), again
 
