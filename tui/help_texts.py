@@ -324,9 +324,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "from a node that missed steps; `tradetui pnl` gives the exact figure."),
         ("Positions", "Each bar is a position's value: short to the left, long to the right. Its profit includes "
          "closed trades. › marks the instrument of the price chart and the book; enter selects it."),
-        ("Price", "The chart shows the closing prices of one instrument, so it changes only when a bar closes. Its "
-         "times are in UTC. ▲ bought and ▼ sold mark our fills; ┄ is the average price of the position. Recorded "
-         "prices are traded in a loop, and the prices start again with each pass."),
+        ("Price", "The chart shows the closing prices of one instrument. ▲ bought and ▼ sold mark our fills; ┄ is the "
+         "average price of the position. A new price appears when a bar closes, and times are in UTC. Recorded prices "
+         "are traded in a loop, and the prices start again with each pass."),
         ("Life cycle", "This panel counts the latest orders by state, with reasons. Below, it counts the trades of "
          "the whole session that differed from the strategy's request; → names the setting that controls each "
          "reason. Nodes veto an order, the swarm's rules or the gateway deny it, and the venue rejects it. An order "

@@ -132,7 +132,7 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
         await pilot.press("4", "tab")
         assert " D  orders that were not sent" in await settle(app, pilot)
         await pilot.press("D")
-        assert "none since this node started" in await settle(app, pilot)
+        assert "stopped no order since this node started" in await settle(app, pilot)
         await pilot.press("escape")
         refused, limits = HISTORY.decision, replace(HISTORY.decision, opinions=HISTORY.decision.opinions[:1])
         client.denied = [
@@ -150,6 +150,7 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
         for saving in [each for each in app.workers if each.group == "tables"]:
             await saving.wait()
         (saved,) = tmp_path.glob("*.csv")
+        assert ",refused by," in saved.read_text(encoding="utf-8"), "the name of the column is released"
         assert saved.read_text(encoding="utf-8").splitlines()[1].startswith("3447,AAPL,buy,40")
         await pilot.press("escape", "escape", "escape")
         assert app.screen is app.front
