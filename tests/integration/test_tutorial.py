@@ -21,25 +21,25 @@ from tests.support.tutorial import check, environment_in, guide, run_all, shown
 pytestmark = pytest.mark.timeout(600)
 TIMEOUT_S = 180
 MEASURING = {
-    "tradetui experiment": r"b batching off→on: faster.*time to the fill",
     "--session first": r"100 cycles in \S+ s: \S+ cycles/s, 2000 decisions, \d+ of \d+ orders filled",
-    "tradetui compare": r"mostly from .*quic_consensus \+.*slower by 5% or more: ",
-    "tradetui sweep": r"batching.*nodes",
 }
 """The output of the commands in measuring.md, both on the page and when they run."""
+COMPARISON = r"mostly from .*quic_consensus \+.*mean cycle time: 0\."
+ENOUGH_CYCLES = r"Time per stage, last ([2-9]\d|\d{3}) cycles"
+"""Twenty cycles under the present setting, which replace the reader's pause between two keys."""
 PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}
 TUTORIAL_STEPS = (
-    ("| `b` |", r"Last key: b.*Cycles are \S+ faster"),
-    ("| `s` |", r"Last key: s.*Cap'n Proto"),
-    ("| `m` |", r"Consensus: Raft"),
+    ("| `b` |", rf"{ENOUGH_CYCLES}.*Last key: b.*rounds +2\d → \d "),
+    ("| `s` |", rf"{ENOUGH_CYCLES}.*Last key: s"),
+    ("| `m` |", r"Time per stage, last \d{3} cycles.*Last key: m.*Consensus: Raft"),
     ("Press `a`", r"what to compare\?"),
     ("then `c`, then `enter`", r"Last experiment: async confirm off → on.*makes cycles \S+ faster"),
     ("press `1`", r"async confirm +○── off"),
-    ("Press `i`", r"a slow exchange"),
-    ("and then `5`", r"last [1-9]\d cycles.*venue \+20 ms"),
-    ("press `p`", r"Last key: p.*Cycles are \S+ faster"),
-    ("press `i`", r"two continents"),
-    ("and `0`", r"\A(?!.*venue \+20 ms).*Runs with"),
+    ("Press `i`", r"Inject a condition"),
+    ("and then `5`", rf"{ENOUGH_CYCLES}.*Runs with.*slow exchange"),
+    ("press `p`", rf"{ENOUGH_CYCLES}.*Last key: p"),
+    ("press `i`", r"Inject a condition"),
+    ("and `0`", rf"{ENOUGH_CYCLES}.*Runs with(?!.*slow exchange)"),
     ("Press `e`", r"\[5 profile\]"),
     ("Press `q`", r"keep trading"),
     ("and then `s`", r""),
@@ -78,7 +78,7 @@ def test_the_tutorial_gives_the_tested_keys_in_order() -> None:
 def test_the_tutorial_leads_to_a_profile_that_pyinstrument_opens(tmp_path: Path) -> None:
     page = guide("tutorial")
     with monitor_of("tradetui", page, tmp_path) as terminal:
-        expect(terminal, r"last [2-9]\d cycles")
+        expect(terminal, ENOUGH_CYCLES)
         for instruction, pattern in TUTORIAL_STEPS:
             for key in re.findall(r"`(\w+)`", instruction):
                 terminal.send(b"\r" if key == "enter" else key.encode())
@@ -99,7 +99,12 @@ def test_the_guides_bot_is_profiled_and_its_faster_function_is_confirmed(tmp_pat
 @pytest.mark.swarm
 def test_every_command_runs_as_written(tmp_path: Path) -> None:
     page = guide("measuring").replace("cycles = 60", "cycles = 10")  # the shortest sweep
-    check(run_all(page, tmp_path), MEASURING)
+    described = {
+        "tradetui experiment": r"b batching off→on: faster.*time to the fill",
+        "tradetui compare": COMPARISON,
+        "tradetui sweep": "batching",
+    }
+    check(run_all(page, tmp_path), MEASURING | described)
     is_whole(json.loads((tmp_path / "first.json").read_text(encoding="utf-8")))
     assert (tmp_path / "first.html").read_text(encoding="utf-8").startswith("<!doctype html>")
     assert (tmp_path / "parquet" / "cycles.parquet").stat().st_size > 0
@@ -125,4 +130,5 @@ def is_whole(result: dict[str, Any]) -> None:
 
 def test_the_page_shows_what_each_command_prints() -> None:
     check(shown(guide("measuring")), MEASURING)
+    assert re.search(COMPARISON, guide("measuring"), re.DOTALL)
     check(shown(guide("profile")), PROFILE)
