@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -24,6 +25,7 @@ from tui.widgets.toggles import value_word
 def reference() -> str:
     """Return the Markdown reference of every command and its arguments."""
     parsers = list(_parsers(build_parser()))
+    common = _common_rows(parsers)
     lines = ["# Commands and settings", "", GENERATED, "", _SESSION]
     for heading, names in GROUPS.items():
         lines += ["", f"| {heading} | |", "|---|---|"]
@@ -35,7 +37,8 @@ def reference() -> str:
         description = parser.description or _help_of(parser)
         if description:
             lines += [_sentence(description), ""]
-        lines += _arguments(parser)
+        lines += _arguments(parser, common)
+    lines += ["", "## Common flags", "", *_ARGUMENTS_HEADER, *common]
     flags = argparse.ArgumentParser(add_help=False)
     add_settings_flags(flags)
     lines += ["", "## Flags for settings", "", _SETTINGS_FLAGS, "", _flag_list(flags._actions)]
@@ -98,7 +101,14 @@ _SETTINGS_FLAGS = (
     "The commands that start or check a swarm share these flags. `--config FILE` reads settings from a TOML file. Each "
     "other flag overrides the [setting](#settings) of the same name, and takes its value; `--fast-path` takes none."
 )
-_SESSION = "Wherever a command takes the argument `[SESSION]`, you can write `--session SESSION` instead."
+_SESSION = (
+    "`SESSION` is the directory or name of a session. Wherever a command takes the argument `[SESSION]`, you can write "
+    "`--session SESSION` instead."
+)
+_SESSION_HELP = "directory or name of a session; "
+"""The start of a session argument's help, which `_SESSION` replaces."""
+_COMMON_FLAGS = ("--health", "--json", "--live", "--local", "--reason", "--trust", "--watch")
+"""Flags that are described once. A command whose help for such a flag differs keeps its own row."""
 _ARGUMENTS_HEADER = ("| argument | |", "|---|---|")
 _OWN_KEYS = (
     "The setting `keys` binds the monitor's actions to other keys: `inject_fault=F,next_row=down n`. Bindings saved "
@@ -134,15 +144,26 @@ def _cell(text: str) -> str:
 
 
 def _row(action: argparse.Action) -> str:
-    help_text = (action.help or "").replace("%%", "%")
+    help_text = (action.help or "").replace("%%", "%").removeprefix(_SESSION_HELP)
     return f"| `{_cell(_usage(action))}` | {_cell(help_text + _default(action))} |"
 
 
-def _arguments(parser: argparse.ArgumentParser) -> list[str]:
-    """Return the table of a command's arguments, with one link in place of the settings flags."""
+def _common_rows(parsers: Iterable[argparse.ArgumentParser]) -> list[str]:
+    """Return the most frequent table row of each flag in `_COMMON_FLAGS`."""
+    actions = [action for parser in parsers for action in parser._actions]
+    rows = []
+    for flag in _COMMON_FLAGS:
+        counts = Counter(_row(action) for action in actions if flag in action.option_strings)
+        rows += [row for row, _ in counts.most_common(1)]
+    return rows
+
+
+def _arguments(parser: argparse.ArgumentParser, common_rows: list[str]) -> list[str]:
+    """Return the table of a command's arguments, with links in place of the settings flags and `common_rows`."""
     shared = [each for group in parser._action_groups if group.title == SETTINGS_GROUP for each in group._group_actions]
     has_session_argument = any(each.dest == "session" and not each.option_strings for each in parser._actions)
     rows = []
+    common_flags = []
     for action in parser._actions:
         if isinstance(action, argparse._HelpAction) or action in shared:
             continue
@@ -152,7 +173,12 @@ def _arguments(parser: argparse.ArgumentParser) -> list[str]:
             for heading, names in (getattr(parser, "groups", None) or {"one of": tuple(action.choices)}).items():
                 rows.append(f"| {action.metavar} | {heading}: {', '.join(f'`{name}`' for name in names)} |")
             continue
-        rows.append(_row(action))
+        if _row(action) in common_rows:
+            common_flags.append(f"`{_usage(action)}`")
+        else:
+            rows.append(_row(action))
+    if common_flags:
+        rows.append(f"| {', '.join(common_flags)} | see [common flags](#common-flags) |")
     if {each.dest for each in shared} >= set(SETTINGS_FLAGS):
         rows.append("| `--config FILE`, … | all [flags for settings](#flags-for-settings) |")
     elif shared:

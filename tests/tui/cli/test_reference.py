@@ -55,6 +55,14 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
     assert "`--fee-bps` or `--venue-fee-bps`" in sections["tradetui backtest"]
 
 
+def test_a_common_flag_is_described_once_and_named_under_its_commands():
+    text = reference()
+    sections = {section.partition("\n")[0]: section for section in text.split("\n## ")}
+    row = "| `--json FILE` | also write the result to this file as JSON |"
+    assert [title for title, section in sections.items() if row in section] == ["Common flags"]
+    assert "| `--json FILE` | see [common flags](#common-flags) |" in sections["tradetui bench against"]
+
+
 def test_no_empty_default_is_printed():
     assert "(default: ``)" not in reference()
 
