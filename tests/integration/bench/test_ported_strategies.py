@@ -1,7 +1,7 @@
 """Five common strategies end within 0.5 % of bt or backtesting.py, on real daily prices.
 
 Each is written once for each side, in that side's own idiom. Ours get only `whole_account` and the arguments for cash,
-costs, period and fill time. `pytest -s` prints the differences, which docs/internals/testing.md explains.
+costs, period and fill time. `pytest -s` prints the differences, which docs/internals/benchmarking.md explains.
 """
 
 from __future__ import annotations
