@@ -1,4 +1,8 @@
-"""Tells from a file's first rows whether a column named like a standard one, such as `code`, is the user's own."""
+"""Tells from a file's first rows whether a column named like a standard one, such as `code`, is the user's own.
+
+`adjusted` is the price only if it moves with the close. `code` is not the instrument if it holds a small number for
+each bar, and `vol` is not the volume if it holds only small fractions.
+"""
 
 from __future__ import annotations
 

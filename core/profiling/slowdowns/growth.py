@@ -2,6 +2,12 @@
 
 A series is float64[block, Sum]. Its blocks are joined into windows: first many, which show a recent step, and then few,
 which average out noise and rare heavy cycles.
+
+Periodic or noisy work has been as high before and has recovered, or its rise is small against its scatter. The machine
+may be the reason in three cases:
+- It is busy: the program's threads and children waited longer for a processor.
+- Its processor is slower: CPU time grew by at most `PROCESSOR_RATIO_MAX`, and no other computing stayed as fast.
+- It throttles with SIGSTOP: the process was seen suspended, and its CPU time did not grow.
 """
 
 from __future__ import annotations

@@ -1,4 +1,18 @@
-"""Starts and calls one strategy on a recording in which some instruments are listed after the first trading step."""
+"""Starts and calls one strategy on a recording in which some instruments are listed after the first trading step.
+
+How a strategy sees an instrument that is not listed yet depends on a trial with made-up markets:
+- If it gives the others the same signals either way, it sees the instrument as a row of NaN.
+- If it is influenced by the row, and treats all rows alike, it does not see the instrument: `market.symbols` grows at
+  each listing, with a warning.
+- If it needs fixed rows, it sees the instrument as a row of NaN, with a warning if that changes a signal.
+- If it gives no signal in the trial, it sees the instrument as a row of NaN, with a warning.
+- If it needs fixed rows, and NaN makes it fail, go flat or choose that row, it sees the instrument at its first price,
+  with a warning.
+- If it keeps state or has side effects, it sees the instrument at its first price, with a warning.
+
+A strategy is not tried if its own code writes to `self`, a shared variable or a file; effects inside other modules go
+unnoticed. If `start` fails on the NaN or stores it, a new instance is started with the first price, with a warning.
+"""
 
 from __future__ import annotations
 
