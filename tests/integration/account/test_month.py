@@ -217,7 +217,7 @@ async def trade_with_incidents(owner: Owner, bars: int, chance: random.Random) -
 @pytest.mark.parametrize(("step", "bar_s", "bars"), [("1h", 3_600, 720), ("1d", 86_400, 365)], ids=["month", "year"])
 @pytest.mark.ci_cases("year-0")
 def test_the_account_stays_right(tmp_path, monkeypatch, step, bar_s, bars, seed):
-    bars = sized(40, full=bars)
+    bars = sized(20, full=bars)
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     chance = random.Random(f"{step} {seed}")
     closes = {asset: random_closes(chance, bars + 100) for asset in KEPT}

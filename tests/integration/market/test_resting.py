@@ -99,6 +99,7 @@ async def replacement_s(swarm: VirtualSwarm, name: str, sign: str) -> float:
 
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
+@pytest.mark.ci_cases("baseline")
 def test_a_resting_swarm_does_little_and_trades_on_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str
 ) -> None:
@@ -129,6 +130,7 @@ def test_a_resting_swarm_does_little_and_trades_on_time(
 
 
 @pytest.mark.parametrize("mode", ["auto", "bft"])
+@pytest.mark.ci_cases("auto")
 def test_a_resting_leader_is_replaced_within_the_election_timeout(tmp_path: Path, mode: str) -> None:
     async def fail_over() -> float:
         async with resting_swarm(tmp_path, toggles=f"b,p,m={mode}") as swarm:

@@ -64,6 +64,7 @@ def assert_times_are_the_venues(swarm, delay_ms):
 
 
 @pytest.mark.parametrize(("keys", "delay_ms"), [("-c,-p", 20), ("-c,p", 100), ("c,-p", 300), ("c,p", 300)])
+@pytest.mark.ci_cases("-c,-p-20", "c,p-300")
 def test_no_order_expires_and_the_time_to_the_fill_is_the_venues(tmp_path, keys, delay_ms):
     swarm = trade(tmp_path, 5, toggles=f"optimised,{keys}", venue_latency_ms=delay_ms)
     cycles = list(swarm.client.cycles)
@@ -192,6 +193,7 @@ def test_lateness_adds_up_while_the_pace_cannot_be_kept(tmp_path):
 
 
 @pytest.mark.parametrize("protocol", ["binance", "fix"])
+@pytest.mark.ci_cases("binance")
 def test_the_gateway_connects_and_trades_with_the_longest_injected_latency(tmp_path, protocol):
     market = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path)}
     swarm = trade(tmp_path, 1, toggles="optimised", gateway_protocol=protocol, venue_latency_ms=10_000, **market)

@@ -23,6 +23,7 @@ from core.venue.process import Venue
 from tests.support.market.in_turn import flat_market
 from tests.support.paths import REPOSITORY
 from tests.support.processes.books import check_books
+from tests.support.tiers import sized
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
@@ -31,7 +32,7 @@ pytestmark = pytest.mark.virtual
 
 ONE_ROUND = "b,s,o,x,p,c"
 TWO_ROUNDS = "b,s,x,p,c"
-CYCLES = 60
+CYCLES = sized(35, full=60)
 WARM_UP_CYCLES = 20
 """The nodes relay their votes until they have measured their links."""
 RESIZES_EACH_BAR = """\
@@ -76,6 +77,7 @@ def orders_of(book: NodeBook) -> list[tuple[int, ...]]:
     ]
 
 
+@pytest.mark.quic
 def test_a_cycle_takes_three_message_delays_and_fills_sooner(tmp_path: Path) -> None:
     near, _ = trade(tmp_path / "near", toggles=ONE_ROUND, link="delay=20ms")
     far, _ = trade(tmp_path / "far", toggles=ONE_ROUND, link="delay=60ms")

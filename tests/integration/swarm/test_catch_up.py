@@ -17,6 +17,7 @@ from core.model.toggles import Consensus
 from core.report.verify import verify
 from core.runtime.session import Session
 from tests.support.processes.swarm import RunningSwarm, running, running_swarm
+from tests.support.tiers import sized
 from tests.support.virtual.plugin import real_case
 from tests.support.waiting import until
 
@@ -74,10 +75,12 @@ async def away(swarm: RunningSwarm, node: int, lose_disk: bool) -> None:
 
 
 @pytest.mark.parametrize("mode", ["raft", "bft", real_case("bft")])
+@pytest.mark.ci_cases("bft")
 def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_path: Path, mode: str) -> None:
     async def run() -> None:
         # It is started again when it is wanted, not by itself.
         flags = {"checkpoint_interval_entries": INTERVAL, "restart_delay_ms": 60_000, "durability": "strict"}
+        flags |= sized({"pace": "10/s", "pattern_count": 50}, full={})
         async with running_swarm(tmp_path, toggles=f"b,s,p,c,o,m={mode}", **flags) as swarm:
             await swarm.cycles(5)
             await until(lambda: swarm.client.ready, what="the supervisor accepts changes of the wanted nodes")
@@ -97,7 +100,7 @@ def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tm
 
     async def run() -> Session:
         console = Console(quiet=True)
-        flags = {"checkpoint_interval_entries": INTERVAL, "pace": "20/s"}
+        flags = {"checkpoint_interval_entries": INTERVAL, "pace": sized("8/s", full="20/s")}
         async with running_swarm(tmp_path, toggles="b,s,p,c,o,m=raft", **flags) as swarm:
             byzantine = replace(swarm.snapshot().toggles, consensus=Consensus.BFT)
             await until(lambda: status_of(swarm, 0).replica.first_index > INTERVAL, 60, "logs are cut")
@@ -109,7 +112,7 @@ def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tm
                 await swarm.told(f"node {new}: this node's state was restored from the snapshot")
                 await until(lambda node=new: votes(swarm, node), 60, "it votes")
                 await remove_node(swarm.session, old, console)
-                await swarm.cycles(10)
+                await swarm.cycles(sized(2, full=10))
             await swarm.told("accepts signatures of nodes 4, 5, 6, 7")
             assert status_of(swarm, 7).replica.voters == (4, 5, 6, 7)
             wrong = [event for event in swarm.events() if "refused orders" in event or "another state" in event]

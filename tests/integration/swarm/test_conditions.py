@@ -44,6 +44,7 @@ async def next_trading_cycle(swarm: RunningSwarm) -> CycleRecord:
 
 
 @pytest.mark.parametrize(("condition", "ms"), [(Condition.SLOW_EXCHANGE, VENUE_MS), (Condition.CONTINENTS, 2 * FAR_MS)])
+@pytest.mark.ci_cases("a slow exchange-20")
 def test_a_condition_survives_every_restart(tmp_path: Path, condition: Condition, ms: float) -> None:
     async def trade() -> None:
         async with virtual_swarm(tmp_path, toggles="b,s,m", pace="4/s", checkpoint_interval_entries=16) as swarm:
@@ -74,6 +75,8 @@ def test_a_condition_adds_to_the_settings_and_none_returns_to_them(tmp_path: Pat
 
 
 @pytest.mark.parametrize("condition", [Condition.CONTINENTS, Condition.LOSSY_LINK, Condition.SLOW_EXCHANGE])
+@pytest.mark.ci_cases("a lossy link")
+@pytest.mark.quic
 def test_the_baseline_keeps_its_leader_and_its_orders(tmp_path: Path, condition: Condition) -> None:
     async def trade() -> None:
         async with virtual_swarm(tmp_path, pace="2/s") as swarm:

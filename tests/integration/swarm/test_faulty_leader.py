@@ -35,6 +35,7 @@ def test_the_swarm_survives_many_seeds(scenario, tmp_path, monkeypatch):
 
 @pytest.mark.virtual
 @pytest.mark.parametrize("behaviour", [ForgesOpinions, ReservesInVain])
+@pytest.mark.ci_cases("ReservesInVain")
 def test_the_oracle_notices_a_gateway_that_ignores_opinions(behaviour, tmp_path, monkeypatch):
     monkeypatch.setattr("core.gateway.order_desk.veto_denials", lambda *arguments, **keywords: {})
     scenario = Scenario(seed=0, behaviour=behaviour, market=Market.LOCKSTEP, delay_ms=0)

@@ -81,6 +81,7 @@ async def kill_often(swarm: RunningSwarm, presses: int) -> list[int]:
 
 
 @pytest.mark.parametrize("toggles", ["optimised", "b,m=bft,p"])
+@pytest.mark.ci_cases("b,m=bft,p")
 def test_no_order_leaves_after_fifty_presses(tmp_path: Path, toggles: str) -> None:
     async def work() -> Session:
         async with running_swarm(tmp_path, toggles=toggles) as swarm:

@@ -106,6 +106,7 @@ def check_against_transport(found: Round, counted: Counted) -> None:
     assert path_ns == pytest.approx(found.length_ns, abs=LINK_MS * 1e6 / 2)
 
 
+@pytest.mark.quic
 def test_messages_and_delays_agree_with_the_transport_in_each_mode(tmp_path: Path, counted: Counted) -> None:
     def is_ordinary(found: Round) -> bool:
         return found.proposals == 20 and MessageKind.VOTE not in {each.kind for each in found.messages}

@@ -17,6 +17,7 @@ from core.runtime.session import Session, SessionError
 from core.state.signed_changes import CONSENSUS_OF
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.tiers import sized
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(400)]
@@ -66,7 +67,7 @@ def test_a_switch_outlives_its_leader_and_a_change_of_members_and_limits_are_obe
     tmp_path: Path,
 ) -> None:
     async def sitting() -> Session:
-        async with running_swarm(tmp_path, toggles="b,m=bft,p", pace="10/s") as swarm:
+        async with running_swarm(tmp_path, toggles="b,m=bft,p", pace=sized("4/s", full="10/s")) as swarm:
             await swarm.cycles(3)
             await switch_meanwhile(swarm)
             await narrow(swarm)

@@ -30,6 +30,7 @@ class Hold(Strategy):
 
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised", real_case("optimised")])
+@pytest.mark.ci_cases("optimised")
 def test_everybody_shows_the_same_equity_drawdown_and_counts(tmp_path: Path, toggles: str) -> None:
     strategy, data = tmp_path / "hold.py", tmp_path / "bump.csv"
     strategy.write_text(HOLD, encoding="utf-8")

@@ -158,6 +158,7 @@ async def swarm_orders(
 
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
+@pytest.mark.ci_cases("baseline")
 def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_path: Path, toggles: str) -> None:
     settings, steps = written(tmp_path, KINDS, has_gaps=True), 40 if toggles == "baseline" else 100
     expected = backtest_orders(settings, steps, has_stops=True)
@@ -170,6 +171,7 @@ def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_pa
 
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
+@pytest.mark.ci_cases("optimised")
 def test_a_rotation_by_weights_trades_like_the_backtest_through_a_change_of_leader(
     tmp_path: Path, toggles: str
 ) -> None:
@@ -191,7 +193,7 @@ def test_vetoes_that_follow_the_commit_leave_the_trades_of_a_vectorised_backtest
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.full  # The first test of this file trades all kinds together, with both settings.
+@pytest.mark.full  # The first test of this file trades all kinds together.
 def test_two_swarms_with_all_toggles_off_and_two_with_all_on_trade_like_the_backtest(tmp_path: Path, kind: str) -> None:
     settings, steps = written(tmp_path, (kind,)), 119
     expected = backtest_orders(settings, steps, has_stops=kind == "trailing")

@@ -33,12 +33,13 @@ from core.state.machine import SwarmState
 from core.strategy.explain.reasoning import Explainer
 from core.strategy.patterns.library import library_of
 from tests.support.paths import REPOSITORY
+from tests.support.tiers import sized
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 
-STEPS = 200
+STEPS = sized(50, full=200)
 EXAMPLE = REPOSITORY / "docs" / "examples" / "moving_averages.py"
 OUTCOMES = {
     "filled": Outcome.FILLED,

@@ -35,6 +35,7 @@ from tests.support.market.in_turn import EXCHANGE_FLAGS, ROUND_STEPS, STRATEGY, 
 from tests.support.processes.books import check_books
 from tests.support.processes.exchange import exchange_process
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.tiers import sized
 from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
@@ -142,7 +143,7 @@ async def kill_and_check(folder: Path, count: int, **settings: object) -> None:
     async with exchange_process(folder / "exchange", "--data", str(data), *EXCHANGE_FLAGS.split()) as exchange:
         settings |= {"data": str(data), "strategy": str(folder / "in_turn.py"), "lot_sizes": "1", "gateways": 2}
         settings |= {"venue_address": exchange.address, "venue_keys": str(exchange.keys_file)}
-        async with running_swarm(folder, toggles="optimised", pace="25/s", **settings) as swarm:
+        async with running_swarm(folder, toggles="optimised", pace=sized("5/s", full="25/s"), **settings) as swarm:
             watching = asyncio.create_task(kills.watch(swarm))
             try:
                 await kills.run(swarm, count)
@@ -168,6 +169,7 @@ def test_many_lost_gateways_double_no_order_and_lose_no_fill(tmp_path: Path) -> 
 
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("toggles", ["optimised", "m=raft"])
+@pytest.mark.ci_cases("optimised")
 def test_a_frozen_gateway_is_replaced_and_the_kill_switch_holds_across_a_takeover(tmp_path: Path, toggles: str) -> None:
     async def work() -> Session:
         async with running_swarm(tmp_path, gateways=2, toggles=toggles, pace="10/s", order_lifetime_s=3) as swarm:

@@ -25,6 +25,7 @@ from net.transport.link import CONTROL_STREAM, ROUND_STREAMS, Link, StreamKind
 from net.wire.codec import decode
 from net.wire.kinds import CodecKind
 from net.wire.layouts import rows_as_maps
+from tests.support.tiers import sized
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 
@@ -109,7 +110,7 @@ class Tap:
 
 @asynccontextmanager
 async def monitored_swarm(folder: Path, toggles: str) -> AsyncIterator[SwarmClient]:
-    async with virtual_swarm(folder, gateways=2, toggles=toggles) as swarm:
+    async with virtual_swarm(folder, gateways=2, toggles=toggles, **sized({"pace": "4/s"}, full={})) as swarm:
         yield swarm.client
 
 
@@ -123,6 +124,7 @@ def tap(monkeypatch: pytest.MonkeyPatch) -> Tap:
     return Tap(monkeypatch)
 
 
+@pytest.mark.quic
 def test_every_link_follows_s_x_and_z(tmp_path: Path, tap: Tap) -> None:
     # Each of the three differs from the other two in some setting, so none can stand in for another.
     settings = (

@@ -14,6 +14,7 @@ from tui.view import ViewBuilder
 pytestmark = [pytest.mark.slow, pytest.mark.virtual]
 
 
+@pytest.mark.quic
 def test_x_changes_the_streams_in_use_and_z_the_resumed_handshakes(tmp_path):
     async def trade():
         async with virtual_swarm(tmp_path, toggles="b,m", pace="4/s", pattern_count=50) as swarm:

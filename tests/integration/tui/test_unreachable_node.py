@@ -18,6 +18,7 @@ from core.runtime.endpoints import monitor_transport_settings
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import running_swarm
+from tests.support.tiers import sized
 from tests.support.tui.pilot import screen_text
 from tests.support.tui.terminal import Terminal
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
@@ -39,7 +40,7 @@ def test_the_limits_add_up_to_less_than_two_seconds() -> None:
 
 @pytest.mark.virtual
 def test_an_unreachable_node_and_its_return_are_shown_within_two_seconds(tmp_path: Path) -> None:
-    """Each node is frozen in turn, so one is the leader, and the freezes fall at different phases of the timers."""
+    """The full tier freezes each node in turn, so that the freezes fall at different phases of the timers."""
 
     async def freeze_and_resume(swarm: VirtualSwarm, app: MonitorApp, node: int) -> None:
         alert = f"node {node} is unreachable"
@@ -62,7 +63,7 @@ def test_an_unreachable_node_and_its_return_are_shown_within_two_seconds(tmp_pat
             app = new_app(swarm.client, clock_ns=time.time_ns)
             async with app.run_test(size=(120, 40)):
                 await until(lambda: "cycles/s" in screen_text(app), what="the monitor draws")
-                for node in range(4):
+                for node in sized([await swarm.leader()], full=range(4)):
                     await swarm.cycles(5 + node)
                     await freeze_and_resume(swarm, app, node)
 

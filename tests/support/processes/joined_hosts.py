@@ -23,6 +23,7 @@ from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded, VenueEvent
 from tests.support.market.in_turn import EXCHANGE_FLAGS, STRATEGY, SYMBOLS, flat_market
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
+from tests.support.tiers import sized
 from tests.support.waiting import until
 
 Run = Callable[..., tuple[int, str, str]]
@@ -100,7 +101,8 @@ async def trading_site(folder: Path) -> AsyncIterator[tuple[Processes, ExchangeP
     data, processes = flat_market(folder), Processes(folder)
     (folder / "in_turn.py").write_text(STRATEGY, encoding="utf-8")
     async with exchange_process(folder / "exchange", "--data", str(data), *EXCHANGE_FLAGS.split()) as exchange:
-        settings = {"data": str(data), "strategy": str(folder / "in_turn.py"), "lot_sizes": "1", "pace": "10/s"}
+        pace = sized("4/s", full="10/s")
+        settings = {"data": str(data), "strategy": str(folder / "in_turn.py"), "lot_sizes": "1", "pace": pace}
         try:
             yield processes, exchange, settings | {"venue_address": exchange.address}
         finally:
