@@ -33,7 +33,8 @@ FULL :=
 TESTS :=
 SEED = $(shell $(BIN)/python -c 'import random; print(random.randrange(1, 1_000_000))')
 stage = $(PYTHON) .ci/stage $(if $(FULL),,--budget $(BUDGET_$(1))) $(1)
-stage_tests = $(call stage,$(1)) $(BIN)/pytest -q --stage $(1) $(FULL) $(TESTS)
+# The command `tradetui` limits OpenBLAS in the same way. Its idle threads would spin in each process that tests start.
+stage_tests = OPENBLAS_NUM_THREADS=1 $(call stage,$(1)) $(BIN)/pytest -q --stage $(1) $(FULL) $(TESTS)
 ON_EVERY_CORE := -n logical --dist worksteal
 
 .PHONY: run installation bytecode test check check-full check-slow check-lint check-swarms check-pythons check-waiting \
@@ -73,7 +74,7 @@ foreground:
 
 # The output is printed at the end, so that it does not mix with that of the foreground.
 background:
-	@output=$$($(BIN)/python .ci/when-idle $(MAKE) --jobs=1 check-virtual check-lint check-computing 2>&1); \
+	@output=$$($(BIN)/python .ci/when-idle $(MAKE) --jobs=1 check-lint check-virtual check-computing 2>&1); \
 		status=$$?; printf '%s\n' "$$output"; exit $$status
 
 check-lint check-swarms check-pythons check-waiting check-virtual check-computing: $(TESTS_READY)

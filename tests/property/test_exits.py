@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from core.state.signed_changes import TradingState
 from core.strategy.decide import Combined
 from tests.support.state.desk import Desk
+from tests.support.tiers import sized
 
 pytestmark = pytest.mark.slow
 AMOUNTS = st.sampled_from([1, 50_000, 2_000_000, 10**9])
@@ -38,7 +39,7 @@ LOSING_REVERSAL = {
 
 
 @pytest.mark.parametrize("is_built_in", [False, True])
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sized(50, full=150), deadline=None)
 @example(**LOSING_REVERSAL)
 @given(
     sides=st.lists(st.sampled_from([-1, 1]), min_size=2, max_size=2),

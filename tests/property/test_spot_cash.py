@@ -10,13 +10,14 @@ from hypothesis import strategies as st
 from core.strategy.api import Market, Targets
 from tests.support.market.backtests import HISTORY, run, strategy_of
 from tests.support.market.spot import WHOLE_SPOT_ACCOUNT, write_market
+from tests.support.tiers import sized
 
 BARS = 70
 INSTRUMENTS = 4
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(
     seed=st.integers(0, 2**32),
     fill=st.sampled_from(["close", "next-open"]),

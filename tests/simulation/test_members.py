@@ -52,6 +52,7 @@ def voters_applied(cluster: Cluster, node: int) -> tuple[int, ...]:
 @pytest.mark.slow
 @pytest.mark.parametrize("fast_path", [False, True])
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.ci_cases("1-False", "1-True")
 def test_no_honest_leader_is_accused_over_whom_a_batch_was_made_for(seed: int, fast_path: bool) -> None:
     """Who heard of the change and of a batch behind it in one turn judged that batch by the members before."""
     cluster = cluster_of(Mode.BFT, seed, fast_path=fast_path)

@@ -85,7 +85,22 @@ def test_a_random_cluster_is_safe_and_recovers(name: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", KINDS)
+@pytest.mark.ci_cases(
+    "raft-3",
+    "raft-4",
+    "auto-4-liar",
+    "switch-4",
+    "members-4",
+    "reads-5",
+    "raft-3-replaced",
+    "bft-4-twins",
+    "bft-4-replaced",
+    "fast-4-liar",
+    "fast-4-censor",
+    "bft-5-liar",
+)
 def test_random_clusters_are_safe_and_recover(name: str) -> None:
+    """CI runs the kinds whose further seeds reach branches that no other test does."""
     kind, count, _ = KINDS[name]
     run_seeds(kind, 1, count - 1)
 

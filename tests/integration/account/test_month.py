@@ -216,6 +216,7 @@ async def trade_with_incidents(owner: Owner, bars: int, chance: random.Random) -
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.prove) for seed in range(1, 20))])
 @pytest.mark.parametrize(("step", "bar_s", "bars"), [("1h", 3_600, 720), ("1d", 86_400, 365)], ids=["month", "year"])
 @pytest.mark.ci_cases("year-0")
+@pytest.mark.events_max(110_000, "eight incidents, most of them with a reboot")
 def test_the_account_stays_right(tmp_path, monkeypatch, step, bar_s, bars, seed):
     bars = sized(20, full=bars)
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))

@@ -210,6 +210,7 @@ def test_a_rejected_sale_does_not_spend_the_cash_that_is_kept_aside(tmp_path: Pa
     asyncio.run(trade())
 
 
+@pytest.mark.events_max(80_000, "an order in doubt must expire")
 def test_a_purchase_that_waited_in_a_killed_gateway_is_made_once_at_the_next_bar(tmp_path: Path) -> None:
     async def trade() -> None:
         async with holding_bbb(tmp_path) as (account, swarm):

@@ -103,5 +103,6 @@ async def replace_everybody(folder: Path, toggles: str) -> None:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("toggles", ["optimised,m=bft", "optimised,m=raft"])
 @pytest.mark.ci_cases("optimised,m=bft")
+@pytest.mark.events_max(90_000, "seven members change in turn")
 def test_every_member_is_replaced_while_the_swarm_trades(tmp_path: Path, toggles: str) -> None:
     asyncio.run(replace_everybody(tmp_path, toggles))

@@ -100,6 +100,7 @@ async def replacement_s(swarm: VirtualSwarm, name: str, sign: str) -> float:
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
 @pytest.mark.ci_cases("baseline")
+@pytest.mark.events_max(50_000, "it measures a period of rest")
 def test_a_resting_swarm_does_little_and_trades_on_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str
 ) -> None:
@@ -139,6 +140,7 @@ def test_a_resting_leader_is_replaced_within_the_election_timeout(tmp_path: Path
     assert asyncio.run(fail_over()) < ELECTION_TIMEOUT_MAX_S + 0.05
 
 
+@pytest.mark.events_max(60_000, "the swarm must come to rest first")
 def test_a_standby_takes_over_as_fast_at_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def takeover_s(swarm: VirtualSwarm) -> float:
         active = next(each.name for each in swarm.snapshot().gateways if each.state == "active")

@@ -79,6 +79,7 @@ def test_no_order_expires_and_the_time_to_the_fill_is_the_venues(tmp_path, keys,
         assert waited_ms == 0
 
 
+@pytest.mark.events_max(70_000, "it compares swarms at a slow venue")
 def test_asynchronous_confirmation_overlaps_deciding_with_sending_without_delaying_fills(tmp_path):
     slow = {"venue_latency_ms": 30, "link": "delay=20ms"}
     off = list(trade(tmp_path / "off", 12, toggles="b,m=raft", **slow).client.cycles)
@@ -142,6 +143,7 @@ def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action, statemen
     assert summarise_fills(swarm.client.cycles).lost == 0, "an operator's decision is no delay"
 
 
+@pytest.mark.events_max(70_000, "a backlog must build up at a slow venue")
 def test_on_a_live_market_exits_overtake_entries_and_further_entries_are_held(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     # Only the last instrument is ever sold. The others want more at every bar, and need three bars to get it.
@@ -194,6 +196,7 @@ def test_lateness_adds_up_while_the_pace_cannot_be_kept(tmp_path):
 
 @pytest.mark.parametrize("protocol", ["binance", "fix"])
 @pytest.mark.ci_cases("binance")
+@pytest.mark.events_max(150_000, "each response takes 10 s")
 def test_the_gateway_connects_and_trades_with_the_longest_injected_latency(tmp_path, protocol):
     market = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path)}
     swarm = trade(tmp_path, 1, toggles="optimised", gateway_protocol=protocol, venue_latency_ms=10_000, **market)

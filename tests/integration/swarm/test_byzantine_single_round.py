@@ -78,6 +78,7 @@ def orders_of(book: NodeBook) -> list[tuple[int, ...]]:
 
 
 @pytest.mark.quic
+@pytest.mark.events_max(90_000, "it compares three swarms")
 def test_a_cycle_takes_three_message_delays_and_fills_sooner(tmp_path: Path) -> None:
     near, _ = trade(tmp_path / "near", toggles=ONE_ROUND, link="delay=20ms")
     far, _ = trade(tmp_path / "far", toggles=ONE_ROUND, link="delay=60ms")

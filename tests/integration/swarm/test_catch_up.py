@@ -76,6 +76,7 @@ async def away(swarm: RunningSwarm, node: int, lose_disk: bool) -> None:
 
 @pytest.mark.parametrize("mode", ["raft", "bft", real_case("bft")])
 @pytest.mark.ci_cases("bft")
+@pytest.mark.events_max(80_000, "the log must be cut twice")
 def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_path: Path, mode: str) -> None:
     async def run() -> None:
         # It is started again when it is wanted, not by itself.
@@ -95,6 +96,7 @@ def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_
     asyncio.run(run())
 
 
+@pytest.mark.events_max(90_000, "four nodes catch up in turn")
 def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tmp_path: Path) -> None:
     """Two in each mode. In the end a node joins that knows none of the members, of a log whose beginning is gone."""
 

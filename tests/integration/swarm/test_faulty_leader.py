@@ -22,6 +22,7 @@ SOAK_SEEDS = 200
 
 @pytest.mark.virtual
 @pytest.mark.parametrize("scenario", [Scenario.of(seed) for seed in range(len(BEHAVIOURS))], ids=str)
+@pytest.mark.events_max(70_000, "some behaviours end only at a deadline")
 def test_the_swarm_survives_each_behaviour(scenario, tmp_path, monkeypatch):
     run_scenario(scenario, tmp_path, monkeypatch)
 

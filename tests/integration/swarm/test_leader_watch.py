@@ -181,6 +181,7 @@ def test_a_leader_cannot_drop_a_flatten(tmp_path: Path, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("obstacle", ["no price", "no fill"])
+@pytest.mark.events_max(70_000, "it must outlast the leader's deadlines")
 def test_an_exit_that_cannot_succeed_deposes_nobody(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, obstacle: str
 ) -> None:
@@ -199,6 +200,7 @@ def test_an_exit_that_cannot_succeed_deposes_nobody(
     asyncio.run(trade())
 
 
+@pytest.mark.events_max(180_000, "four outages must each outlast the leader's deadlines")
 def test_outages_and_pauses_depose_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object) -> None:
         raise sqlite3.OperationalError("database or disk is full")
@@ -221,6 +223,7 @@ def test_outages_and_pauses_depose_nobody(tmp_path: Path, monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("toggles", ["b,o,m=bft", "b,o,c,m=bft"])
 @pytest.mark.ci_cases("b,o,c,m=bft")
+@pytest.mark.events_max(110_000, "it must outlast the leader's deadlines")
 def test_a_slow_venue_deposes_nobody(tmp_path: Path, toggles: str) -> None:
     async def trade() -> None:
         async with virtual_swarm(tmp_path, venue_latency_ms=3_000, **RECORDING | {"toggles": toggles}) as swarm:
@@ -243,6 +246,7 @@ def test_one_follower_cannot_replace_the_leader(tmp_path: Path, monkeypatch: pyt
     asyncio.run(trade())
 
 
+@pytest.mark.events_max(70_000, "it must outlast the leader's deadlines")
 def test_slow_pattern_matching_deposes_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     match_patterns = Trader.match_patterns
 

@@ -50,6 +50,7 @@ async def reaches(swarm: VirtualSwarm, state: TradingState) -> None:
     await until(lambda: swarm.snapshot().trading == state, what=f"trading is {state}")
 
 
+@pytest.mark.events_max(80_000, "two swarms run at once")
 def test_bare_commands_name_the_other_swarm_and_kill_all_halts_it(tmp_path):
     async def trade():
         async with (

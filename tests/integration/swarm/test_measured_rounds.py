@@ -107,6 +107,7 @@ def check_against_transport(found: Round, counted: Counted) -> None:
 
 
 @pytest.mark.quic
+@pytest.mark.events_max(70_000, "it samples rounds in each mode")
 def test_messages_and_delays_agree_with_the_transport_in_each_mode(tmp_path: Path, counted: Counted) -> None:
     def is_ordinary(found: Round) -> bool:
         return found.proposals == 20 and MessageKind.VOTE not in {each.kind for each in found.messages}

@@ -63,6 +63,7 @@ async def narrowed(swarm: RunningSwarm, order_notional_max: float) -> None:
     await until(lambda: shown().limits["order_notional_max"] == order_notional_max, 60, "the monitor shows it")
 
 
+@pytest.mark.events_max(70_000, "the leader, the members and the mode change")
 def test_a_switch_outlives_its_leader_and_a_change_of_members_and_limits_are_obeyed_in_both_modes(
     tmp_path: Path,
 ) -> None:

@@ -17,7 +17,6 @@ from core.runtime.session import Session, running_sessions
 from tests.support.market.recordings import closes
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm
-from tests.support.tiers import sized
 from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import block_until, until
 
@@ -26,13 +25,13 @@ pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 
 @pytest.mark.virtual
 @ALSO_REAL
+@pytest.mark.events_max(90_000, "each key is pressed there and back")
 def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: Path) -> None:
     """All eleven keys in a row and back; each following record runs under what was pressed, its decisions whole."""
 
     async def press_all() -> Session:
         # Few patterns: some cycles match them in plain Python.
-        pace = sized({"pace": "4/s"}, full={})
-        async with running_swarm(tmp_path, toggles="optimised", pattern_count=50, **pace) as swarm:
+        async with running_swarm(tmp_path, toggles="optimised", pattern_count=50) as swarm:
             await hears_of_an_order_and_of_each_process(swarm)
             toggles = swarm.snapshot().toggles
             for key in [*FIELD_OF_KEY, "0", "9", *BACK, "9"]:

@@ -13,6 +13,7 @@ from tests.support.processes.swarm import running_swarm
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 
 
+@pytest.mark.events_max(90_000, "it runs the whole tour")
 def test_each_step_shows_in_the_counts_and_the_swarm_outlives_its_leader(tmp_path):
     async def session():
         async with running_swarm(tmp_path, toggles="p", pattern_count=50) as swarm:

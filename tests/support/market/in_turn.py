@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from datetime import date, timedelta
+from functools import cache
 from pathlib import Path
 
 SYMBOLS = [f"S{k:02}" for k in range(40)]
@@ -24,10 +25,15 @@ EXCHANGE_FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 10ms 
 
 def flat_market(folder: Path) -> Path:
     """Write prices that hardly move, so that orders fill although the exchange does not follow the swarm's step."""
+    (folder / "flat.csv").write_text(_flat_prices(), encoding="utf-8")
+    return folder / "flat.csv"
+
+
+@cache
+def _flat_prices() -> str:
     source = random.Random(1)
     rows = [",".join(["date", *SYMBOLS])]
     for day in range(3_000):
         closes = (f"{100 + source.randint(-1, 1) / 100:.2f}" for _ in SYMBOLS)
         rows.append(",".join([str(date(2000, 1, 1) + timedelta(day)), *closes]))
-    (folder / "flat.csv").write_text("\n".join(rows) + "\n", encoding="utf-8")
-    return folder / "flat.csv"
+    return "\n".join(rows) + "\n"

@@ -11,6 +11,7 @@ from core.analysis.verdict.means import fill_timing, stage_timing
 from core.model.order_times import OrderTimes
 from tests.support.recorded import loads
 from tests.support.recorded.noise import recorded_ms
+from tests.support.tiers import sized
 from tests.support.tui.fixtures import FakeSession
 
 TEMPLATE = FakeSession(cycles=1).cycles[0]
@@ -28,7 +29,7 @@ def trading(start, count, wait_ms, every=1):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("load", [*loads.BUSY_PROCESSES, loads.SLOWED_HOST])
+@pytest.mark.parametrize("load", sized(["changing"], full=[*loads.BUSY_PROCESSES, loads.SLOWED_HOST]))
 @pytest.mark.parametrize("row", loads.ROWS)
 def test_the_intervals_of_a_key_without_effect_contain_one_at_every_moment(load, row):
     cycles = loads.recorded_cycles(load)
