@@ -10,7 +10,7 @@ import pytest
 
 from core.gateway.in_force import GatewayMembers, LimitsGate, TradingGate
 from core.state.limits import limits_for_equity
-from core.state.signed_changes import TradingState, sign_limits, sign_trading
+from core.state.signed_changes import TradingState, sign_flatten, sign_limits, sign_trading
 from net.consensus.epoch import first_epoch, next_epoch, sign_change
 from net.consensus.membership import Member, Membership, MembershipError, all_voters, encode_membership
 from net.consensus.replica.warrant import Warrants, warrant_for
@@ -119,3 +119,11 @@ def test_a_file_of_an_earlier_release_is_read_without_a_checksum(tmp_path: Path)
     (tmp_path / "members").write_bytes(msgpack.packb((encode_membership(FIVE), [(2, int(Mode.RAFT))])))
     members = GatewayMembers(FIRST, Mode.BFT, tmp_path / "members")
     assert (members.membership, members.modes, members.rules) == (FIVE, {2: Mode.RAFT}, {2: 1})
+
+
+def test_an_agreed_flatten_replaces_an_uncommitted_change_to_reducing(tmp_path: Path) -> None:
+    sign = signer(OPERATOR_KEY)
+    gate = TradingGate(AUTHORITIES, 100, tmp_path / "trading")
+    assert gate.hear(sign_trading(TradingState.REDUCING, 1, OPERATOR, "reduce", sign))
+    gate.agreed(sign_flatten((0,), "flatten", 2, OPERATOR, sign))
+    assert (gate.state, gate.reason, gate.uncommitted) == (TradingState.REDUCING, "flatten", None)

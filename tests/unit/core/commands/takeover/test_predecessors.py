@@ -11,6 +11,7 @@ from rich.console import Console
 from core.commands.research.sweep import _warn_of_outside_venue
 from core.commands.takeover import predecessors
 from core.commands.takeover.books import Restriction
+from core.commands.takeover.new_session import warn_of_positions
 from core.commands.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
 from core.launch.start import new_session
 from core.launch.sweep_run import SweepSpec
@@ -114,3 +115,16 @@ def test_a_session_that_takes_nothing_over_says_so(settings, tmp_path, changes):
 def test_a_sweep_at_an_outside_venue_warns(address, capsys):
     _warn_of_outside_venue(SweepSpec((), {"venue_address": address}, cycles=60, replicates=1, seed=1), Console())
     assert ("takes nothing over" in "".join(capsys.readouterr())) == bool(address)
+
+
+def test_a_swarm_on_several_hosts_warns_only_if_there_are_earlier_sessions(settings, tmp_path, monkeypatch):
+    monkeypatch.setattr("core.commands.takeover.new_session.view_exchange", mock.MagicMock())
+    monkeypatch.setattr(predecessors, "read_books", mock.Mock(side_effect=OSError("unreadable log")))
+    said = []
+    warn_of_positions(settings, mock.sentinel.traded, said.append)
+    assert not said
+    session = earlier(settings, tmp_path / "a")
+    warn_of_positions(settings, session.instruments(), said.append)
+    notice, warning = said
+    assert "takes over no positions, halt or loss" in notice
+    assert f"session {session.directory} left open" in warning

@@ -245,3 +245,12 @@ def test_only_the_gateway_process_is_given_the_keys(monkeypatch: pytest.MonkeyPa
     for name in ("node-0", "venue", "recorder"):
         assert "very-secret" not in environment_of(name).values()
     assert os.environ["TRADETUI_VENUE_API_SECRET"] == "very-secret"
+
+
+def test_the_address_is_read_from_the_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("builtins.input", lambda question: FAR)
+    confirm_live(settings(FAR), live=True)
+    monkeypatch.setattr("builtins.input", lambda question: "yes")
+    with pytest.raises(ConfigError, match="so nothing was started"):
+        confirm_live(settings(FAR), live=True)

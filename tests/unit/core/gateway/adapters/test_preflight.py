@@ -168,3 +168,17 @@ def test_a_missing_symbol_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         given = settings_at(exchange, tmp_path, monkeypatch)
         with pytest.raises(ConfigError, match="it does not trade S1"):
             take_from_exchange(given, check_data(given), print)
+
+
+@pytest.mark.parametrize(("account_type", "kind"), [("SPOT", "spot"), ("MARGIN", "margin")])
+def test_the_view_reports_the_account_type(tmp_path, monkeypatch, account_type, kind):
+    exchange = ScriptedExchange()
+    exchange.balances["S0"] = "0"
+    exchange.methods["account.status"] = lambda asked: {"accountType": account_type, "balances": []}
+
+    async def view():
+        async with ExchangeLook(settings_at(exchange, tmp_path, monkeypatch), ["S0"]) as look:
+            return await look.view()
+
+    with served(exchange):
+        assert asyncio.run(view()).kind == kind

@@ -54,3 +54,15 @@ def test_the_queue_widens_only_as_far_as_needed_and_allowed():
     assert outbox.widen(lambda order: 100, 100.0, 3) == 3
     outbox.answered("a")
     assert outbox.in_flight == 3
+
+
+def test_widening_keeps_a_barrier_and_applies_on_both_sides():
+    queue = Queue("a b c")
+    queue.outbox.then(lambda: queue.sent.append("step"), lambda: None)
+    queue.put("d e")
+    assert queue.outbox.widen(lambda order: 100, 100.0, 2) == 2
+    queue.outbox.answered("a")
+    assert queue.sent == ["a", "b", "c", "step"]
+    queue.outbox.answered("b")
+    queue.outbox.answered("c")
+    assert queue.sent == ["a", "b", "c", "step", "d", "e"]

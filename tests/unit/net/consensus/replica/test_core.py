@@ -23,6 +23,7 @@ from net.messages import (
     AppendEntries,
     Certificate,
     CertificateNotice,
+    Committed,
     CommittedEntries,
     ConsensusMessage,
     Entry,
@@ -46,6 +47,7 @@ from net.storage.records import (
     encode_record,
     encode_witness,
 )
+from net.timers import REST_BEAT_S, REST_TICK_S
 
 
 def replica(node: int = 0, n: int = 4, mode: Mode = Mode.RAFT, records: list[bytes] | None = None) -> Replica:
@@ -499,3 +501,36 @@ def test_every_record_of_a_byzantine_run_decodes() -> None:
     assert kinds == {"IncarnationRecord", "ViewRecord", "BlockRecord", "VoteRecord", "CertificateRecord"}
     effects = replica(2, mode=Mode.BFT).start(0.0)
     assert [effect for effect in effects if isinstance(effect, Persist)] == []
+
+
+def test_a_witness_settles_only_one_request_for_a_repeated_payload() -> None:
+    queue = AutoQueue(bytes(32), Verifier(roster_of(4)), ConsensusSettings())
+    content = (EntryKind.DATA, b"critical")
+    queue.add([content, content])
+    assert queue.unrequested(lambda kind, payload: True) == [content, content]
+    queue.add_witnesses([Committed(1, Entry(1, 4, *content), witness_for(b"critical"))])
+    assert queue.unrequested(lambda kind, payload: True) == []
+    queue.add([content])
+    assert queue.unrequested(lambda kind, payload: True) == [content]
+
+
+@pytest.mark.parametrize("mode", [Mode.RAFT, Mode.BFT])
+def test_no_follower_claims_to_lead(mode: Mode) -> None:
+    cluster = run_cluster(mode, [b"one"])
+    replicas = [cluster.nodes[node].replica for node in range(4)]
+    assert [each.log.node for each in replicas if each is not None and each.is_leader] == [cluster.leader]
+
+
+def test_by_default_no_payload_needs_a_witness() -> None:
+    assert not replica(mode=Mode.AUTO).log.needs_witness(EntryKind.DATA, b"critical")
+
+
+@pytest.mark.parametrize(("node", "due_s"), [(0, REST_BEAT_S), (1, REST_TICK_S)])
+def test_a_resting_raft_follower_beats_sooner_if_it_leads_the_view(node: int, due_s: float) -> None:
+    settings = ConsensusSettings(election_timeout_min_s=0.7, election_timeout_max_s=60.0)  # No election is due first.
+    follower = Replica(node, roster_of(4), signer(node), Random(node), mode=Mode.AUTO, leader_hint=0, settings=settings)
+    follower.start(0.0)
+    follower.step(2, AppendEntries(1, 5, 2, 0, 0, 0, 0, ()), 0.01)
+    follower.tick(0.01)
+    assert (follower.leader, follower.log.byzantine.leader) == (2, 0)
+    assert follower.next_deadline_at_rest() == pytest.approx(due_s)

@@ -1,0 +1,42 @@
+"""A stopped session's final books combine its log and its journal."""
+
+from unittest import mock
+
+import pytest
+
+from core.commands.takeover.books import FinalBooks
+from core.model.orders import TRANSFER
+from core.report.orders.sources import Report
+from core.runtime.session import create_session
+from core.runtime.session.market import market_data
+from core.runtime.settings import Settings
+from core.state.snapshot import session_genesis
+
+
+@pytest.mark.parametrize("is_logged", [False, True])
+def test_a_deposit_is_booked_once(tmp_path, is_logged):
+    settings = Settings()
+    session = create_session(settings, tmp_path / "session")
+    state = session_genesis(session, settings, market_data(session, settings).spec)
+    cash_before = state.portfolio.cash
+    if is_logged:
+        state.portfolio.transfer(0, lots=7, cash=500, price=100)
+        state.last_report = 1
+    deposit = Report(
+        sequence=1,
+        name=TRANSFER,
+        state="",
+        trade_id=0,
+        lots=0,
+        price_ticks=7,  # A transfer stores its lots here, and its cash as a negative fee.
+        fee_quanta=-500,
+        instrument=0,
+        side=1,
+        source=0,
+        terms=None,
+    )
+    sources = mock.Mock(longest=mock.Mock(state=state), current=None, books=[], reports=lambda: [deposit])
+    books = FinalBooks(session, sources)
+    (position,) = books.positions().values()
+    assert position.amount == 7 * books.scale.lots[0].step
+    assert books.cash == (cash_before + 500) * books.scale.quantum.step
