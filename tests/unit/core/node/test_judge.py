@@ -78,3 +78,19 @@ def test_a_live_request_is_judged_only_if_the_bars_arrive(own: object) -> None:
     node = Follower(prices=Mock(is_live=True, own_bars=AsyncMock(return_value=own)))
     asyncio.run(node.receive(request(0)))
     assert node.opinions.deliver.called is (own is not None)
+
+
+def test_a_request_is_dropped_if_its_entry_does_not_arrive_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.node.judge.ASK_AGAIN_S", 0.001)
+    node = Follower(has_strategy=True)
+    asyncio.run(node.receive(request(0, after_index=3)))
+    node.trader.foresee.assert_not_called()
+    node.opinions.deliver.assert_not_called()
+
+
+def test_a_request_without_bars_is_judged_on_a_recording() -> None:
+    node = Follower(has_strategy=True)
+    without_bars = Application(Channel.OPINION, OpinionKind.REQUEST, 1, 0, 0, b"", bytes(8))
+    asyncio.run(node.receive(without_bars))
+    node.trader.foresee.assert_awaited_once_with(0)
+    node.opinions.deliver.assert_called_once_with(2, without_bars, None)

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from dataclasses import fields
 from itertools import permutations
 from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from core.model.messages import Claim, Control
 from core.model.toggles import BASELINE
-from core.node.operators import FREE_TO_READ, ControlClaims, LoopProfiler
+from core.node.operators import FREE_TO_READ, ControlClaims, LoopProfiler, OperatorCommands
 from net.identity import Identity, Roster, RosterEntry
 
 OBSERVER = 300
@@ -144,3 +147,31 @@ def test_a_monitor_of_an_earlier_release_still_gets_rendered_files() -> None:
     state = SimpleNamespace(cycles_done=9, decisions_committed=0, toggles=BASELINE)
     reply = asyncio.run(LoopProfiler(0, state, print).take(0.01))
     assert reply["files"].keys() >= {"profile.html", "profile.txt", "profile.folded"}
+
+
+def execute(kind: Control, values: dict[str, Any], **parts: Any) -> object:
+    """Return the text with which node 0, built from `parts`, responds to an operator's request."""
+    absent: dict[str, Any] = dict.fromkeys(field.name for field in fields(OperatorCommands))
+    commands = OperatorCommands(**absent | {"node": 0, "claims": claims()} | parts)
+    return asyncio.run(commands._obey(200, kind, values))["text"]
+
+
+@pytest.mark.parametrize(("requested", "limit"), [(20, 20), (5, 10)])
+def test_the_cycle_limit_can_only_be_raised(requested: int, limit: int) -> None:
+    leader = Mock(cycles_max=10)
+    assert execute(Control.CYCLES, {"cycles": requested}, leader=leader) == f"node 0 stops trading after {limit} cycles"
+    assert leader.cycles_max == limit
+    leader.wake.assert_called_once()
+
+
+def test_an_unlimited_run_gets_no_cycle_limit() -> None:
+    leader = Mock(cycles_max=0)
+    execute(Control.CYCLES, {"cycles": 20}, leader=leader)
+    assert leader.cycles_max == 0
+
+
+@pytest.mark.parametrize(("is_on", "verb"), [(True, "times"), (False, "no longer times")])
+def test_an_operator_switches_the_span_timers(is_on: bool, verb: str) -> None:
+    tracer = SimpleNamespace(timing=not is_on)
+    assert execute(Control.TIMERS, {"on": is_on}, tracer=tracer) == f"node 0 {verb} its spans"
+    assert tracer.timing is is_on

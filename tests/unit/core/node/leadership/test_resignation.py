@@ -17,6 +17,7 @@ from core.state.signed_changes import TradingState
 from net.messages import Mode
 from net.simulation.cluster import Cluster
 from tests.support.state.machine import make_state, proposals
+from tests.support.state.trading import press
 
 VOTERS = (0, 1, 2, 3)
 
@@ -152,3 +153,12 @@ def test_only_denied_exits_raise_an_alert_while_reducing(held: int, is_alert: bo
     for now in range(10):
         policy.applied(cycle(now, 0, Veto.MEMORY), now)
     assert bool(policy.denied_cycles) == is_alert
+
+
+@pytest.mark.parametrize("problem", ["", "superseded"])
+def test_a_trading_change_resets_the_denied_cycles_unless_it_is_refused(problem: str) -> None:
+    policy = ResignationPolicy(1)
+    for step in range(4):
+        policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
+    policy.applied(sum_of([(b"", Applied(press(TradingState.ACTIVE, 1), problem=problem))]), 4)
+    assert bool(policy.denied_cycles) == bool(problem)
