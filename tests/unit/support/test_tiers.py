@@ -38,12 +38,15 @@ def case_with(*markers):
     )
 
 
-def test_every_test_that_ci_names_exists_and_is_collected_by_its_stage(pytestconfig):
+def test_every_test_that_ci_names_exists_and_is_collected_by_its_stage(pytestconfig, monkeypatch):
     if COLLECTED not in pytestconfig.stash or pytestconfig.args_source is pytest.Config.ArgsSource.ARGS:
         pytest.skip("only `make test` collects every test")
     every_test = pytestconfig.stash[COLLECTED]
     assert unknown_names(every_test) == []
     for test in filter(is_in_short_tier, every_test):
+        assert may_hold(test.nodeid.partition("::")[0], stage_of(test)), test.nodeid
+    monkeypatch.setenv(FULL_VARIABLE, "1")
+    for test in every_test:
         assert may_hold(test.nodeid.partition("::")[0], stage_of(test)), test.nodeid
 
 
