@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
 import sys
@@ -55,7 +56,9 @@ asyncio.run(work())
 def test_forked_processes_live_and_end_as_others_do(tmp_path: Path) -> None:
     log = tmp_path / "log"
     command = [sys.executable, "-c", SUPERVISOR, str(log)]
-    ended = subprocess.run(command, capture_output=True, text=True, encoding="utf-8", timeout=60)
+    # Without a buffer, each line would be written in pieces, and the children's pieces could mix.
+    buffered = os.environ | {"PYTHONUNBUFFERED": ""}
+    ended = subprocess.run(command, capture_output=True, text=True, encoding="utf-8", timeout=60, env=buffered)
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "refused\n", "")
     said = log.read_text(encoding="utf-8")
     assert {"log of one", "log of killed", "log of fails", "ValueError"} <= set(said.splitlines())
