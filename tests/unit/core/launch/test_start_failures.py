@@ -21,6 +21,7 @@ from core.runtime.module_command import module_command
 from core.runtime.session import Session, SessionError, create_session, running_sessions
 from core.runtime.settings import ConfigError, load_settings, read_settings
 from core.runtime.settings.editing import write_changes
+from tests.released.ports import free_port
 
 TEXT = 'data = "données.csv"\nnodes = 5\n'
 
@@ -100,7 +101,8 @@ def test_a_port_that_another_program_has_is_named_before_anything_starts(
 ) -> None:
     monkeypatch.setattr("core.launch.start.LET_GO_S", 0.0)
     with socket.socket(socket.AF_INET, kind) as held:
-        held.bind(("127.0.0.1", 0))
+        # The nodes' other HTTP ports must be free, which the neighbours of an ephemeral port need not be.
+        held.bind(("127.0.0.1", free_port(4) + 2 if kind is socket.SOCK_STREAM else 0))
         port = held.getsockname()[1]
         if kind is socket.SOCK_STREAM:
             held.listen()
