@@ -18,15 +18,15 @@ SCRATCH := .compare
 SIDE_BY_SIDE := -n 2 --dist loadgroup
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
-# Each stage's share of CI, in minutes of CPU time. On two cores, 25 minutes allow about 46 of them.
-BUDGET_installation := 2
-BUDGET_lint := 2
-BUDGET_quick := 4
+# Each stage's share of CI, in minutes of CPU time. On two cores, 30 minutes allow about 56 of them.
+BUDGET_installation := 2.2
+BUDGET_lint := 1.6
+BUDGET_quick := 3.4
 BUDGET_swarms := 6
-BUDGET_pythons := 3
-BUDGET_waiting := 12
-BUDGET_virtual := 12
-BUDGET_computing := 5
+BUDGET_pythons := 4
+BUDGET_waiting := 18
+BUDGET_virtual := 15
+BUDGET_computing := 5.8
 
 # `check-full` sets FULL, and TESTS may name folders or files. tests/support/tiers/ assigns the tests to the stages.
 FULL :=
