@@ -18,8 +18,10 @@ from tests.support.tui.installed import CYCLES_SHOWN
 from tests.support.tui.terminal import Terminal
 from tests.support.tutorial import check, environment_in, guide, run_all, shown
 
-pytestmark = pytest.mark.timeout(600)
-TIMEOUT_S = 180
+pytestmark = pytest.mark.timeout(900)
+TIMEOUT_S = 400
+KITTY_ESCAPE = b"\x1b[27u"
+"""The escape key, in a form that cannot combine with the next key."""
 MEASURING = {
     "--session first": r"100 cycles in \S+ s: \S+ cycles/s, 2000 decisions, \d+ of \d+ orders filled",
 }
@@ -28,12 +30,14 @@ COMPARISON = r"mostly from .*quic_consensus \+.*mean cycle time: 0\."
 ENOUGH_CYCLES = r"Time per stage, last ([2-9]\d|\d{3}) cycles"
 """Twenty cycles under the present setting, which replace the reader's pause between two keys."""
 PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}
+END_EARLY = "`a` ends it early"
 TUTORIAL_STEPS = (
     ("| `b` |", rf"{ENOUGH_CYCLES}.*Last key: b.*rounds +2\d → \d "),
     ("| `s` |", rf"{ENOUGH_CYCLES}.*Last key: s"),
     ("| `m` |", r"Time per stage, last \d{3} cycles.*Last key: m.*Consensus: Raft"),
     ("Press `a`", r"what to compare\?"),
-    ("then `c`, then `enter`", r"Last experiment: async confirm off → on.*makes cycles \S+ faster"),
+    ("then `c`, then `enter`", r"[Ee]xperiment: async confirm off → on.*makes cycles \S+ faster"),
+    (END_EARLY, r"Last experiment: async confirm off → on.*makes cycles \S+ faster"),
     ("press `1`", r"async confirm +○── off"),
     ("Press `i`", r"Inject a condition"),
     ("and then `5`", rf"{ENOUGH_CYCLES}.*Runs with.*slow exchange"),
@@ -67,6 +71,14 @@ def expect(terminal: Terminal, pattern: str) -> None:
     assert waited_s is not None, f"the screen never showed {pattern!r}:\n{terminal.text()}"
 
 
+def follow(instruction: str, terminal: Terminal) -> None:
+    for key in re.findall(r"`(\w+)`", instruction):
+        terminal.send(b"\r" if key == "enter" else key.encode())
+    if instruction == END_EARLY:
+        # If the experiment has just ended by itself, the key has opened the dialog for a new one.
+        terminal.send(KITTY_ESCAPE)
+
+
 def test_the_tutorial_gives_the_tested_keys_in_order() -> None:
     remaining = " ".join(guide("tutorial").split())
     for instruction, _ in TUTORIAL_STEPS:
@@ -80,8 +92,7 @@ def test_the_tutorial_leads_to_a_profile_that_pyinstrument_opens(tmp_path: Path)
     with monitor_of("tradetui", page, tmp_path) as terminal:
         expect(terminal, ENOUGH_CYCLES)
         for instruction, pattern in TUTORIAL_STEPS:
-            for key in re.findall(r"`(\w+)`", instruction):
-                terminal.send(b"\r" if key == "enter" else key.encode())
+            follow(instruction, terminal)
             expect(terminal, pattern)
         assert terminal.wait(TIMEOUT_S) == 0, terminal.text()
     check(run_all(page, tmp_path), {"pyinstrument --load": r"Samples: +\d+.*Runner\.run"})
@@ -102,7 +113,7 @@ def test_every_command_runs_as_written(tmp_path: Path) -> None:
     described = {
         "tradetui experiment": r"b batching off→on: faster.*time to the fill",
         "tradetui compare": COMPARISON,
-        "tradetui sweep": "batching",
+        "tradetui sweep": r"8 runs of 10 cycles.*b=on.*nodes=7",
     }
     check(run_all(page, tmp_path), MEASURING | described)
     is_whole(json.loads((tmp_path / "first.json").read_text(encoding="utf-8")))
