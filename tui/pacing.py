@@ -20,6 +20,7 @@ REST_MAX_S: Final = 6.0
 STARVED_S: Final = 1.5
 REQUEST_GAP_S: Final = 0.04
 """The shortest pause before a requested frame. It merges the repeats of a held key."""
+OUTPUT_CHECK_S: Final = 0.02
 HELD_PRESSES: Final = 5
 STALE_S: Final = 0.2
 _MOVES: Final = frozenset(("left", "right", "up", "down", "pageup", "pagedown", "shift+left", "shift+right"))
@@ -43,12 +44,18 @@ class HeldKey:
 
 
 class FramePacer:
-    """Draws a frame every `interval_s` and on request. Draws less often while the monitor is short of CPU time."""
+    """Draws a frame every `interval_s` and on request. Draws less often while CPU time is short or the link is slow."""
 
-    def __init__(self, interval_s: float, draw: Callable[[bool], None]) -> None:
-        """`draw` is called with True for a requested frame, and False for a periodic one."""
+    def __init__(
+        self, interval_s: float, draw: Callable[[bool], None], *, is_behind: Callable[[], bool] = lambda: False
+    ) -> None:
+        """`draw` is called with True for a requested frame, and False for a periodic one.
+
+        No frame is drawn while `is_behind` reports that earlier output has not reached the terminal.
+        """
         self._interval_s = interval_s
         self._draw = draw
+        self._is_behind = is_behind
         self._rests_s = deque([0.0], maxlen=3)
         self._requested = asyncio.Event()
         self.is_starved = False
@@ -83,6 +90,9 @@ class FramePacer:
                 due_s = clock()
             except TimeoutError:
                 pass
+            while self._is_behind():
+                due_s = clock() + OUTPUT_CHECK_S  # Waiting for the link is no sign that CPU time is short.
+                await asyncio.sleep(OUTPUT_CHECK_S)
             was_requested = self._requested.is_set()
             self._requested.clear()
             began_s = time.process_time()

@@ -20,6 +20,7 @@ from textual.cache import LRUCache
 from textual.css.styles import RenderStyles
 from textual.css.stylesheet import Stylesheet
 from textual.dom import DOMNode
+from textual.drivers import linux_driver, web_driver
 from textual.drivers.linux_driver import LinuxDriver
 from textual.drivers.web_driver import WebDriver
 from textual.geometry import Size
@@ -27,6 +28,7 @@ from textual.screen import Screen
 from textual.widgets import OptionList
 
 from core.runtime.libraries import fast_path
+from tui.terminal.sequences import SequenceParser
 
 INVALID = "\N{REPLACEMENT CHARACTER}"
 """The character of the key event that an input byte produces if it is not valid UTF-8."""
@@ -38,6 +40,7 @@ _update_lines: Any = getattr(OptionList, "_update_lines", None)
 _parse_rules: Any = getattr(Stylesheet, "_parse_rules", None)
 _compositor_refresh: Any = getattr(Screen, "_compositor_refresh", None)
 _sigcont_application: Any = getattr(LinuxDriver, "_sigcont_application", None)
+_input_parser: Any = getattr(linux_driver, "XTermParser", None)
 _parsed: LRUCache[Any, Any] = LRUCache(256)
 """Cache of parsed stylesheet rules, keyed by theme variables and CSS source."""
 _dismiss = Screen.dismiss
@@ -110,7 +113,6 @@ def _style_parts_on_demand(self: Stylesheet, node: DOMNode) -> None:
 
 def _outlive_the_terminal() -> None:
     """Discard output once the terminal is gone; otherwise Textual's write queue (30 items) fills and blocks the app."""
-    from textual.drivers import linux_driver
     from textual.drivers._writer_thread import WriterThread
 
     class Writer(WriterThread):
@@ -142,15 +144,21 @@ def _replace_invalid_bytes() -> None:
     Latin-1 letters and old-style mouse reports contain such bytes. Dropping the byte would leave a mouse report
     incomplete, and its other bytes would count as key presses.
     """
-    from textual.drivers import linux_driver
-
     lenient = partial(codecs.getincrementaldecoder("utf-8"), errors="replace")
     linux_driver.getincrementaldecoder = lambda encoding: lenient  # type: ignore[attr-defined]
+
+
+def _parse_whole_sequences() -> None:
+    """Put `SequenceParser` before Textual's parser. Stray keys can cost money, so this applies to any version."""
+    if _input_parser is not None:
+        for module in (linux_driver, web_driver):
+            module.XTermParser = partial(SequenceParser, _input_parser)  # type: ignore[attr-defined]
 
 
 def mend_textual() -> None:
     """Apply the workarounds to the whole process. A second call has no effect."""
     _replace_invalid_bytes()
+    _parse_whole_sequences()
     Screen.dismiss = _dismiss_once  # type: ignore[method-assign]
     OptionList.get_content_height = _get_content_height_of_some_width  # type: ignore[method-assign]
     WebDriver.write = _write_unless_server_is_gone  # type: ignore[method-assign]

@@ -7,7 +7,7 @@ from textual._xterm_parser import XTermParser
 
 from tests.support.tui.pilot import drive, settle
 from tui.dialogs.tour import TourScreen
-from tui.key_reports import as_typed
+from tui.key_reports import as_typed, unbound_note
 from tui.keys import parse_keys
 
 pytestmark = pytest.mark.slow
@@ -63,3 +63,26 @@ def test_a_modifier_alone_is_not_reported_and_closes_no_dialog():
         assert not isinstance(app.screen, TourScreen)
 
     drive((80, 24), body)
+
+
+@pytest.mark.parametrize("report", ["\x1b[57412u", "\x1b[57412;129;45u"])
+def test_the_keypads_minus_is_the_ordinary_one(report):
+    (event,) = XTermParser().feed(report)
+    typed = as_typed(event, {})
+    assert (typed.key, typed.character) == ("minus", "-")
+
+
+@pytest.mark.parametrize(
+    ("report", "note"),
+    [
+        ("\x1b[1080;;1080u", "и does nothing here: switch to a Latin keyboard layout"),
+        ("é", "é does nothing here: ? lists the keys"),
+        ("_", "_ does nothing here: ? lists the keys"),
+        ("\x1b[91;5u", "ctrl+[ does nothing here: ? lists the keys"),
+        ("\x1b[57361u", "print screen does nothing here: ? lists the keys"),
+        ("\x1b[58000u", "this key does nothing here: ? lists the keys"),
+    ],
+)
+def test_an_unbound_key_is_named_as_on_the_keyboard(report, note):
+    (event,) = XTermParser().feed(report)
+    assert unbound_note(event) == note

@@ -24,7 +24,8 @@ class Frames:
         self.loop = asyncio.get_running_loop()
         self.cost_s = 0.0
         self.requested: list[bool] = []
-        self.pacer = FramePacer(0.25, self._draw)
+        self.is_behind = False
+        self.pacer = FramePacer(0.25, self._draw, is_behind=lambda: self.is_behind)
         self._task = asyncio.create_task(self.pacer.run())
 
     def _draw(self, was_requested: bool) -> None:
@@ -44,6 +45,20 @@ def test_many_requests_are_served_by_one_frame():
             frames.pacer.request()
         assert await frames.run(0.1) == [True]
         assert await frames.run(0.25) == [False]
+
+    asyncio.run(session())
+
+
+def test_frames_are_skipped_while_the_terminal_is_behind_and_a_request_is_kept():
+    async def session():
+        frames = Frames()
+        for _ in range(3):
+            frames.is_behind = True
+            frames.pacer.request()
+            assert await frames.run(3.0) == []
+            frames.is_behind = False
+            assert await frames.run(0.1) == [True]
+        assert not frames.pacer.is_starved
 
     asyncio.run(session())
 

@@ -59,6 +59,9 @@ class Terminal:
         self.screen = _Screen(columns, rows)
         self._stream = pyte.Stream(self.screen)
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
+        self.screen.write_process_input = self._respond
+        self.reports_cursor = True
+        """Whether requests for the cursor's position get a response, which the monitor takes as a receipt."""
         self.bytes_received = 0
         self.recent_output = b""
         """The last bytes received, for text that the program paints over at once."""
@@ -98,6 +101,11 @@ class Terminal:
             if until is not None and until(self.text()):
                 return time.perf_counter() - start
         return None
+
+    def _respond(self, response: str) -> None:
+        if self.reports_cursor:
+            with contextlib.suppress(OSError):  # The program may have ended since its request.
+                self.send(response.encode())
 
     def send(self, data: bytes) -> None:
         os.write(self._fd, data)

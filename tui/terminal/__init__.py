@@ -1,0 +1,1 @@
+"""Adapts the monitor to its terminal: a slow link, input that arrives in pieces, and a font without braille."""
