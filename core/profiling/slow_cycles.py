@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from msgspec.structs import replace
@@ -21,7 +21,7 @@ from core.profiling.messages import Evidence, WatchedCycle
 from core.runtime.masking import mask_text
 from core.tracing.causes.evidence import Interval, Reading, around
 from core.tracing.causes.last_task import with_last_tasks
-from core.tracing.causes.selection import Choice, CycleSelection
+from core.tracing.causes.selection import CYCLES_MIN, SETTINGS_KEPT, Choice, CycleSelection
 from core.tracing.causes.timeline import Label, Piece, ProcessTimelines
 from core.tracing.causes.verdict import STAGES_MAX, Explainer, longest_stages, segments_of
 
@@ -31,6 +31,19 @@ RECORDS_KEPT: Final = 4_096
 JOBS_SHOWN: Final = 64
 _AWAITS_WORKER: Final = (Wait.WORKER, Wait.UNKNOWN, Wait.NOT_SAMPLED)
 _TIME: Final = attrgetter("time_ns")
+
+
+class _Finished(NamedTuple):
+    """A finished cycle. It has a `record` and `calls` if its stages were timed."""
+
+    number: int
+    watched: WatchedCycle
+    record: CycleRecord | None
+    calls: NDArray[np.int64] | None
+
+    @property
+    def wall_ms(self) -> float:
+        return (self.watched.end_ns - self.watched.start_ns) / 1e6
 
 
 class ProgramTracer:
@@ -43,12 +56,15 @@ class ProgramTracer:
         self._readings: list[Reading] = []
         self._intervals: list[Interval] = []
         self._records: OrderedDict[int, tuple[CycleRecord, NDArray[np.int64]]] = OrderedDict()
+        self._unjudged: deque[_Finished] = deque(maxlen=CYCLES_MIN * SETTINGS_KEPT)
+        """The first cycles under each setting of the switches, kept until its usual time is known."""
 
     def start_over(self) -> None:
         """Forget the evidence, because another process is measured from now on."""
         self._readings, self._intervals, self._selection = [], [], CycleSelection()
         self._explainer = Explainer()
         self._records.clear()
+        self._unjudged.clear()
 
     def add_record(self, number: int, record: CycleRecord, calls: NDArray[np.int64]) -> None:
         """Keep the result of `CycleBuilder.build` until the evidence for the probe's cycle `number` arrives."""
@@ -63,29 +79,49 @@ class ProgramTracer:
         self._intervals += (replace(each, label=each.label and span_name(each.label)) for each in evidence.intervals)
         fresh = []
         for cycle in evidence.cycles:
-            wall_ms, now_s = (cycle.end_ns - cycle.start_ns) / 1e6, cycle.end_ns / 1e9
             record, calls = self._records.pop(cycle.number, (None, None))
             number = earlier_cycles + cycle.number if record is None else record.cycle
-            if wall_ms <= 0 or number > last_cycle:
-                continue
-            if cycle.is_timed:
-                choice = self._selection.choose(cycle.switches, wall_ms, now_s, may_be_usual=cycle.is_detailed)
-            else:
-                choice = self._selection.choose_if_slow(cycle.switches, wall_ms, now_s)
-            if choice is not None:
-                stages = () if record is None or calls is None else _stages(record, calls)
-                started_ns = max(cycle.start_ns + evidence.clock_ns, 0) if record is None else record.started_ns
-                bare = TracedCycle(number, started_ns, wall_ms, choice.usual_ms, PROGRAM, {}, (), stages=stages)
-                if not evidence.has_schedstat:
-                    bare = replace(bare, without_schedstat=(PROGRAM,))
-                if not evidence.has_syscall:
-                    bare = replace(bare, without_syscall=(PROGRAM,))
-                fresh.append(self._explained(bare, cycle, choice, pool_jobs=_process_pool_jobs(record, stages)))
+            finished = _Finished(number=number, watched=cycle, record=record, calls=calls)
+            if finished.wall_ms > 0 and number <= last_cycle:
+                fresh += [self._trace(each, choice, evidence) for each, choice in self._choose(finished)]
         if fresh:
             self.traced = worth_keeping((*self.traced, *fresh))
         if len(self._readings) > ROWS_KEPT:
             del self._readings[: -ROWS_KEPT * 3 // 4]
         del self._intervals[: -ROWS_KEPT // 4]
+
+    def _choose(self, finished: _Finished) -> Iterator[tuple[_Finished, Choice]]:
+        """Yield the cycles to trace now: perhaps `finished`, and the slow ones that could not be judged before it."""
+        selection = self._selection
+        cycle = finished.watched
+        now_s = cycle.end_ns / 1e9
+        is_early = not selection.can_judge(cycle.switches)
+        if cycle.is_timed:
+            choice = selection.choose(cycle.switches, finished.wall_ms, now_s, may_be_usual=cycle.is_detailed)
+        else:
+            choice = selection.choose_if_slow(cycle.switches, finished.wall_ms, now_s)
+        if choice is not None:
+            yield finished, choice
+        elif is_early:
+            self._unjudged.append(finished)
+        if is_early and selection.can_judge(cycle.switches):
+            for _ in range(len(self._unjudged)):
+                early = self._unjudged.popleft()
+                if early.watched.switches != cycle.switches:
+                    self._unjudged.append(early)
+                elif choice := selection.choose_if_slow(cycle.switches, early.wall_ms, now_s):
+                    yield early, choice
+
+    def _trace(self, finished: _Finished, choice: Choice, evidence: Evidence) -> TracedCycle:
+        number, cycle, record, calls = finished
+        stages = () if record is None or calls is None else _stages(record, calls)
+        started_ns = max(cycle.start_ns + evidence.clock_ns, 0) if record is None else record.started_ns
+        bare = TracedCycle(number, started_ns, finished.wall_ms, choice.usual_ms, PROGRAM, {}, (), stages=stages)
+        if not evidence.has_schedstat:
+            bare = replace(bare, without_schedstat=(PROGRAM,))
+        if not evidence.has_syscall:
+            bare = replace(bare, without_syscall=(PROGRAM,))
+        return self._explained(bare, cycle, choice, pool_jobs=_process_pool_jobs(record, stages))
 
     def _explained(
         self, bare: TracedCycle, cycle: WatchedCycle, choice: Choice, pool_jobs: list[StageCall]

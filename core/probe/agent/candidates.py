@@ -9,7 +9,7 @@ from .hooks import COROUTINE, GENERATORS, original_of
 from .lookup import ABSENT, layers_of, member_of, refusal_of, timed_layer
 from .loops import NEXT_ITEM, LoopSource, Site, loops_around
 from .recording import Recorder
-from .rewriting import line_of
+from .rewriting import has_moved, line_of
 from .scouts import Scouts
 from .spans import now_ns
 
@@ -88,6 +88,8 @@ class Candidates:
         self._recorder, self._scouts, self._describe = recorder, scouts, describe
         self.by_name: dict[str, Candidate] = {}
         self._places: dict[tuple[int, int], tuple[Any, ...]] = {}
+        self._compared: set[tuple[str, str, int]] = set()
+        """The file, name and first line of each function that has been compared with its source."""
         self._sampled_ns = 0
 
     def _at(self, place: Place) -> tuple[Any, ...]:
@@ -98,12 +100,26 @@ class Candidates:
         if target is not None:
             function = Candidate(name, code.co_filename, code.co_firstlineno, is_own, target)
             function = function if origin == "stdlib" else self.by_name.setdefault(name, function)
+        if is_own and not self._recorder.begun:
+            self._warn_if_edited(code)
         for source in loops_around(code, line) if is_own and line and not code.co_flags & GENERATORS else ():
             loop = Loop(f"{name}@{source.lines[0]}", source, code, namespace)
             loops.append(self.by_name.setdefault(loop.name, loop))
         known = origin, function, loops, is_own and "sleep(" in line_of(code, line), running
         self._places[id(running), line] = known
         return known
+
+    def _warn_if_edited(self, code: CodeType) -> None:
+        """Warn if the source no longer matches `code`, because loops and their pauses are found by line."""
+        key = code.co_filename, code.co_name, code.co_firstlineno
+        if key in self._compared:
+            return
+        self._compared.add(key)
+        if has_moved(code):
+            self._recorder.notice(
+                f"{code.co_filename} has changed since the program loaded it, so its loops may be missed or timed "
+                "wrongly; restart the program, or name a function with --cycle"
+            )
 
     def add(self, stacks: list[tuple[list[Place], float]], ns: int) -> None:
         """Count one sample: the stack of each thread and task, with the share of a processor that works for it."""

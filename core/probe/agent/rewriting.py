@@ -132,6 +132,30 @@ def statements_of(code: CodeType) -> list[Any]:
         return []
 
 
+def has_moved(code: CodeType) -> bool:
+    """Return whether the file of `code` now has it on other lines, or not at all. A missing file does not count."""
+    try:
+        # Compiling holds up the program, so the whole file is compiled only if the function alone does not match.
+        if code.co_name != "<module>" and _has_same_lines(_source_of(code), code):
+            return False
+    except _NO_SOURCE:
+        pass
+    try:
+        return not _has_same_lines("\n".join(_read(code.co_filename)[0]), code)
+    except (IndexError, SyntaxError):
+        return code.co_filename.endswith(".py")  # Code that is generated from a template bears the template's name.
+    except _NO_SOURCE:
+        return False
+
+
+def _has_same_lines(source: str, code: CodeType) -> bool:
+    """Compare only line numbers, because tools such as pytest change the instructions of the code that they load."""
+    compiled = _counterpart(source, code)
+    if not hasattr(code, "co_lines"):  # Python 3.9
+        return compiled.co_lnotab == code.co_lnotab
+    return {line for _, _, line in compiled.co_lines() if line} == {line for _, _, line in code.co_lines() if line}
+
+
 def line_of(code: CodeType, line: int) -> str:
     try:
         return _read(code.co_filename)[0][line - 1]

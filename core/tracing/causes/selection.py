@@ -94,10 +94,17 @@ class CycleSelection:
         history.add(wall_ms)
         return choice
 
+    def can_judge(self, setting: Hashable) -> bool:
+        """Return whether enough cycles have run under `setting` to call one slow."""
+        history = self._histories.get(setting)
+        return history is not None and history.count >= CYCLES_MIN
+
     def choose_if_slow(self, setting: Hashable, wall_ms: float, now_s: float) -> Choice | None:
         """Judge a cycle like `choose`, but do not count it among the recent ones."""
-        history = self._histories.get(setting)
-        if history is None or history.count < CYCLES_MIN or not history.is_slow(wall_ms):
+        if not self.can_judge(setting):
+            return None
+        history = self._histories[setting]
+        if not history.is_slow(wall_ms):
             return None
         if self._can_afford(wall_ms - history.median_ms, now_s):
             return self._choice(history, is_slow=True)

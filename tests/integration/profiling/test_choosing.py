@@ -186,3 +186,19 @@ def test_sampling_delays_no_destructor_and_survives_replaced_clocks(tmp_path):
     with observed(tmp_path, source) as (probed, seen):
         probed.until(lambda: len(seen.cycles) > 20 or probed.stderr)
         assert min(each.wall_ms for each in seen.cycles) > 0
+
+
+def test_a_file_that_was_edited_after_it_was_loaded_is_named(tmp_path):
+    source = """
+        import pathlib
+        def main():
+            while True:
+                fetch()
+                sleep(0.005)
+        file = pathlib.Path(__file__)
+        file.write_text("# A comment.\\n" + file.read_text())
+        main()
+    """
+    with observed(tmp_path, source) as (probed, seen):
+        probed.until(lambda: seen.notices)
+        assert "bot.py has changed since the program loaded it" in seen.notices[0]

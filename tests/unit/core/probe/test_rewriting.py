@@ -14,7 +14,7 @@ from types import FunctionType
 import pytest
 
 from core.probe.agent.hooks import with_object
-from core.probe.agent.rewriting import BLOCK, with_block
+from core.probe.agent.rewriting import BLOCK, has_moved, with_block
 
 SOURCE = '''\
 from __future__ import annotations
@@ -123,3 +123,21 @@ def test_a_syntax_tree_that_another_thread_is_building_is_not_disturbed():
         gc.set_threshold(*thresholds)
     thread.join()
     assert results[0] is not None
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("def", "# A comment.\ndef", True),
+        ("    while", "\n    while", True),
+        ("):", "", True),
+        ("pass", "pass  # A comment.", False),
+    ],
+)
+def test_an_edit_counts_if_it_moves_the_running_code(tmp_path, old, new, expected):
+    source = "def main():\n    while main:\n        pass\nstart = main\n"
+    file = tmp_path / "bot.py"
+    module = compile(source, str(file), "exec", dont_inherit=True)
+    assert not has_moved(module)
+    file.write_text(source.replace(old, new), encoding="utf-8")
+    assert [has_moved(module), has_moved(module.co_consts[0])] == [expected, expected]

@@ -2,7 +2,8 @@ import pytest
 
 from core.probe.agent.waits import Wait
 from core.probe.agent.watch import Pause
-from core.profiling.slow_cycles import _through_workers
+from core.profiling.messages import Evidence, WatchedCycle
+from core.profiling.slow_cycles import ProgramTracer, _through_workers
 from core.tracing.causes.timeline import ProcessTimelines
 from tests.support.causes.evidence import MS, Thread
 
@@ -32,3 +33,20 @@ def test_a_late_sample_does_not_hide_the_wait_for_a_job(job_ms, others_ms, expec
     timelines = ProcessTimelines(cycle.readings + worker.readings, worker.intervals)
     path = _through_workers(timelines.of_thread(1, 0, 172 * MS), timelines)
     assert [(each.label.cause, (each.end_ns - each.start_ns) // MS) for each in path] == expected
+
+
+@pytest.mark.parametrize("stalled", [1, 4, 5, 6, 8])
+def test_a_stall_is_explained_also_among_the_first_cycles_of_a_setting(stalled):
+    tracer = ProgramTracer()
+    thread = Thread()
+    for number in range(1, 13):
+        start_ns = thread.at_ms * MS
+        thread.step(cpu=10)
+        if number == stalled:
+            thread.step(blocked=2_000, wait=Wait.SLEEP, where="bot:step:4").step()
+        cycle = WatchedCycle(number, 1, start_ns, thread.at_ms * MS, int(number > 6), is_timed=True, is_detailed=True)
+        tracer.take(Evidence([cycle], thread.readings, [], 0), earlier_cycles=0, last_cycle=12)
+        thread.readings = []
+    (slow,) = (each for each in tracer.traced if each.verdict)
+    assert (slow.cycle, slow.ms, slow.usual_ms) == (stalled, 2_010, 10)
+    assert (slow.verdict.cause, slow.verdict.where) == ("lock_or_sleep", "bot:step:4")
