@@ -111,9 +111,9 @@ class Experiments:
         plan = swarm_plan(cycles) if view.snapshot.loop.is_swarm else plan_for(cycles)
         return self._start(view, design, plan, projection=projection, now_ns=now_ns)
 
-    def start_settling(self, view: View, before: Toggles, now_ns: int) -> Started:
-        """Create a short experiment that compares `before` with the current toggles, and make it the running one."""
-        design = replace(pair_design(before, view.snapshot.toggles), original=view.snapshot.toggles)
+    def start_settling(self, view: View, before: Toggles, now_ns: int, *, after: Toggles | None = None) -> Started:
+        """Create and start a short experiment that compares `before` with `after`, by default the current toggles."""
+        design = replace(pair_design(before, after or view.snapshot.toggles), original=view.snapshot.toggles)
         plan = settling_plan(view.snapshot.cycles, design.cells)
         return self._start(view, design, plan, projection=Projection(nan, ""), now_ns=now_ns)
 

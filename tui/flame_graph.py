@@ -18,6 +18,8 @@ EVENT_LOOP = "run runners.py:"
 WRAPPER_SHARE = 0.95
 """A callee that has this share of a box's time is folded into the box."""
 SAMPLE_US = 1000
+CPU_SHARE_MIN = 0.4
+"""Share of the busy time that must be CPU time. A swarm's own processes can halve it (`core.analysis.advice`)."""
 _STAGE_NAMES = frozenset[str](SampledStage)
 
 
@@ -72,6 +74,18 @@ class FlameGraph(ProfileShown):
     unfolded: Box
     functions: list[HotFunction]
     """Sorted by self time, the largest first; for an A/B pair, by the larger of the two self times."""
+    cpu_us: int | None = None
+    """The process's CPU time during the profile, if known. `first_cpu_us` is that of profile A in a pair."""
+    first_cpu_us: int | None = None
+
+    @property
+    def overload_warning(self) -> str:
+        """A sentence if most samples caught the process without a CPU; otherwise empty."""
+        for cpu_us, busy_us in ((self.cpu_us, self.folded.total_us), (self.first_cpu_us, self.folded.first_us)):
+            if cpu_us is not None and cpu_us < CPU_SHARE_MIN * busy_us:
+                times = f"{cpu_us / 1e6:.2f} s of CPU in {busy_us / 1e6:.2f} s"
+                return f"Overloaded or blocked: only {times}. Widths include waits."
+        return ""
 
     @property
     def stages(self) -> list[Box]:

@@ -1,20 +1,19 @@
-"""`T` and `tradetui tour`: starts and stops the guided tour, and shows its result."""
+"""`T` and `tradetui tour`: starts and stops the guided tour, which ends on the table of results."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from textual.worker import Worker
 
 from core.analysis.tour import POLL_S, STEP_S, STEPS, Step, Tour, TourError, refusal
-from tui.dialogs.guide import StaircaseScreen, TourQuestion
+from tui.dialogs.guide import TourQuestion
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
-from tui.screens import SwarmScreen
+from tui.screens import CompareScreen, SwarmScreen
 from tui.view import TourLine
 
 
@@ -53,7 +52,7 @@ VISITS: Final = {
 
 
 class _VisitingTour(Tour):
-    """A tour that shows other screens between its steps, so that their requests slow no measured cycle."""
+    """A tour that shows other screens between its steps."""
 
     def __init__(self, app: MonitorBase, step_s: float) -> None:
         super().__init__(app.swarm, step_s)
@@ -93,8 +92,9 @@ class _VisitingTour(Tour):
 class Guide:
     """Runs at most one tour at a time for a monitor."""
 
-    def __init__(self, app: MonitorBase, directory: Path, tell_not_restored: Callable[[str], None]) -> None:
-        self._app, self._directory, self._tell_not_restored = app, directory, tell_not_restored
+    def __init__(self, app: MonitorBase, tell_not_restored: Callable[[str], None]) -> None:
+        self._app = app
+        self._tell_not_restored = tell_not_restored
         self._tour: _VisitingTour | None = None
         self.work: Worker[None] | None = None
         self.step_s = STEP_S
@@ -156,4 +156,13 @@ class Guide:
             reason = str(error) if isinstance(error, TourError) else said_of(error)
             self._app.notify(reason, title="tour ended early", severity="warning", timeout=15, markup=False)
         else:
-            self._app.push_screen(StaircaseScreen(tour, self._app.shown(), self._directory))
+            self._show_results()
+            self._app.notify(tour.ending, title="the tour has ended", timeout=10, markup=False)
+
+    def _show_results(self) -> None:
+        if self._app.screen is not self._app.front:  # switching would hide an open question
+            self._app.post_message(Noted("the tour's results are on screen 2"))
+            return
+        self._app.action_show(CompareScreen.MODE)
+        if self._app.front is not None:
+            self._app.front.show_tab("results")

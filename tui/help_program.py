@@ -8,7 +8,7 @@ from typing import Final
 from core.model.loop import Loop
 from core.model.tries import NOT_A_SANDBOX
 from tui import help_texts
-from tui.help_texts import Key, Rows
+from tui.help_texts import RESULTS, Key, Rows
 
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
@@ -27,6 +27,7 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Cycle time", "This panel shows the loop's rate, and one column for each of the latest timed cycles."),
     ),
     "compare": (
+        *RESULTS,
         ("Experiment", "An experiment alternates a switch in blocks of cycles, and compares their mean times, so the "
          "new code decides for real in half of the cycles. Above 1, the new code is faster. A block lasts from one "
          "heavy cycle to the next if there are any. The experiment stops when its 95 % interval is narrow enough. "
@@ -106,8 +107,8 @@ _KEYS: Final[dict[str, tuple[Key, ...]]] = {
 _SWITCH_KEYS: Final = (
     Key("⌫", "undo", "backspace undoes your last switch; press it again to go further back", "undo"),
     Key("a", "experiment", "start an interleaved experiment on a switch; press again to stop it", "experiment"),
-    Key("A", "settle last key", "start a short experiment on the switch that was changed last", "settle"),
-    Key("enter", "accept", "compare screen: keep the setting that is significantly faster", ""),
+    Key("A", "settle last key", "start a short experiment on the selected result, or on the last switch", "settle"),
+    Key("enter", "accept", "compare screen: return to the selected setting, or keep the faster one", ""),
 )
 _SHARED: Final = ("next pane", "other panel", "zoom", "slow cycles", "look back", "help", "all commands")
 """The short labels of the keys in the group `Look` whose description fits a program too."""

@@ -116,20 +116,23 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about 80 s,"
             " like `tradetui tour`. Between the measured steps it shows a vote (3) and the signals (7)."
             " Escape stops the tour, and the toggles are restored either way. It asks first on a"
-            " session that this command did not create, and refuses a swarm on other hosts or at an outside venue. Its"
-            " result can be saved as SVG and Markdown under `profiles`", "tour"),
+            " session that this command did not create, and refuses a swarm on other hosts or at an outside venue. It"
+            " ends on the table of results (2)", "tour"),
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",
             "experiment"),
         Key("A", "settle last key",
-            "start a short experiment that alternates the settings before and after the last toggle change", "settle"),
+            "start a short experiment that alternates the settings before and after the last toggle change or, on the"
+            " compare screen, the two sides of the selected row", "settle"),
         Key("enter", "accept",
-            "compare screen: keep the setting that is significantly faster, and end the experiment if it is running",
+            "compare screen: return to the selected row's setting. Without a selection, keep the setting that an"
+            " experiment found significantly faster, and end the experiment if it is running",
             ""),
         Key("L", "program's cycle", "profiled program: time another function or loop as the cycle", "choose_cycle"),
         Key("e", "profile snapshot",
-            "profile the leader for 2 s. Writes the profile, spans, toggles, a screenshot and an index of these files"
-            " to a folder under `profiles` in the monitor's working directory. On the compare screen: profile both"
-            " settings of the last experiment and compare each function's cost per decision", "profile"),
+            "profile the leader for 2 s. Writes the profile, spans, toggles, the table of results, a screenshot and an"
+            " index to a folder under `profiles` in the monitor's working directory. On the compare screen: profile"
+            " both sides of the selected row or of the last experiment, and compare each function's cost per decision",
+            "profile"),
         Key("f", "inject a fault",
             "inject a fault into a node: kill, pause, isolate or slow it, or make it lie; figures are labelled with"
             " the fault", "inject_fault"),
@@ -178,6 +181,14 @@ HOTTEST: Final = (
     "This table ranks functions by own time. The selected function, or the matches of a search, are marked ● in the "
     "graph; enter goes there.",
 )
+
+RESULTS: Final[Rows] = (
+    ("What each key did", "Each setting that has run has a row, named by the key that led to it; ● marks the running "
+     "one. Times are means, and the bars divide them into stages on one scale. ! refers to a warning below the rows."),
+    ("Gain", "The gain compares a row with the row after “vs”, and has a 95 % interval. “Before/after” uses only the "
+     "cycles around the change, so it can differ from the quotient of the two rows. “Experiment” is more precise, and "
+     "“factorial” is averaged over an experiment's other toggles. “Unclear” means that the interval contains 1."),
+)  # fmt: skip
 
 TAIL: Final = (
     "Slowest 1 %",
@@ -246,12 +257,17 @@ SCREENS: Final[dict[str, Rows]] = {
          "follower how far it is behind. “Reply” is the round trip of the leader's last heartbeat, including the "
          "time until both nodes were free to handle it. ● leader, ○ follower, ! no link or not voting, × "
          "unreachable."),
-        ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
+        ("Throughput", "Each column is the number of cycles in one second. On a live market, each column is instead "
+         "the time of one cycle. ↑ marks a toggle change, a fault, a node "
          "that became unreachable, a new leader or a profile. Cycles without records, such as those under the "
          "profiler, are averaged over their seconds. Under a pace, the first row has the rate of the latest steps, "
          "and how late the last one started."),
     ),
     "compare": (
+        *RESULTS,
+        ("Rows", "Enter returns to the selected row's setting, A settles its gain by experiment, and e profiles both "
+         "sides. Rounds and bytes are the leader's medians per cycle. Each injected condition or fault has its own "
+         "table. After an experiment, tab exchanges the table for the stages that changed."),
         ("Experiment", "An experiment alternates the two values of a toggle in short blocks of cycles, so that "
          "changes in the machine's speed affect both alike. The result is the ratio of mean cycle times, always from "
          "off (A) to on (B); above 1, B is faster. The experiment stops when its 95 % interval is narrow enough, or "
@@ -265,8 +281,8 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Time to the fill", "The mean time from a cycle's start until its orders are filled is compared in the same "
          "way. Expired and waiting orders count with at least their lifetime, and “≥” marks such a time. If the faster "
          "setting delays or loses fills, the verdict says so, and enter asks before keeping it."),
-        ("Settling a key", "The key A alternates the settings before and after the last toggle change. It is quicker "
-         "and less precise than a full experiment."),
+        ("Settling a key", "The key A alternates the two sides of the selected row, or else of the last key. It is "
+         "quicker and less precise than a full experiment."),
         ("While it runs", "The confidence interval of the speed ratio narrows as the experiment runs. It is wider "
          "than the final interval so that it stays valid however often you look. Once it excludes 1, one setting is "
          "significantly faster: press enter to end the experiment and keep that setting."),
@@ -388,11 +404,11 @@ SCREENS: Final[dict[str, Rows]] = {
 }  # fmt: skip
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (
-    ("first line", "The tab bar names the screens; press a number or click. On the right are who is in control and "
-     "whether the swarm is trading."),
+    ("first line", "The tab bar names the screens; press a number or click. On the right are the zone of all times "
+     "(UTC), who is in control, and whether the swarm is trading."),
     ("market", "The first line, or in a narrower window the second last, shows as much as fits of the market, its "
      "time (the timestamp of the step's bar, in UTC), the step, the pass through the recorded prices, and the "
-     "session. Events have your local time. A live market also shows the age of the last price and “budget”, the "
+     "session. A live market also shows the age of the last price and “budget”, the "
      "share of a step's duration that the last cycle took. An order expires once its prices are a whole step old. "
      "That age includes time spent waiting for prices and for the gateway, so orders can expire even with a small "
      "budget. “clock” appears if the leader's machine is ahead of (+) or behind (-) the exchange's clock. With long "
@@ -403,6 +419,8 @@ EVERYWHERE: Final[Rows] = (
      "signatures, which stays. The setting on_alert (S) sends alerts to a command or a URL."),
     ("Runs with", "This line lists the settings that affect every figure on the screen, and whatever is injected. "
      "“Simulated order books” is called “modelled liquidity” in results: the recorded prices have no order books."),
+    ("outside venue", "If orders go to an outside venue, or the swarm runs on other hosts, everything that changes "
+     "the swarm asks first. Only ctrl+y confirms, also for R and F, so that stray text cannot. K K halts as usual."),
     ("seek bar", "In a replay, the line above the keys shows the speed, position and length. A letter marks the key "
      "that changed a toggle, * several changes, and × an injected fault or an error. Click to go there."),
     ("last line", "The most useful keys, or for a few seconds the response to the last key."),

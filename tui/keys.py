@@ -21,6 +21,7 @@ from core.runtime.session import sessions_root
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, as_text, read_toml
 from net.bounded import KIB, LimitError, read_text, shorten
 from tui.help_texts import Key
+from tui.key_reports import unbound_note
 from tui.monitor_base import MonitorBase
 from tui.panel_screen import PanelScreen
 from tui.screens import KEY_OF_SCREEN, modes_of
@@ -278,7 +279,7 @@ class KeyHints(MonitorBase):
             event.prevent_default()  # else the key would act on the row at once
             self._say(self.screen.lead_to_rows())
         elif bound is None:
-            self._say(f"{format_key(event.key)} does nothing here: ? lists the keys")
+            self._say(unbound_note(event))
         elif self.is_swarm and event.key in FORMER.keys() - self._told and bound.binding.action != FORMER[event.key][0]:
             self._told |= {event.key}
             self._say(FORMER[event.key][1])

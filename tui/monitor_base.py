@@ -11,6 +11,7 @@ from typing import cast
 from rich.segment import Segment
 from textual.app import App
 from textual.color import Color
+from textual.driver import Driver
 from textual.filter import LineFilter
 from textual.worker import Worker
 
@@ -23,6 +24,7 @@ from tui.messages import NotBack, Noted, TraceTaken
 from tui.panel_screen import PanelScreen
 from tui.polls import BookPoll, ChartPoll
 from tui.session import SwarmClient
+from tui.terminal.driver import font_filters, own_driver
 from tui.view import ProfileShown, View
 
 NOTE_S = 5.0
@@ -84,8 +86,11 @@ class MonitorBase(App[bool]):
         self.own_keys: dict[str, str] = {}
         """Display text of each rebound key, keyed by action; see `tui.keys.shown_keys`."""
 
+    def get_driver_class(self) -> type[Driver]:
+        return own_driver(super().get_driver_class())
+
     def get_line_filters(self) -> Sequence[LineFilter]:
-        return [*super().get_line_filters(), self._plain_lines]
+        return [*super().get_line_filters(), self._plain_lines, *font_filters(self._driver)]
 
     @property
     def front(self) -> PanelScreen | None:

@@ -221,9 +221,13 @@ class RecentCycles:
             self._newest, self._seen_at_ns = cycles[-1].cycle, taken_ns
         newest_ns, idle_ns = _end_ns(cycles[-1]), max(0, taken_ns - self._seen_at_ns)
         present_ns, window_s = newest_ns + idle_ns, WINDOW_S
-        if len(cycles) >= CYCLES_MIN and (took_ns := newest_ns - _end_ns(cycles[-CYCLES_MIN])) / 1e9 > WINDOW_S:
+        if len(cycles) >= CYCLES_MIN:
+            took_ns = newest_ns - _end_ns(cycles[-CYCLES_MIN])
+        else:
+            took_ns = newest_ns - cycles[0].started_ns
+        if took_ns / 1e9 > WINDOW_S:
             # A running cycle counts as a pause only once it has taken longer than the previous cycles.
-            present_ns -= min(idle_ns, took_ns // (CYCLES_MIN - 1))
+            present_ns -= min(idle_ns, took_ns // min(len(cycles), CYCLES_MIN - 1))
             window_s = min(WINDOW_MAX_S, (present_ns - newest_ns + took_ns) / 1e9)
         oldest_ns = present_ns - int(window_s * 1e9)
         found: list[CycleRecord] = []

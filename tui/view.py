@@ -16,6 +16,7 @@ from core.analysis.experiment_run import is_switched_in_turn
 from core.analysis.fills import PaceSummary
 from core.analysis.order_path import OrderPath
 from core.analysis.percentiles import Percentiles, SpanHeat
+from core.analysis.results.table import ResultTable
 from core.analysis.rhythm import HeavyCycles, cycles_per_s, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, newer_than
 from core.analysis.verdict.links import LinkTracker
@@ -32,6 +33,7 @@ from core.model.toggles import Toggles
 from core.tracing.cycle_trace import SwarmTrace
 from core.tracing.stacks import FlameFrame
 from net.former_names import first_is_not, former_arguments, forward
+from tui.results import ResultTracker
 from tui.trackers import (
     Distributions,
     GapTracker,
@@ -162,6 +164,8 @@ class View:
     """True if the undo key would take back a toggle change."""
     is_own_load: bool = False
     """True if other programs were measured as nearly idle, so that the swarm itself causes `overload_share`."""
+    key_results: ResultTable = field(default_factory=ResultTable)
+    """What each key did under the present condition."""
 
     @property
     def silent_s(self) -> float:
@@ -189,6 +193,7 @@ class ViewBuilder:
         self._awaits_restored_toggles = False
         """Whether the latest record may still belong to an experiment, because records arrive after their fills."""
         self._gaps = GapTracker()
+        self.results = ResultTracker()
         self._links = LinkTracker()
         self._rounds, self._marks = RoundCounter(), MarkTracker()
         self._slowest: dict[Toggles, tuple[CycleRecord, ...]] = {}
@@ -229,12 +234,14 @@ class ViewBuilder:
         with_percentiles: bool = False,
         heat_of: str = ROOT,
         at_once: bool = True,
+        with_results: bool = True,
     ) -> View:
         """Update the running statistics with `snapshot`, and return the view to draw at `now_ns` (Unix time).
 
         `experiments` are those of the session, oldest first. The percentiles, and the heat map of the span `heat_of`,
         are updated only if `with_percentiles` is set. If `at_once` is False, the span table is recomputed less often:
-        at every other call for a swarm, and every 0.5 s for a profiled program.
+        at every other call for a swarm, and every 0.5 s for a profiled program. Unless `with_results` is set, the
+        table of results is recomputed once per second.
         """
         fresh = self._take_new_cycles(snapshot)
         program, spans, distributions = snapshot.program, self._spans, self._distributions
@@ -288,6 +295,7 @@ class ViewBuilder:
             rounds=self._rounds.update(snapshot, spans.rounds_per_cycle),
             overload_share=self._overload_share,
             marks=self._marks.update(snapshot, fresh, faults, is_experiment),
+            key_results=self.results.update(snapshot, experiments, at_once=with_results),
         )
 
     def _take_new_cycles(self, snapshot: SwarmSnapshot) -> Sequence[CycleRecord]:

@@ -1,20 +1,17 @@
-"""The guided tour: takes a swarm through its optimisations and the loss of its leader, and measures each step."""
+"""The guided tour: takes a swarm through its optimisations and the loss of its leader."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import pairwise, takewhile
 from typing import Final, NamedTuple, Protocol
 
-from core.analysis.advice import crowding, overload_share
-from core.analysis.before_after import CYCLES_KEPT, EARLY_CYCLES, WARM_UP_CYCLES
+from core.analysis.before_after import EARLY_CYCLES, WARM_UP_CYCLES
 from core.analysis.experiment_run import SILENCE_MAX_S, Swarm, put_back
-from core.analysis.stages import TypicalCycle, typical_cycle
 from core.analysis.statistics import newer_than
-from core.analysis.verdict.outcome import Fills, Outcome
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, Toggles, with_preset
 
@@ -64,15 +61,6 @@ class TourError(Exception):
     """The tour cannot continue; the message says why."""
 
 
-@dataclass(frozen=True, slots=True)
-class StepResult:
-    step: Step
-    cycle: TypicalCycle
-    fills: Fills
-    change: Outcome | None
-    """The comparison with the previous step; None for the first step, and if their conditions differ."""
-
-
 def refusal(snapshot: SwarmSnapshot) -> str:
     """Return why the guided tour must not run on this swarm now; empty if it may."""
     if snapshot.settings.get("venue_address"):
@@ -92,19 +80,18 @@ class Tour:
     def __init__(self, swarm: TouredSwarm, step_s: float = STEP_S) -> None:
         self._swarm = swarm
         self._step_s = step_s
-        self._timed: list[list[CycleRecord]] = []
-        """The measured cycles of each finished step."""
         self.number = 1
         """The current step, counted from 1."""
         self.is_restoring = False
-        self.results: list[StepResult] = []
-        self.overall: Outcome | None = None
-        """The last optimisation step compared with the first step; None if their conditions differ."""
         self.pause_s: float | None = None
         """The longest time without a cycle after the leader was killed."""
-        self.captions: dict[str, None] = {}
-        """The settings and faults in force at any time, in order of appearance."""
-        self.caveats: dict[str, None] = {}
+
+    @property
+    def ending(self) -> str:
+        """The result of the last step. Those of the others are in the table of results."""
+        if self.pause_s is None:
+            return "The leader was not killed, because the swarm already lacked a node."
+        return f"Killing the leader paused trading for {self.pause_s:.1f} s."
 
     async def run(self, tell: Callable[[str], None]) -> None:
         """Run all steps, then restore the toggles, even if cancelled. A failure to restore them is reported to `tell`.
@@ -122,14 +109,13 @@ class Tour:
             await put_back(self._swarm, original, tell)
 
     async def _after(self, step: Step) -> None:
-        """Let a subclass act between two steps. Cycles that run meanwhile are not measured."""
+        """Let a subclass act between two steps."""
 
     async def _take(self, step: Step, toggles: Toggles) -> None:
         snapshot = self._swarm.snapshot()
         if not step.kills_leader:
             response = await self._swarm.set_toggles(toggles)
         elif snapshot.leader is None or not all(node.reachable for node in snapshot.nodes):
-            self.caveats["The leader was not killed, because the swarm already lacked a node."] = None
             return
         else:
             response = await self._swarm.kill_node(snapshot.leader)
@@ -138,25 +124,6 @@ class Tour:
         if step.kills_leader:
             gaps_ms = [(b.started_ns - a.started_ns) / 1e6 - a.wall_ms for a, b in pairwise((last, *cycles))]
             self.pause_s = max(gaps_ms) / 1e3
-        timed = _under_last_condition(cycles)[WARM_UP_CYCLES:][-CYCLES_KEPT:]
-        if any(record.numpy_kernels for record in timed):
-            self.caveats["Kernels were still being compiled (first start only), so the times are rough."] = None
-        if overload_share(timed, crowding(snapshot)) is not None:
-            self.caveats["The machine was overloaded, so the times are inflated."] = None
-        self._add_result(step, timed)
-
-    def _add_result(self, step: Step, timed: list[CycleRecord]) -> None:
-        change = None
-        if self._timed:
-            previous = self._timed[-1]
-            change = _compare(previous, timed)
-            if change is None:
-                conditions = f"from {previous[-1].condition} to {timed[-1].condition}"
-                self.caveats[f"The condition changed {conditions} at “{step.name}”; do not compare across it."] = None
-            if not step.kills_leader:
-                self.overall = _compare(self._timed[0], timed)
-        self._timed.append(timed)
-        self.results.append(StepResult(step, typical_cycle(timed), fills=Fills.of(timed), change=change))
 
     async def _watch(self, toggles: Toggles, last: CycleRecord, response: str, killed: int | None) -> list[CycleRecord]:
         """Collect the cycles after `last` that run under `toggles`, until this tour step has enough time and cycles."""
@@ -168,7 +135,6 @@ class Tour:
             snapshot, now_s = self._swarm.snapshot(), time.monotonic()
             if reason := refusal(snapshot):
                 raise TourError(reason)
-            self.captions |= dict.fromkeys(snapshot.captions)
             for record in newer_than(self._swarm.cycles, last.cycle):
                 if record.condition is not last.condition:
                     began_s = now_s
@@ -190,9 +156,3 @@ def _under_last_condition(cycles: list[CycleRecord]) -> list[CycleRecord]:
     """Return the cycles since the injected condition last changed."""
     latest = takewhile(lambda record: record.condition is cycles[-1].condition, reversed(cycles))
     return list(latest)[::-1]
-
-
-def _compare(before: list[CycleRecord], after: list[CycleRecord]) -> Outcome | None:
-    if before[-1].condition is not after[-1].condition:
-        return None
-    return Outcome.of(before, after)

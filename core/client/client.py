@@ -199,7 +199,10 @@ class SwarmClient(SwarmLink):
         before = self.snapshot()
         files = {"trace.json": (await asyncio.to_thread(chrome_trace, await self.trace())).encode()}
         if not self.read_only:
-            files |= (await self.profile(seconds))["files"]
+            profile = await self.profile(seconds)
+            files |= profile["files"]
+            if profile.get("toggles"):  # a snapshot shows a key's effect only after a moment
+                before = replace(before, toggles=from_dict(profile["toggles"]))
         return await asyncio.to_thread(write_export, directory, before, self._known_settings(), svg, files)
 
     async def export_pair(
@@ -226,7 +229,8 @@ class SwarmClient(SwarmLink):
     async def profile(self, seconds: float) -> dict[str, Any]:
         """Profile the leader for `seconds`. Raises SessionError.
 
-        The result has `files`, the profile's files by name, and `decisions`, the number committed meanwhile.
+        The result has `files`, the profile's files by name, and `decisions`, the number committed meanwhile. Its
+        `toggles` are the leader's at the start, as a dict; None from a node of an earlier release.
         """
         from core.client.profile_rendering import render_in_child  # Most commands do not need pyinstrument.
 
@@ -236,9 +240,10 @@ class SwarmClient(SwarmLink):
         samples: bytes = reply.get("samples", b"")
         samples = samples or await asyncio.to_thread(zlib.compress, reply["files"]["profile.pyisession"])
         try:
-            return {"files": await render_in_child(samples), "decisions": reply["decisions"]}
+            files = await render_in_child(samples)
         except ValueError as error:
             raise SessionError(str(error)) from None
+        return {"files": files, "decisions": reply["decisions"], "toggles": reply.get("toggles")}
 
     async def time_spans(self, on: bool) -> str:
         """Turn the leader's span timers on or off; whole cycles are always timed. Raises SessionError."""

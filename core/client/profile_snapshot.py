@@ -163,6 +163,8 @@ _OPENED_BY = {
     "spans.parquet": ("the same table", "DuckDB, pandas, Polars"),
     "toggles.json": ("which optimisations were on", "any editor"),
     "details.json": ("the session, its settings and the machine", "any editor"),
+    "results.md": ("what each key did, as on screen 2", "any editor"),
+    "results.csv": ("the same table, with the numbers of the measured cycles", "a spreadsheet"),
 }
 """For each file of a snapshot, its contents and the program that opens it, in recommended reading order."""
 
@@ -171,9 +173,19 @@ def write_index(folder: Path, about: str) -> None:
     """Write a README that lists the known files in `folder`, with the program that opens each."""
     files = sorted(path.relative_to(folder) for path in folder.rglob("*") if path.name in _OPENED_BY)
     files.sort(key=lambda path: list(_OPENED_BY).index(path.name))
-    rows = [f"| `{path.as_posix()}` | {' | '.join(_OPENED_BY[path.name])} |" for path in files]
+    rows = map(_index_row, files)
     lines = ["# Profile snapshot", "", about, "", "| file | what it holds | opens with |", "|---|---|---|", *rows]
     (folder / INDEX_FILE).write_text("\n".join(lines) + "\n", encoding="utf-8")
+
+
+def add_to_index(folder: Path, names: Sequence[str]) -> None:
+    """List further known files in the README of `folder`. Raises OSError."""
+    with (folder / INDEX_FILE).open("a", encoding="utf-8") as index:
+        index.writelines(f"{_index_row(Path(name))}\n" for name in names)
+
+
+def _index_row(path: Path) -> str:
+    return f"| `{path.as_posix()}` | {' | '.join(_OPENED_BY[path.name])} |"
 
 
 FILE_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")

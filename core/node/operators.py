@@ -147,15 +147,20 @@ class LoopProfiler:
         """Consecutive cycles that were left out of the statistics and are not yet mentioned in the event log."""
 
     async def sample(self, seconds: float) -> dict[str, Any]:
-        """Profile the loop; return the packed `samples` and the count of `decisions`. Raises ValueError if busy."""
+        """Profile the loop; return the packed `samples`, the count of `decisions`, and the `toggles` at the start.
+
+        Raises ValueError if busy.
+        """
         if self._profiling:
             raise ValueError("cannot start profiling: this node is already being profiled")
         self._profiling = True
         try:
             before = self._state.decisions_committed
-            session = await profile_loop(seconds, f"node {self._node}, {self._state.toggles.label()}")
+            toggles = self._state.toggles
+            session = await profile_loop(seconds, f"node {self._node}, {toggles.label()}")
             decisions = self._state.decisions_committed - before
-            return {"samples": await asyncio.to_thread(pack_session, session), "decisions": decisions}
+            samples = await asyncio.to_thread(pack_session, session)
+            return {"samples": samples, "decisions": decisions, "toggles": toggles.as_dict()}
         finally:
             self._profiling, self._last_slowed = False, self._state.cycles_done + 1
 
@@ -299,9 +304,10 @@ class OperatorCommands:
         return text
 
     def _trade_on(self, cycles: int) -> str:
-        if self.leader.cycles_max:
-            self.leader.cycles_max = max(cycles, self.leader.cycles_max)
-            self.leader.wake()
+        if not self.leader.cycles_max:
+            return f"node {self.node} keeps trading: this run has no cycle limit"
+        self.leader.cycles_max = max(cycles, self.leader.cycles_max)
+        self.leader.wake()
         return f"node {self.node} stops trading after {self.leader.cycles_max} cycles"
 
     def _inject(self, fault: Fault) -> str:

@@ -188,6 +188,10 @@ class SessionRecording:
     def close(self) -> None:
         self._db.close()
 
+    def cursor(self) -> duckdb.DuckDBPyConnection:
+        """Return a second connection to the open file, which another thread may use."""
+        return self._db.cursor()
+
     def newest_cycles(self, count: int) -> set[int]:
         """Return the numbers of the newest `count` recorded cycles."""
         found = self._db.execute("SELECT cycle FROM cycles ORDER BY cycle DESC LIMIT ?", (count,)).fetchall()

@@ -51,6 +51,10 @@ class Replay:
         self.signals: SignalSource = SignalReader(self._steps)
 
     @property
+    def recording(self) -> SessionRecording:
+        return self._recording
+
+    @property
     def now_ns(self) -> int:
         """The current position of the replay in Unix time. It stops at the end of the recording."""
         return min(self.last_ns, self._from_ns + int((self._clock() - self._since_s) * self.speed * 1e9))

@@ -9,6 +9,7 @@ import numpy as np
 from core.analysis.stages import STAGES
 from core.analysis.verdict.outcome import Fills
 from core.client.hangs.words import hang_summary
+from core.formats import ZONE, format_amount
 from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.records import CycleRecord
 from core.model.spans import NAMES, ROOT
@@ -21,6 +22,8 @@ from core.report.profile import summary_of_all
 from core.report.profit import EquityCurve
 from core.report.promptness import promptness_text
 from core.report.report import Report, earned_figures, under_what
+from core.report.results.document import results_section
+from core.report.results.words import ResultWords
 from core.runtime.endpoints import peer_name
 from core.runtime.plain_text import duration, plain
 from core.tracing.coordination import PARTS
@@ -33,9 +36,10 @@ _STEP_WORDS = {span: stage.name for span, stage in STAGES.items()} | {"untimed":
 def document_of(report: Report) -> Document:
     return Document(
         title="Where the cycle's time goes",
-        subtitle=f"session {report.evidence.session}, report made {report.made}",
+        subtitle=f"session {report.evidence.session}, report made {report.made} {ZONE}",
         sections=(
             _in_short(report),
+            *_results(report),
             _trace(report),
             _summary(report),
             _ranking(report),
@@ -73,6 +77,11 @@ def _in_short(report: Report) -> Section:
     said += tuple(f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes)))
     said += tuple(hang_summary(report.evidence.end.hangs))
     return Section("In short", (*blocks, *((Items(said),) if said else ())))
+
+
+def _results(report: Report) -> list[Section]:
+    sections = (results_section(ResultWords(table, report.evidence.end.loop)) for table in report.evidence.results)
+    return [section for section in sections if section.blocks]
 
 
 def _footing(report: Report) -> str:
@@ -413,14 +422,15 @@ def _recommended(report: Report) -> Section:
 
 def _earned(earned: EquityCurve) -> Section:
     found = earned_figures(earned)
+    account = float(earned.equity[0])
     rows = (
-        ("final equity", f"{found['final_equity']:,.2f}"),
-        ("profit", f"{found['profit']:,.2f} ({found['return']:+.2%})"),
+        ("final equity", format_amount(found["final_equity"], account)),
+        ("profit", f"{format_amount(found['profit'], account)} ({found['return']:+.2%})"),
         ("Sharpe ratio, annualised", earned.sharpe_ratio_told),
         ("largest drawdown", f"{found['drawdown_max']:.2%}"),
         ("exposure, mean / maximum", f"{found['exposure_mean']:.1%} / {found['exposure_max']:.1%} of equity"),
         ("steps with a position", f"{found['time_in_market']:.1%}"),
-        ("turnover / fees", f"{found['turnover']:,.2f} / {found['fees']:,.2f}"),
+        ("turnover / fees", f"{format_amount(found['turnover'], account)} / {format_amount(found['fees'], account)}"),
     )
     text = (
         f"Over {found['steps'] - 1:,.0f} market steps of {earned.market}, at closing prices, after fees and slippage."

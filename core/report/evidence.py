@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.captions import CaptionKind
+from core.analysis.results.table import ResultTable, build_table
 from core.client.hangs.words import hang_text
 from core.model.conditions import Condition
 from core.model.hangs import final_hangs
@@ -22,7 +23,8 @@ from core.model.toggles import Toggles, from_dict, in_words
 from core.model.trade_changes import ChangeCount
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
-from core.report.stored_experiments import read_valid_experiments
+from core.recorder.results import read_results
+from core.report.stored_experiments import read_states, read_valid_experiments
 from core.runtime.masking import mask_values
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
@@ -88,6 +90,8 @@ class Evidence:
     """The sampled breakdown of coordination time; None if no cycle was sampled under `toggles`."""
     condition: Condition = Condition.NONE
     """The injected condition of `cycles` and `by_toggles`."""
+    results: tuple[ResultTable, ...] = ()
+    """What each key did over the whole recording, with one table for each condition or fault."""
 
     @property
     def by_other_condition(self) -> dict[tuple[Condition, Toggles], tuple[CycleRecord, ...]]:
@@ -142,6 +146,8 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         times, captions = zip(*recording.captions(since_ns), strict=True)
         orders = recording.order_ends(since_ns)
         ends = [(step, state) for step, state, why in orders if cause_of(why) is not Cause.LATE_VETO]
+        states = read_states(session.experiments_file)
+        log = read_results(recording, end, states)
     finally:
         recording.close()
     by_setting = _by_setting(end.cycles)
@@ -183,6 +189,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         are_changes_complete=last.are_changes_complete,
         coordination=next((each for each in last.coordination if _setting(each) == (condition, chosen)), None),
         condition=condition,
+        results=tuple(build_table(log, states, end, context) for context in log.contexts()),
     )
 
 

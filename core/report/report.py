@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from core.client.alerts import instruments_out
+from core.formats import TimeForm, format_time
 from core.model.hangs import hangs_json
 from core.model.spans import NAMES, ROOT
 from core.model.trade_changes import changes_to_dict
@@ -19,6 +20,8 @@ from core.report.profit import EquityCurve
 from core.report.promptness import promptness_to_dict
 from core.report.recommendations import GpuVerdict, Recommendation, gpu_verdict, keys_to_try, recommendations
 from core.report.reference import ReferenceProfile, known_flaws, reference_profile
+from core.report.results.document import table_values
+from core.report.results.words import ResultWords
 from net.former_names import former_arguments
 
 
@@ -70,7 +73,7 @@ def make_report(evidence: Evidence, days: Mapping[str, float], earned: EquityCur
     reference = reference_profile()
     return Report(
         evidence=evidence,
-        made=time.strftime("%Y-%m-%d %H:%M"),
+        made=format_time(time.time_ns(), TimeForm.MINUTE, with_zone=False),
         profile=profile,
         optimisations=found,
         experiments=measured_contrasts(evidence),
@@ -180,6 +183,7 @@ def to_dict(report: Report) -> dict[str, Any]:
         "quic": asdict(profile.quic),
         "kernels": [asdict(kernel) for kernel in profile.kernels],
         "settings_that_ran": [asdict(setting) for setting in profile.settings],
+        "results": [table_values(ResultWords(table, evidence.end.loop)) for table in evidence.results],
         "optimisations": [asdict(each) for each in report.optimisations],
         "experiments": [asdict(each) for each in report.experiments],
         "keys_to_try": [asdict(each) for each in keys_to_try(evidence, profile, report.optimisations)],

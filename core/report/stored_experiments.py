@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 from math import nan
 from pathlib import Path
 from typing import Annotated, Any
 
 from pydantic import BaseModel, Field
 
-from core.analysis.experiment_log import fills_from, read_experiments
+from core.analysis import experiment_log
+from core.analysis.direction import from_off_to_on
+from core.analysis.experiment_log import ExperimentState, fills_from, read_experiments
 from core.model.conditions import Condition
 from core.model.toggles import ANY_FIELD_OF_KEY, from_dict
+from core.runtime.masking import mask_values
 
 _Positive = Annotated[float, Field(gt=0)]
 
@@ -60,6 +64,15 @@ def read_valid_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
     found, damaged = read_experiments(file)
     valid = list(filter(_is_valid, found))
     return valid, damaged + len(found) - len(valid)
+
+
+def read_states(file: Path) -> list[ExperimentState]:
+    """Return the valid experiments as a monitor holds them, oldest first. Raises OSError."""
+    states = []
+    for values in mask_values(read_valid_experiments(file)[0]):
+        with contextlib.suppress(KeyError, TypeError, ValueError):
+            states.append(from_off_to_on(experiment_log.from_dict(values)))
+    return states
 
 
 def _is_valid(values: dict[str, Any]) -> bool:

@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 from dataclasses import replace
-from xml.etree import ElementTree
 
 import pytest
 
 from core.analysis import tour
-from core.model.conditions import Condition
-from core.model.order_times import OrderTimes
 from core.model.toggles import parse_toggles
-from core.report import tour_card
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
-from tui.dialogs.guide import StaircaseScreen, TourQuestion
+from tui.dialogs.guide import TourQuestion
 from tui.guide import VISITS
 
 pytestmark = pytest.mark.slow
@@ -48,32 +43,26 @@ async def trade_until(app, client, is_done):
 
 
 @pytest.mark.parametrize("size", SIZES[:2])
-def test_a_whole_tour_ends_with_a_staircase_that_can_be_saved(size, tmp_path):
+def test_a_whole_tour_ends_on_the_table_of_results(size):
     async def body(app, client, pilot):
         prepare(app, client)
-        client.session.captions = ("strategy <b>|mine.py", "numpy kernels: 2 of 12 compiled")
         await pilot.press("3", "space", "T")
         assert isinstance(app.screen, TourQuestion)
         await pilot.press("y")
         assert "Tour 1/6  Everything is off" in await settle(app, pilot)
         await trade_until(app, client, lambda: not app.guide.is_running)
         text = await settle(app, pilot)
-        assert isinstance(app.screen, StaircaseScreen)
-        assert all(step.name in text for step in tour.STEPS)
-        assert "Killing the leader paused trading for 1.5 s" in text
-        assert "2 of 12" not in text.partition("Conditions")[2].partition("\n")[0]
+        assert "“b batching” helped most" in text
+        assert "Killing the leader paused trading for 1.5 s" in " ".join(each.message for each in app._notifications)
+        rows = app.shown().key_results.rows[1:6]
+        assert ["".join(row.keys) for row in rows] == ["d", "b", "s", "m", "oxzpc"]
+        assert [row.figures.rounds for row in rows] == [20, 1, 1, 1, 1]
         assert client.faults == [(2, "kill")]
         assert client.session.toggles == OWN
         assert {each.toggles.dtw_kernel for each in list(client.session.cycles)[120:]} == {OWN.dtw_kernel}
-        await pilot.press("s")
-        assert "Saved tour.svg and tour.md in profiles/" in await settle(app, pilot)
         assert client.pressed == []
 
     drive(size, body)
-    (folder,) = (tmp_path / "profiles").iterdir()
-    rows = [line.split(" | ") for line in (folder / "tour.md").read_text("utf-8").splitlines() if line.startswith("| ")]
-    assert [row[2] for row in rows] == ["rounds", "20", "1", "1", "1", "1", "1"]
-    assert "strategy <b>|mine.py" in "".join(ElementTree.parse(folder / "tour.svg").getroot().itertext())
 
 
 def test_the_explanations_fit_their_windows():
@@ -81,16 +70,13 @@ def test_the_explanations_fit_their_windows():
     assert all(len(visit.brief) <= 78 - 11 and len(visit.explanation) <= 118 - 11 for visit in VISITS.values())
 
 
-def test_the_tour_shows_the_vote_and_the_signals_but_measures_no_cycle_meanwhile(monkeypatch):
+def test_the_tour_shows_the_vote_and_the_signals(monkeypatch):
     async def body(app, client, pilot):
         visited = []
-        unmeasured = set()
 
         async def stay(guided, duration_s):
             assert guided.visit.brief in await settle(app, pilot)
             visited.append(app.current_mode)
-            client.session.advance(10)
-            unmeasured.add(client.session.cycle)
 
         monkeypatch.setattr("tui.guide._VisitingTour._stay", stay)
         prepare(app, client)
@@ -99,8 +85,7 @@ def test_the_tour_shows_the_vote_and_the_signals_but_measures_no_cycle_meanwhile
             if app.current_mode == "monitor":
                 client.session.advance(2)
             await asyncio.sleep(0.005)
-        assert (visited, app.current_mode) == (["swarm", "swarm", "signals"], "monitor")
-        assert unmeasured.isdisjoint(record.cycle for step in app.guide._tour._timed for record in step)
+        assert (visited, app.current_mode) == (["swarm", "swarm", "signals"], "compare")
 
     drive(SIZES[0], body)
 
@@ -124,7 +109,7 @@ def test_escape_and_the_kill_switch_end_the_tour_and_restore_the_toggles(keys, s
             await pilot.pause(0.01)
         assert said in await settle(app, pilot)
         assert (client.session.toggles, client.faults, client.pressed, client.exports) == (OWN, [], [], [])
-        assert not isinstance(app.screen, StaircaseScreen)
+        assert app.current_mode == "monitor"
 
     drive(SIZES[0], body)
 
@@ -173,47 +158,3 @@ def test_only_y_confirms_the_tour_of_an_existing_session():
         assert app.guide.work is None
 
     drive(SIZES[0], body)
-
-
-def toured(change_record):
-    """Return the Markdown of a tour in which `change_record` edits every cycle."""
-    texts = []
-
-    async def body(app, client, pilot):
-        prepare(app, client)
-        guided = tour.Tour(client, step_s=0.0)
-        running = asyncio.create_task(guided.run(print))
-        while not running.done():
-            client.session.advance(1)
-            client.session.cycles[-1] = change_record(client.session.cycles[-1])
-            await asyncio.sleep(0.002)
-        await running
-        texts.append(tour_card.as_markdown(guided))
-
-    drive(SIZES[0], body)
-    return texts[0]
-
-
-def test_the_first_sentence_of_a_tour_says_that_fills_came_later():
-    def queue_orders(record):
-        if record.toggles.async_confirmation:
-            return replace(record, wall_ms=10.0, order_times=OrderTimes((900.0,)))
-        return replace(record, wall_ms=100.0, order_times=OrderTimes((100.0,)))
-
-    text = toured(queue_orders)
-    assert "\n\nAll on, with Raft, cycles are 10× faster, but fills come 9.0× later. At “the rest on”" in text
-    assert "| 900 ms | 0.11× (" in text
-
-
-def test_a_tour_neither_mixes_nor_compares_two_conditions():
-    batched = itertools.count()
-
-    def move_apart(record):
-        if record.toggles.batching and next(batched) >= 4:
-            return replace(record, wall_ms=500.0, condition=Condition.CONTINENTS)
-        return record
-
-    text = toured(move_apart)
-    assert "There is no overall result" in text
-    assert "The condition changed from none to two continents at “b batching”" in text
-    assert "| b batching | 500 ms | 1 | 8.9 kB |  |" in text

@@ -221,7 +221,7 @@ def test_an_experiment_of_somebody_else_is_listed_once_it_is_over():
                     client.session.advance(8)
                 assert "experiment…" in await settle(app, pilot)
                 client.session.advance(50)
-                assert re.search(r"all on +[\d.]+× faster", await settle(app, pilot))
+                assert re.search(r"9 all on .*[\d.]+× faster", await settle(app, pilot))
             assert len(app._experiments.states()) == 1
 
     asyncio.run(session())
@@ -355,7 +355,7 @@ def test_an_experiment_is_told_whole_where_there_is_little_room(size, keys):
     nothing, running, ended_early, ended = (first_panel(text) for text in asyncio.run(session()))
     for text in (nothing, running, ended_early, ended):
         assert "…" not in text
-    assert "cannot tell" in nothing
+    assert "Each setting keeps a row here" in nothing
     assert "stop it" in running
     assert "ended early: stopped by hand" in ended_early
     assert "what-if at most" in ended
@@ -363,8 +363,9 @@ def test_an_experiment_is_told_whole_where_there_is_little_room(size, keys):
 
 
 def first_panel(text: str) -> str:
-    """What stands in the panel at the upper left, its lines joined."""
+    """Return the joined lines of the experiment's panel, or else of the panel at the upper left."""
     rows = text.split("\n")[1:]
+    rows = rows[next((at for at, row in enumerate(rows) if re.match("╭─ (Last e|E)xperiment", row)), 0) :]
     width = rows[0].index("╮")
     inside = itertools.takewhile(lambda row: row[0] == "│", (row[:width] for row in rows[1:]))
     return " ".join(" ".join(row.strip("│ ") for row in inside).split())
@@ -592,7 +593,7 @@ def test_a_profile_in_a_and_b_is_shown_by_function_and_as_a_flame(size, tmp_path
             while "Flame view of the leader at" not in await settle(app, pilot):
                 await pilot.pause(0.02)
             assert re.search(r"▼cycle\._coordinate( | .*\n│ │)-57%", await settle(app, pilot))
-            await pilot.press("2")
+            await pilot.press("2", "tab")
             text = await settle(app, pilot)
             assert "_transmit quic.py:260" in text
             assert "-687.5" in text, "(180,000 - 620,000) µs over 640 decisions"
@@ -667,9 +668,9 @@ def test_a_factorial_result_tells_its_main_effects_and_a_fault_that_is_over():
             return experiment.result, await settle(app, pilot)
 
     result, text = asyncio.run(session())
-    [row] = [line for line in text.split("\n") if " ! batching on" in line]
     for effect in result.main_effects:
-        assert f"{name_of(effect.contrast.name)} on {effect.ratio.ratio:.2f}× faster" in row
+        assert re.search(f"{name_of(effect.contrast.name)} off → on +{effect.ratio.ratio:.2f}× faster", text)
+    assert "Results under other conditions or faults are kept apart." in text
     assert "fault: node 2 sends 20 ms late" in text
 
 

@@ -53,6 +53,15 @@ def test_the_clocks_may_differ(clock_ahead_s: float) -> None:
     assert rates(0.056, clock_ahead_s=clock_ahead_s) == pytest.approx(rates(0.056))
 
 
+@pytest.mark.parametrize("count", [1, 2])
+def test_the_first_slow_cycles_have_a_rate_while_the_next_one_runs(count: int) -> None:
+    made = records(count, 8.0)
+    recent = RecentCycles()
+    recent.of(made, START_NS)
+    found, span_s = recent.of(made, START_NS + int(7e9))
+    assert len(found) / span_s == pytest.approx(1 / 8)
+
+
 def test_a_swarm_that_stopped_has_no_rate() -> None:
     made, recent = records(100, 0.05, first=7), RecentCycles()
     recent.of(made, START_NS)

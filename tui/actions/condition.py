@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol, runtime_checkable
 
 from core.model.conditions import OUTSIDE_VENUE, Condition
 from tui.dialogs.condition import ConditionDialog
+from tui.dialogs.venue import ask_first
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
 
@@ -21,16 +23,18 @@ class ConditionTarget(Protocol):
 def choose_condition(app: MonitorBase, obstacle: Callable[[], str]) -> None:
     """Open the dialog, or say why no condition can be chosen now. `obstacle()` names a running measurement, if any."""
 
-    def send(condition: Condition | None) -> None:
-        if condition is None:
-            return
+    def ask(condition: Condition | None) -> None:
+        if condition is not None:
+            ask_first(app, f"Switch the injected condition to {condition}?", partial(send, condition))
+
+    def send(condition: Condition) -> None:
         target = _target(app, obstacle())  # much can change while the dialog is open
         if target is not None:
             app.post_message(Noted(f"switching the condition to {condition} after this cycle…"))
             app.run_worker(_inject(app, target, condition), group="faults", exit_on_error=False)
 
     if _target(app, obstacle()) is not None:
-        app.push_screen(ConditionDialog(app.source.snapshot().condition), send)
+        app.push_screen(ConditionDialog(app.source.snapshot().condition), ask)
 
 
 def _target(app: MonitorBase, obstacle: str) -> ConditionTarget | None:

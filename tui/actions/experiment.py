@@ -11,18 +11,20 @@ from textual import work
 from textual.worker import Worker, WorkerError
 
 from core.analysis.before_after import Change
-from core.analysis.designs import chosen_design
+from core.analysis.designs import Design, chosen_design, pair_design
 from core.analysis.experiment_log import ExperimentState, to_dict
 from core.analysis.experiment_run import STOPPED_BY_HAND, run_experiment
 from core.client.other_load import OwnLoadCheck, measuring_other_load
 from core.model.program import ProgramState
-from core.model.toggles import DtwKernel, Toggles
+from core.model.toggles import DtwKernel, Toggles, listed, name_of
 from core.report.experiment_words import condition_hint, harm_of_keeping
 from tui.dialogs.experiment import ExperimentDialog, SwarmExperimentDialog, WorseFillsDialog
-from tui.dialogs.new_code import after_warning, before_switching_to
+from tui.dialogs.new_code import after_warning, before_running, before_switching_to
+from tui.dialogs.venue import ask_first, consensus_risk, switch_question
 from tui.experiments import Started, plan_words, project
 from tui.messages import ExperimentEnded, SettingKept
 from tui.monitor_base import MonitorBase, said_of
+from tui.screens import CompareScreen
 from tui.view import View
 from tui.widgets.compare.words import ExperimentWords
 from tui.widgets.toggles import preset_of
@@ -38,7 +40,7 @@ class ExperimentActions(MonitorBase):
         """Stop the running experiment or, if none is running, open the dialog that starts one. The dialog preselects
         the toggle `key`, or by default the toggle that was changed last."""
         if self._experiments.running is not None:
-            self._end_experiment()
+            ask_first(self, "Stop the experiment, and restore the toggles from before it?", self._end_experiment)
         elif obstacle := self._experiment_obstacle("a"):
             self._say(obstacle)
         elif not isinstance(self.screen, ExperimentDialog):
@@ -62,24 +64,46 @@ class ExperimentActions(MonitorBase):
         """Start the experiment that `dialog` chose, after a warning if it would run slow or unchecked code."""
         if not keys:
             return
-        start = partial(self._start_experiment, keys, dialog.sides)
+        design = chosen_design(self._live.snapshot.toggles, keys, dialog.sides)
+        start = partial(self._ask_to_run, design, partial(self._start_experiment, keys, dialog.sides))
         slow = [side for side in dialog.sides["d"] if side.dtw_kernel is DtwKernel.PYTHON]
         if "d" in keys and slow:
             before_switching_to(self, slow[0], start)
         else:
             after_warning(self, set(keys) - {"d"}, start)
 
+    def _ask_to_run(self, design: Design, start: Callable[[], object]) -> None:
+        snapshot = self._live.snapshot
+        loop = snapshot.loop
+        if len(design.cells) == 2:
+            action = f"alternates “{loop.in_words(design.cells[0])}” and “{loop.in_words(design.cells[1])}”"
+        else:
+            action = f"keeps switching {listed([name_of(key, loop.switches) for key in design.keys])}"
+        risk = consensus_risk(snapshot.toggles, *design.cells)
+        ask_first(self, f"Start an experiment that {action} while the swarm trades?{risk}", start)
+
     def action_settle(self) -> None:
-        """Start an experiment that alternates the settings before and after the last toggle change."""
+        """Start an experiment on the selected row of the results, or else on the last toggle change."""
         change = self._live.change
+        row = self.front.selected_row if isinstance(self.front, CompareScreen) else None
+        if row is None and change is None:
+            row = self._live.key_results.present_row
         if obstacle := self._experiment_obstacle("A"):
             self._say(obstacle)
+        elif row is not None and row.reference is not None:
+            self._settle_pair(row.reference, row.toggles)
+        elif row is not None and len(self._live.key_results.rows) > 1:
+            self._say("nothing to settle in the first row: select a later one on screen 2")
         elif change is None:
             self._say("nothing to settle: press a toggle's key first, or a to choose an experiment")
         elif change.after != self._live.snapshot.toggles:
             self._say("not started: no cycle has ended since the last key; press A again")
         else:
-            before_switching_to(self, change.before, partial(self._start_settling, change.before))
+            self._settle_pair(change.before, change.after)
+
+    def _settle_pair(self, before: Toggles, after: Toggles) -> None:
+        start = partial(self._ask_to_run, pair_design(before, after), partial(self._start_settling, before, after))
+        before_running(self, (before, after), start)
 
     def _experiment_obstacle(self, key: str) -> str:
         """Return why pressing `key` cannot start an experiment now, or an empty string."""
@@ -102,11 +126,11 @@ class ExperimentActions(MonitorBase):
             return f"not started: {unknown}; press {key} again"
         return ""
 
-    def _start_settling(self, before: Toggles) -> None:
+    def _start_settling(self, before: Toggles, after: Toggles) -> None:
         if obstacle := self._experiment_obstacle("A"):  # a warning may have been open for a while
             self._say(obstacle)
         else:
-            self._launch_experiment(self._experiments.start_settling(self._live, before, self._clock_ns()))
+            self._launch_experiment(self._experiments.start_settling(self._live, before, self._clock_ns(), after=after))
 
     def _start_experiment(self, keys: tuple[str, ...], sides: Mapping[str, tuple[Toggles, Toggles]]) -> None:
         if obstacle := self._experiment_obstacle("a"):  # the palette can open over the dialog and change toggles
@@ -126,6 +150,8 @@ class ExperimentActions(MonitorBase):
     def _launch_experiment(self, started: Started) -> None:
         self._experiment_work = self._experiment(started)
         self.action_show("compare")
+        if isinstance(self.front, CompareScreen):
+            self.front.clear_selection()  # enter now belongs to the experiment
 
     @work(group="experiment", exclusive=True, exit_on_error=False)
     async def _experiment(self, started: Started) -> None:
@@ -154,8 +180,9 @@ class ExperimentActions(MonitorBase):
         early; if none is running, the last experiment's result is used."""
         running, last = self._experiments.running, self._live.experiment
         if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
-            keep = partial(before_switching_to, self, faster, partial(self._keep, faster))
-            self._after_fill_warning(last, faster, keep)
+            self._after_fill_warning(last, faster, partial(self.action_switch_to, faster))
+        elif running is None and self.front is not None and len(self._live.key_results.rows) > 1:
+            self._say(self.front.lead_to_rows())
         elif running is None:
             self._say("no experiment is running: press a to start one")
         elif running.experiment.finished:
@@ -163,9 +190,25 @@ class ExperimentActions(MonitorBase):
         elif len(running.experiment.design.cells) != 2:
             self._say("several toggles are being compared: wait for the end, or press a to stop")
         elif (certain := running.experiment.certain) is not None:
-            self._after_fill_warning(running.state(), certain, partial(self._accept, running, certain))
+            question = f"End the experiment, and keep {self._live.snapshot.loop.in_words(certain)}?"
+            question += consensus_risk(running.experiment.design.restored, certain)
+            accept = partial(ask_first, self, question, partial(self._accept, running, certain))
+            self._after_fill_warning(running.state(), certain, accept)
         else:
             self._say("no significant difference yet")
+
+    def action_switch_to(self, toggles: Toggles) -> None:
+        """Set all toggles at once, as for a row of the results or an entry of the palette."""
+        snapshot = self._client.snapshot()
+        if self._client.read_only:
+            self._say("not switched: read-only monitor")
+        elif self._experiments.running is not None or self._pairing:
+            self._say("not switched: an experiment or an A/B profile sets the toggles")
+        elif toggles == snapshot.toggles:
+            self._say("this setting is already running")
+        else:
+            question = switch_question(snapshot.toggles, toggles, snapshot.loop)
+            before_switching_to(self, toggles, partial(ask_first, self, question, partial(self._keep, toggles)))
 
     def _after_fill_warning(self, state: ExperimentState, toggles: Toggles, keep: Callable[[], object]) -> None:
         """Call `keep`, but ask first if the experiment found that `toggles` delay or lose fills."""

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from textual import work
 
 from core.analysis.captions import CaptionKind
 from core.model.records import Fault
 from tui.actions.condition import choose_condition
 from tui.dialogs.fault import KILL, FaultDialog, Ordered
+from tui.dialogs.venue import ask_first
 from tui.messages import FaultAnswered, FaultFailed
 from tui.monitor_base import MonitorBase, said_of
 
@@ -42,7 +45,7 @@ class FaultActions(MonitorBase):
 
     def _order_fault(self, ordered: Ordered | None) -> None:
         if ordered is not None:
-            self._switch_fault(ordered)
+            ask_first(self, ordered.question, partial(self._switch_fault, ordered))
 
     @work(group="faults", exit_on_error=False)
     async def _switch_fault(self, ordered: Ordered) -> None:

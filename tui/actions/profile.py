@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-import time
+import json
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from textual import work
 from textual.widgets import Input
 
+from core.analysis.results.table import ResultTable
 from core.client.profile_snapshot import INDEX_FILE, PairDiff
 from core.client.slow_cycle_trace import SLOW_CYCLES_FILE
-from core.model.toggles import OwnSwitch, Toggles, in_words
+from core.formats import TimeForm, format_time
+from core.model.toggles import OwnSwitch, Toggles, from_dict, in_words
+from core.report.results.document import write_results
+from core.report.results.words import ResultWords
 from core.runtime.session import SessionError
 from core.tracing.sampled_stages import flame_by_stage
 from core.tracing.stacks import FlameFrame, flame
 from tui.dialogs.cycle import CycleDialog
+from tui.dialogs.new_code import before_running
+from tui.dialogs.venue import ask_first, consensus_risk
 from tui.flame_graph import flame_graph
 from tui.messages import ProfileFailed, ProfileWritten
 from tui.monitor_base import MonitorBase, said_of
@@ -69,25 +76,48 @@ class ProfileActions(MonitorBase):
         if pair is not None and (unknown := self._toggles_unknown()):
             self._say(f"not profiling: {unknown}; press e again")
             return
-        self._profiling, self._pairing = True, pair is not None
-        self._export_work = self._export(self.export_screenshot(title="tradetui", simplify=True), pair)
+        start = partial(self._start_export, self.export_screenshot(title="tradetui", simplify=True), pair)
+        before_running(self, pair or (), partial(ask_first, self, self._profile_question(pair), start))
+
+    def _profile_question(self, pair: tuple[Toggles, Toggles] | None) -> str:
+        cost = "Its cycles are several times slower meanwhile."
+        if pair is None:
+            return f"Profile the leader for {PROFILE_S:g} s? {cost}"
+        snapshot = self._live.snapshot
+        first, second = map(snapshot.loop.in_words, pair)
+        risk = consensus_risk(snapshot.toggles, *pair)
+        return f"Switch to “{first}”, to “{second}” and back, to profile the leader under both? {cost}{risk}"
+
+    def _start_export(self, svg: str, pair: tuple[Toggles, Toggles] | None) -> None:
+        self._profiling = True
+        self._pairing = pair is not None
+        self._export_work = self._export(svg, pair)
         self.redraw()
 
     def _pair(self) -> tuple[Toggles, Toggles] | None:
         """Return the two toggle settings to compare in an A/B profile, or None to take a single profile.
 
-        An A/B profile is taken if the compare screen is showing the result of an experiment with two settings, and this
-        monitor is allowed to change the swarm's toggles.
+        On the compare screen, these are the two sides of the selected row or else of the last experiment, provided
+        that this monitor may change the swarm's toggles.
         """
-        state = self._live.experiment
-        if self.current_mode != CompareScreen.MODE or self._client.read_only or state is None or not self.is_swarm:
+        if not isinstance(self.front, CompareScreen) or self._client.read_only or not self.is_swarm:
             return None
-        cells = state.result.design.cells if state.result is not None else ()
+        if (row := self.front.selected_row) is not None:
+            return None if row.reference is None else (row.reference, row.toggles)
+        state = self._live.experiment
+        cells = () if state is None or state.result is None else state.result.design.cells
         return (cells[0], cells[1]) if len(cells) == 2 else None
+
+    async def _complete_results(self) -> ResultTable:
+        """Return the table of results for an export. The app first adds what only the recording has."""
+        return self._live.key_results
 
     @work(group="profile", exit_on_error=False)
     async def _export(self, svg: str, settings: tuple[Toggles, Toggles] | None) -> None:
         try:
+            async with self._press_order:  # keys that were pressed earlier take effect first
+                pass
+            results = await self._complete_results()
             if settings is None:
                 pair = None
                 folder = await self._client.export_profile(self._export_directory, svg, PROFILE_S)
@@ -96,6 +126,7 @@ class ProfileActions(MonitorBase):
                 tell = self._warn_toggles_not_restored
                 folder, pair = await self.swarm.export_pair(directory, svg, PROFILE_S, *settings, tell)
             swarm = self._live.snapshot
+            await asyncio.to_thread(write_results, folder, ResultWords(results, swarm.loop), swarm.captions)
             shown = await asyncio.to_thread(
                 profile_shown, folder, pair, swarm.toggles, swarm.loop.switches, self.is_swarm
             )
@@ -137,11 +168,22 @@ def profile_shown(
     file = folder / ("profile.folded" if pair is None else "b/profile.folded")
     if not file.exists():
         return None
+    if (sampled := folder / "toggles.json").exists():  # the toggles may have changed since
+        toggles = from_dict(json.loads(sampled.read_bytes())["toggles"])
     setting = f"A {in_words(pair.first, own)} → B {in_words(pair.second, own)}" if pair else in_words(toggles, own)
-    at = time.strftime("%H:%M:%S", time.localtime(file.stat().st_mtime))
+    at = format_time(file.stat().st_mtime_ns, TimeForm.CLOCK)
     title = f"the leader at {at}, {setting}" if is_swarm else f"the program at {at}"
     first = None if pair is None else _read_flame(folder / "a", is_swarm)
-    return flame_graph(ProfileShown(title, _read_flame(file.parent, is_swarm), pair), folder, first)
+    graph = flame_graph(ProfileShown(title, _read_flame(file.parent, is_swarm), pair), folder, first)
+    return replace(graph, cpu_us=_cpu_us(file.parent), first_cpu_us=_cpu_us(folder / "a"))
+
+
+def _cpu_us(folder: Path) -> int | None:
+    """Return the CPU time of the process during the profile in `folder`; None if it was not measured."""
+    session = folder / "profile.pyisession"
+    if not session.exists():
+        return None
+    return round(json.loads(session.read_bytes()).get("cpu_time", 0.0) * 1e6) or None
 
 
 def _read_flame(folder: Path, is_swarm: bool) -> FlameFrame:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 
 from textual import work
 
@@ -13,6 +13,7 @@ from core.model.toggles import SWITCH_OF_KEY, DtwKernel, Toggles, pressed
 from tui.actions.trading import TradingActions
 from tui.actions.undo import REPORT_POLLS, UndoStack
 from tui.dialogs.new_code import PlainPythonDialog, after_warning, warning_before
+from tui.dialogs.venue import ask_first, is_confirmed, must_ask, switch_question
 from tui.keys import UNDO
 from tui.messages import ControlAnswered, KeyAnswered, KeyFailed, SettingKept
 from tui.monitor_base import said_of
@@ -44,10 +45,21 @@ class ToggleActions(TradingActions):
         if key in SWITCH_OF_KEY and key not in self._live.snapshot.loop.keys:
             self._say(f"{key} is for a switch of your own strategy; see docs/guides/strategy.md")
             return
-        if key in ("d", UNDO):  # their warnings depend on the keys that are still waiting
+        if key == UNDO:  # its question depends on the keys that are still waiting
+            self._ask_for(key)
+            return
+        before = self._undo_stack.expected()
+        question = switch_question(before, pressed(before, key), self._live.snapshot.loop)
+        ask_first(self, question, partial(self._press_from, before, key))
+
+    def _press_from(self, before: Toggles, key: str) -> None:
+        """Press `key`, unless it would no longer do what the user confirmed for the toggles `before`."""
+        if must_ask(self) and (self._asked or self._undo_stack.expected() != before):
+            self._say(f"{key} was not sent: another change came first; press it again")
+        elif key == "d":  # its warning depends on the keys that are still waiting
             self._ask_for(key)
         else:
-            after_warning(self, (key,), lambda: self._ask_for(key))
+            after_warning(self, (key,), partial(self._ask_for, key))
 
     def _ask_for(self, key: str) -> None:
         self._asked.append(key)
@@ -86,11 +98,14 @@ class ToggleActions(TradingActions):
         return not is_busy and self._undo_stack.can_undo(present)
 
     async def _confirm_toggles(self, wanted: Toggles) -> bool:
+        snapshot = self._client.snapshot()
+        if not await is_confirmed(self, switch_question(snapshot.toggles, wanted, snapshot.loop)):
+            return False
         dialog = warning_before(self, wanted)
         if dialog is None:
             return True
-        is_confirmed: bool = await self.push_screen_wait(dialog)
-        return is_confirmed
+        is_accepted: bool = await self.push_screen_wait(dialog)
+        return is_accepted
 
     async def _next_kernel(self) -> str:
         """Switch to the next DTW kernel, and return a status message. If that is the slow plain Python kernel, first
@@ -127,13 +142,17 @@ class ToggleActions(TradingActions):
     def action_control(self) -> None:
         if self._client.read_only:
             self._say("this monitor is read-only")
-        else:
-            self._change_control()
-
-    @work(group="control", exclusive=True, exit_on_error=False)
-    async def _change_control(self) -> None:
+            return
         holder = self._client.snapshot().in_control
         mine = holder is not None and holder.operator == self.swarm.operator
+        if mine:
+            question = "Give up control? Any operator may then change the swarm."
+        else:
+            question = "Take control? Other operators' toggles, experiments and faults are then refused."
+        ask_first(self, question, partial(self._change_control, mine))
+
+    @work(group="control", exclusive=True, exit_on_error=False)
+    async def _change_control(self, mine: bool) -> None:
         try:
             sentence = await (self.swarm.give_up_control() if mine else self.swarm.take_control())
         except Exception as error:  # report any error and keep the monitor running

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from textual import work
@@ -10,6 +11,7 @@ from textual.notifications import SeverityLevel
 from core.client.flatten import flatten, instruments_named, what_remains
 from core.state.signed_changes import TradingState
 from tui.dialogs.confirm import YES, AgainScreen
+from tui.dialogs.venue import ask_first, must_ask
 from tui.monitor_base import MonitorBase, said_of
 
 _FLATTEN: Final = "flatten"
@@ -34,6 +36,9 @@ class TradingActions(MonitorBase):
                 self.action_trading(state)
         elif self._client.read_only:
             self._say(f"cannot {'close positions' if state == _FLATTEN else 'halt or resume'}: read-only monitor")
+        elif state != TradingState.HALTED and must_ask(self):  # typing ERROR would otherwise resume trading
+            word, _, does = _SAID[state]
+            ask_first(self, f"{word} {does.capitalize()}.", partial(self.action_trading, state))
         else:
             word, key, does = _SAID[state]
             by_key = by_key and state != _FLATTEN

@@ -367,6 +367,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
     from tui.cli.running import Ending, new_app, run_app
     from tui.dialogs.other_swarm import OtherSwarmDialog
+    from tui.dialogs.quit import stop_warning
     from tui.keys import keys_file
 
     give_way()
@@ -412,6 +413,9 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
             Attendance(place).waive()
     finally:
         last = await _leave(app, client)
+    is_restart = opening.watched is not None and opening.watched.has_changed
+    if ending is Ending.STOP and not is_restart and (warning := stop_warning(last)):
+        PlainConsole(stderr=True).print(warning, style="yellow", highlight=False, markup=False)
     return ending is Ending.STOP, last
 
 

@@ -12,6 +12,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Static
 
 from core.model.records import SLOW_MS, Fault, GatewayRow
+from core.runtime.session import GATEWAY_ID
 from tui.widgets.panel import titled_box
 
 KILL = "kill"
@@ -38,6 +39,13 @@ LIVE_FAULTS: dict[str, tuple[str, str]] = {
 class Ordered(NamedTuple):
     node: int
     fault: str
+
+    @property
+    def question(self) -> str:
+        if self.node >= GATEWAY_ID:
+            return "Kill the active gateway? No order is sent, not even for a stop, until a gateway is back."
+        effect = dict((FAULTS | LIVE_FAULTS).values())[self.fault]
+        return f"Do this to node {self.node}? {effect[0].upper()}{effect[1:]}."
 
 
 class FaultDialog(ModalScreen[Ordered | None]):

@@ -34,6 +34,15 @@ def before_switching_to(monitor: MonitorBase, wanted: Toggles, act: Callable[[],
     _act_if_confirmed(monitor, warning_before(monitor, wanted), act)
 
 
+def before_running(monitor: MonitorBase, settings: Sequence[Toggles], act: Callable[[], object]) -> None:
+    """Call `act`, which runs each of `settings` in turn. Ask the user first in the same cases as `after_warning`."""
+    present = monitor.source.snapshot().toggles
+    keys = {key for each in settings for key in changed_keys(present, each)}
+    new_kernels = {each.dtw_kernel for each in settings} - {present.dtw_kernel}
+    kernel = DtwKernel.PYTHON if DtwKernel.PYTHON in new_kernels else DtwKernel.BATCH
+    _act_if_confirmed(monitor, _warning(monitor, keys, kernel), act)
+
+
 def warning_before(monitor: MonitorBase, wanted: Toggles) -> NewCodeDialog | None:
     """Return the dialog that the user must confirm before a switch to `wanted`; None if the switch is harmless."""
     return _warning(monitor, changed_keys(monitor.source.snapshot().toggles, wanted), wanted.dtw_kernel)

@@ -10,13 +10,40 @@ from textual.screen import ModalScreen
 from textual.widgets import OptionList, Static
 from textual.widgets.option_list import Option
 
+from core.formats import format_amount
 from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import SwarmSnapshot
+from core.model.toggles import listed
+from core.runtime.plain_text import plain
 from core.state.signed_changes import TradingState
+from tui.dialogs.venue import may_trade_outside
 from tui.widgets.panel import titled_box
 
 Answer = Literal["keep", "stop", "cancel"]
+_POSITIONS_NAMED = 4
+
+
+def open_positions(swarm: SwarmSnapshot) -> str:
+    """Name the positions at an outside venue in a sentence, the largest first. Empty if there are none."""
+    if not may_trade_outside(swarm):
+        return ""
+    values = {row.instrument: abs(row.quantity) * row.mark_price for row in swarm.positions if row.quantity}
+    if not values:
+        is_known = any(node.reachable for node in swarm.nodes)
+        return "" if is_known else "No node responds, so positions may be open at the venue."
+    names = [plain(name) for name in sorted(values, key=values.__getitem__, reverse=True)]
+    if len(names) > _POSITIONS_NAMED:
+        names[_POSITIONS_NAMED:] = [f"{len(names) - _POSITIONS_NAMED} more"]
+    count = "1 position is" if len(values) == 1 else f"{len(values)} positions are"
+    worth = f", worth {format_amount(sum(values.values()), swarm.equity)}" if all(values.values()) else ""
+    return f"{count} open at the venue{worth}: {listed(names)}."
+
+
+def stop_warning(swarm: SwarmSnapshot) -> str:
+    """Say what a stopped swarm leaves at an outside venue. Empty if it leaves no position."""
+    positions = open_positions(swarm)
+    return positions and f"{positions} No stop protects a position while the swarm is stopped."
 
 
 class QuitDialog(ModalScreen[Answer]):
@@ -38,6 +65,7 @@ class QuitDialog(ModalScreen[Answer]):
         self._owns_swarm = owns_swarm and not self._has_stopped
         self._may_stop = may_stop and not self._has_stopped
         self._trading = TradingState.ACTIVE if swarm is None else swarm.trading
+        self._positions = "" if swarm is None else open_positions(swarm)
 
     def _about_program(self, program: ProgramStatus) -> ComposeResult:
         with titled_box("Leave"):
@@ -66,11 +94,22 @@ class QuitDialog(ModalScreen[Answer]):
                 yield Static("This command started the swarm. Keep it running?")
             else:
                 yield Static("This monitor is attached to a swarm that others may be using.")
+            stopping = "no process is left behind"
+            if self._positions:
+                yield Static(f"{self._positions} {self._about_stops()}", markup=False)
+                stopping = "positions stay open, WITHOUT stops"
             choices = [Option(f"{keep:<20}{goes_on}", "keep")]
             if self._may_stop:
-                choices.append(Option(f"{'s  stop the swarm':<20}no process is left behind", "stop"))
+                choices.append(Option(f"{'s  stop the swarm':<20}{stopping}", "stop"))
             choices.append(Option(f"{'c  cancel':<20}back to the screen", "cancel"))
             yield OptionList(*choices)
+
+    def _about_stops(self) -> str:
+        if self._has_stopped:
+            return "No stop is active."
+        if self._trading == TradingState.HALTED:
+            return "No stop is active while trading is halted."
+        return "Any stops stay active only while the swarm runs. To close all positions, cancel and press F."
 
     def on_option_list_option_selected(self, event: OptionList.OptionSelected) -> None:
         self.action_answer(event.option.id or "cancel")

@@ -17,31 +17,19 @@ from core.model.toggles import (
     BASELINE,
     FIELD_OF_KEY,
     PRESETS,
-    Consensus,
-    DtwKernel,
     OwnSwitch,
-    Serialization,
     Toggles,
     name_of,
     pressed,
     with_preset,
     word_of,
 )
+from core.report.toggle_names import NAME_OF_KEY as NAME_OF_KEY
+from core.report.toggle_names import value_name as value_name
 from tui.figures import plain, shortened
 from tui.view import View
 from tui.widgets.panel import NO_KEY, Panel, Part, Row, first_fitting, key_part
 
-NAME_OF_KEY = {
-    "b": "batching",
-    "s": "serialization",
-    "m": "consensus",
-    "o": "optimistic",
-    "x": "streams",
-    "z": "0-RTT",
-    "p": "parallel orders",
-    "c": "async confirm",
-    "d": "DTW kernel",
-}
 _PURPOSES: Final = {
     "b": "vote on all at once",
     "o": "overlap the vote",
@@ -51,22 +39,6 @@ _PURPOSES: Final = {
     "c": "do not await fills",
 }
 _NARROW_NAMES: Final = {"s": "format", "p": "parallel", "c": "async"}
-_VALUES: Final[dict[object, str]] = {
-    Serialization.MSGPACK: "MessagePack", Serialization.CAPNP: "Cap'n Proto", Serialization.MSGPACK_COLUMNS: "columns",
-    Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft",
-    DtwKernel.BATCH: "SIMD", DtwKernel.TOPK: "pruned", DtwKernel.PYTHON: "Python",
-}  # fmt: skip
-
-
-def value_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = (), *, is_short: bool = False) -> str:
-    """Return a toggle's value as screens name it: `on`, `Byzantine`, or the word of the user's strategy.
-
-    With `is_short`, a built-in value has at most 11 characters, and is clear only next to the toggle's name.
-    """
-    value = getattr(toggles, ANY_FIELD_OF_KEY[key])
-    if value is Serialization.MSGPACK_COLUMNS and not is_short:
-        return "MessagePack columns"
-    return _VALUES.get(value) or plain(word_of(toggles, key, own))
 
 
 def value_word(toggles: Toggles, key: str) -> str:

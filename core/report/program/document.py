@@ -11,6 +11,7 @@ from core.analysis.statistics import cycle_parts
 from core.analysis.what_if import try_lines
 from core.client.hangs.words import hang_sentence, hang_summary
 from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
+from core.formats import ZONE
 from core.model.hangs import HangState, final_hangs
 from core.model.loop import UNTIMED, function_of
 from core.model.program import ProgramState, ProgramStatus
@@ -19,6 +20,8 @@ from core.report.evidence import CYCLES_MIN
 from core.report.experiment_words import processor_words, ratio_words
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
 from core.report.program.findings import ProgramReport
+from core.report.results.document import results_section
+from core.report.results.words import ResultWords
 from core.runtime.plain_text import duration
 
 PARTS_SHOWN: Final = 4
@@ -26,10 +29,10 @@ PART_SHARE_MIN: Final = 0.02
 
 
 def document_of(report: ProgramReport) -> Document:
-    sections = (_in_short, _whole_run, _stages, _slowest, _tries, _experiments, _code, _measured_under)
+    sections = (_in_short, _results, _whole_run, _stages, _slowest, _tries, _experiments, _code, _measured_under)
     return Document(
         title=f"Where the time of {report.run.program.loop.name} goes",
-        subtitle=f"session {report.session}, report made {report.made}",
+        subtitle=f"session {report.session}, report made {report.made} {ZONE}",
         sections=tuple(section for make in sections if (section := make(report)).blocks),
     )
 
@@ -92,6 +95,10 @@ def _in_short(report: ProgramReport) -> Section:
         headline = hang_sentence(longest)
     items += hang_summary(hangs)
     return Section("In short", (Headline(headline), Items((*items, *report.run.program.warnings))))
+
+
+def _results(report: ProgramReport) -> Section:
+    return results_section(ResultWords(report.results, report.run.program.loop))
 
 
 def _whole_run(report: ProgramReport) -> Section:

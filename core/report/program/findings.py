@@ -10,18 +10,23 @@ from typing import Any, Final
 from core.analysis import experiment_log
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState
+from core.analysis.results.table import ResultTable, build_table
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
 from core.analysis.what_if import amdahl, is_sequential
 from core.client.slowdowns import slowdowns_json, unclear_growth_notes
+from core.formats import TimeForm, format_time
 from core.model.hangs import hangs_json
 from core.model.program import ProgramStatus
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, Toggles
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
+from core.recorder.results import read_results
 from core.report.evidence import CYCLES_MIN, CYCLES_READ
 from core.report.profile import RankedSpan, ranking
+from core.report.results.document import table_values
+from core.report.results.words import ResultWords
 from core.report.stored_experiments import read_valid_experiments
 from core.runtime.masking import mask_values
 from core.runtime.session import Session, SessionError
@@ -71,6 +76,7 @@ class ProgramReport:
     slowest: tuple[CycleRecord, ...]
     experiments: tuple[ExperimentState, ...]
     experiments_damaged: int
+    results: ResultTable
 
     @property
     def has_intervals(self) -> bool:
@@ -102,9 +108,11 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
     for values in mask_values(stored):
         with contextlib.suppress(KeyError, TypeError, ValueError):
             experiments.append(from_off_to_on(experiment_log.from_dict(values), loop.switches))
+    with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+        log = read_results(recording, run.end, experiments)
     return ProgramReport(
         session=session.directory.name,
-        made=time.strftime("%Y-%m-%d %H:%M"),
+        made=format_time(time.time_ns(), TimeForm.MINUTE, with_zone=False),
         machine=session.machine(),
         run=run,
         toggles=toggles,
@@ -117,6 +125,7 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
         slowest=slowest_cycles((each for each in run.end.cycles if each.toggles == toggles), SLOWEST_SHOWN),
         experiments=tuple(experiments),
         experiments_damaged=damaged + len(stored) - len(experiments),
+        results=build_table(log, experiments, run.end),
     )
 
 
@@ -142,6 +151,7 @@ def to_dict(report: ProgramReport) -> dict[str, Any]:
             "cycle_ms_max": table.root.max_ms,
             "heavy_cycles": None if report.heavy is None else asdict(report.heavy),
         },
+        "results": [table_values(ResultWords(report.results, program.loop))],
         "run": [asdict(part) for part in program.run],
         "sampled_lines": [asdict(line) for line in program.lines],
         "ranking": [_stage(report, stage) for stage in report.ranking],

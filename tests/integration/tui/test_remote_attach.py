@@ -131,12 +131,16 @@ async def the_command_shows_it(swarm: RunningSwarm) -> None:
         await swarm.client.take_control()
         await until(shows("operator-0"), 60, "it says who has it now")
         monitor.send(b"b")
+        await until(shows("Switch to batching"), 60, "a remote monitor cannot know the venue, so it asks")
+        monitor.send(b"\x19")
         try:
             await until(shows("press C to take control"), 60, "and refuses nothing silently")
         except AssertionError:
             print(monitor.text())
             raise
         monitor.send(b"C")
+        await until(shows("Take control?"), 60, "it asks again")
+        monitor.send(b"\x19")
         await until(lambda: (monitor.pump(0.02), not swarm.client.in_control)[1], 60, "a key takes it back")
 
 

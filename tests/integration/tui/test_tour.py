@@ -6,9 +6,12 @@ import asyncio
 
 import pytest
 
+from core.analysis.stages import typical_cycle
+from core.analysis.statistics import by_toggles
 from core.analysis.tour import STEPS, Tour
 from core.model.toggles import parse_toggles
 from tests.support.processes.swarm import running_swarm
+from tui.results import ResultTracker
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 
@@ -20,12 +23,15 @@ def test_each_step_shows_in_the_counts_and_the_swarm_outlives_its_leader(tmp_pat
             tour, told = Tour(swarm.client, step_s=2.0), []
             await tour.run(told.append)
             assert (told, swarm.snapshot().toggles) == ([], parse_toggles("p"))
-            return tour
+            tracker = ResultTracker()
+            return tour, tracker.update(swarm.snapshot(), (), at_once=True), swarm.snapshot().cycles
 
-    tour = asyncio.run(session())
-    assert [each.step for each in tour.results] == list(STEPS)
-    off, batched, compact, raft, *_ = (each.cycle for each in tour.results)
+    tour, table, cycles = asyncio.run(session())
+    rows = {row.toggles: row for row in table.rows}
+    assert all(rows[step.toggles].gain is not None for step in STEPS[1:])
+    off, batched, compact, *_ = (rows[step.toggles].figures for step in STEPS)
+    byzantine, raft = (typical_cycle(by_toggles(cycles)[step.toggles]) for step in STEPS[2:4])
     assert off.rounds >= 20 > 2 >= batched.rounds
     assert compact.bytes_on_wire < batched.bytes_on_wire
-    assert raft.messages < compact.messages
+    assert raft.messages < byzantine.messages
     assert tour.pause_s > 0.0

@@ -37,7 +37,6 @@ from tests.support.venue.exchange_session import running_exchange
 from tests.support.waiting import until
 from tui.app import FRAME_S as TICK_S
 from tui.app import MonitorApp
-from tui.dialogs.guide import StaircaseScreen
 from tui.monitor_base import NOTE_S
 from tui.pages.details import open_details
 from tui.screens import KEY_OF_SCREEN
@@ -122,7 +121,7 @@ async def take_tour(album: Album) -> None:
             may_lack_leader = line is None or STEPS[line.number - 1].kills_leader
             album.take("tour", app, LOST_LEADER if may_lack_leader else ())
         await asyncio.sleep(FRAME_S)
-        assert isinstance(app.screen, StaircaseScreen), "the tour ended early"
+        assert app.current_mode == "compare", "the tour ended early"
         album.take("tour", app, LOST_LEADER)
 
 
@@ -177,9 +176,12 @@ async def take_cycle(album: Album) -> None:
 
 
 async def take_measurements(album: Album) -> None:
-    """Take a profile, and run the tutorial's experiment on c."""
-    async with monitored("measurements", toggles=AFTER_KEYS) as (app, pilot):
-        await asyncio.sleep(5)
+    """Press b, s and m, take a profile, and run the tutorial's experiment on c."""
+    async with monitored("measurements") as (app, pilot):
+        for key in "bsm":
+            await asyncio.sleep(10)
+            await pilot.press(key)
+        await asyncio.sleep(10)
         if "flame" in album.wanted:
             await pilot.press(KEY_OF_SCREEN["profile"], "e")
             await until_shown(lambda: app.shown().profile is not None, "the profile")

@@ -29,12 +29,14 @@ def test_a_result_is_two_bars_on_one_scale_above_the_indented_spans(size):
     async def body(app, client, pilot):
         await pilot.press(KEY_OF_SCREEN["compare"])
         first_ms, second_ms = play(app, client, ("m",)).result.cell_ms
+        assert "vs 1, experiment" in await settle(app, pilot)
+        await pilot.press("tab")
         text = await settle(app, pilot)
         first, second = (len(re.search(f"{name} +(▇+) [\\d.]+ ms", text)[1]) for name in ("Byzantine", "Raft"))
         assert second == round(first * second_ms / first_ms)
         assert "bft" not in text
         assert "Changing consensus from Byzantine to Raft makes cycles" in text
-        assert re.findall(r"│ (.+)  [\d.]+ .s (?:less|more) ", text) == ["consensus"]
+        assert re.findall(r"│ (.+)  [\d.]+ .s (?:less|more) ", text) == ["consensus (QUIC)"]
         assert not any(word in text for word in (*NAMES, "replicate", "what-if", "alone"))
         await pilot.press("U")
         text = await settle(app, pilot)

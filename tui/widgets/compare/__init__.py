@@ -1,4 +1,4 @@
-"""The panels of the compare screen: an experiment's result, the stages that it changed, and earlier results."""
+"""The panels of the compare screen: the table of results, the last experiment, and the stages that it changed."""
 
 from core.report.experiment_words import SEPARATED, interval_line
 from tui.widgets.compare.experiment import ExperimentPanel

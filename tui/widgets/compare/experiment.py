@@ -30,7 +30,6 @@ from tui.view import View
 from tui.widgets.compare.bars import paired_bars
 from tui.widgets.compare.words import ExperimentWords, effect_parts, range_words, speed_words, verdict_parts
 from tui.widgets.panel import EMPTY, Panel, Part, Row, first_fitting, fit, fold, key_part, row_cells, row_of
-from tui.widgets.waiting import blames_overload
 
 _PROGRESS_CELLS = 20
 _INTERVAL_CELLS = 34
@@ -51,6 +50,8 @@ _Line = tuple[_Need, Row]
 class ExperimentPanel(Panel):
     """The running experiment, or the last one."""
 
+    is_row_selected = False
+    """True while enter belongs to a table's row, and so does not keep the faster setting."""
     _hidden = 0
 
     def draw(self, view: View) -> None:
@@ -58,7 +59,7 @@ class ExperimentPanel(Panel):
         settings = 0 if state is None else len(state.cells)
         settings_max = 4 if view.is_unfolded else 8  # interactions are listed only when unfolded
         self.screen.set_class(settings > settings_max, "-many-effects")
-        self.screen.set_class(view.is_unfolded, "-all-spans")
+        self.screen.set_class(view.is_unfolded and state is not None, "-all-spans")
         super().draw(view)
 
     def heading(self, view: View) -> str:
@@ -73,7 +74,12 @@ class ExperimentPanel(Panel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         state = view.experiment
-        lines = _invitation(view) if state is None else _lines(state, view, width)
+        if state is None:
+            return []
+        lines = list(_lines(state, view, width))
+        if state.running or not self.is_row_selected:
+            keys = _keys(state, ExperimentWords(state, view.snapshot.loop), view)
+            lines += [(_Need.SPACE, EMPTY), (_Need.ESSENTIAL, keys)] if keys else []
         groups = [(need, fold(row, width)) for need, row in lines]
         self._hidden = 0
         while len(groups) > 1 and sum(len(rows) for _, rows in groups) > height:
@@ -82,30 +88,6 @@ class ExperimentPanel(Panel):
             if need is not _Need.SPACE:
                 self._hidden += 1
         return [row for _, rows in groups for row in rows]
-
-
-def _invitation(view: View) -> Iterator[_Line]:
-    if not view.snapshot.loop.keys:
-        yield _Need.ESSENTIAL, (Part("This program has nothing to switch.", "strong"),)
-        yield _Need.FIGURE, (Part("Start it with --try OLD=NEW, or mark alternatives with tradetui.probe.switch."),)
-        return
-    if view.is_experiment_elsewhere:
-        yield _Need.ESSENTIAL, (Part("Another operator's experiment is running.", "strong"),)
-        return
-    yield _Need.ESSENTIAL, (Part("No experiment yet. Does a toggle really make cycles faster?", "strong"),)
-    method = (
-        "An experiment alternates two settings, so that changes in the machine's speed cancel out. "
-        "If the noise hides the effect, it says that it cannot tell."
-    )
-    yield _Need.DETAIL, (Part(method, "muted"),)
-    yield _Need.SPACE, EMPTY
-    yield _Need.ESSENTIAL, _key("a", "choose what to compare", "app.experiment")
-    if view.change is not None:
-        yield _Need.FIGURE, _key("A", "compare the settings before and after the last key", "app.settle")
-    if view.advice and not blames_overload(view):
-        best = view.advice[0]
-        advice = f"Next to try: {best.key}, to {best.purpose}."
-        yield _Need.FIGURE, (Part(advice, "strong", f"app.experiment('{best.key}')"),)
 
 
 def _lines(state: ExperimentState, view: View, width: int) -> Iterator[_Line]:
@@ -125,9 +107,6 @@ def _lines(state: ExperimentState, view: View, width: int) -> Iterator[_Line]:
     if state.running:
         yield _Need.FIGURE, _progress(state, words, view.now_ns)
     yield from _caveats(state, words, view)
-    yield _Need.SPACE, EMPTY
-    if keys := _keys(state, words, view):
-        yield _Need.ESSENTIAL, keys
 
 
 def _summary(result: Result, words: ExperimentWords, width: int) -> Iterator[_Line]:

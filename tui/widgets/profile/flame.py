@@ -173,6 +173,8 @@ class FlamePanel(Panel):
         box, busy_us, pair = self.cursor, graph.folded.total_us, graph.pair
         if box is None:
             idle = f" busy of {graph.flame.total_us / 1e6:.1f} s" if busy_us < graph.flame.total_us else " sampled"
+            if graph.overload_warning:
+                idle = " sampled"
             legend = "width is time, callees are below"
             colours: Row = ()
             if pair is not None:
@@ -281,6 +283,8 @@ def _summary(graph: FlameGraph, width: int) -> Row:
     root = graph.folded
     if not root.total_us:
         return (Part("No work was sampled: the loop was waiting all the time.", "strong"),)
+    if graph.overload_warning:
+        return (Part(graph.overload_warning, "warning"),)
     if graph.pair is not None:
         first_us = root.first_us / graph.pair.first_decisions
         second_us = root.total_us / graph.pair.second_decisions

@@ -1,0 +1,1 @@
+"""The table of results in words, for screen 2, exports and reports."""

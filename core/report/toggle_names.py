@@ -1,0 +1,37 @@
+"""The short names of the toggles and their values, as screens and the table of results show them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from core.model.toggles import ANY_FIELD_OF_KEY, Consensus, DtwKernel, OwnSwitch, Serialization, Toggles, word_of
+from core.runtime.plain_text import plain
+
+NAME_OF_KEY = {
+    "b": "batching",
+    "s": "serialization",
+    "m": "consensus",
+    "o": "optimistic",
+    "x": "streams",
+    "z": "0-RTT",
+    "p": "parallel orders",
+    "c": "async confirm",
+    "d": "DTW kernel",
+}
+_VALUES: Final[dict[object, str]] = {
+    Serialization.MSGPACK: "MessagePack", Serialization.CAPNP: "Cap'n Proto", Serialization.MSGPACK_COLUMNS: "columns",
+    Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft",
+    DtwKernel.BATCH: "SIMD", DtwKernel.TOPK: "pruned", DtwKernel.PYTHON: "Python",
+}  # fmt: skip
+
+
+def value_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = (), *, is_short: bool = False) -> str:
+    """Return a toggle's value as screens name it: `on`, `Byzantine`, or the word of the user's strategy.
+
+    With `is_short`, a built-in value has at most 11 characters, and is clear only next to the toggle's name.
+    """
+    value = getattr(toggles, ANY_FIELD_OF_KEY[key])
+    if value is Serialization.MSGPACK_COLUMNS and not is_short:
+        return "MessagePack columns"
+    return _VALUES.get(value) or plain(word_of(toggles, key, own))

@@ -1,0 +1,141 @@
+"""Which gains the table of results states, and how often its intervals are right on real noise."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from core.analysis.designs import pair_design, toggle_design
+from core.analysis.interleaved import InterleavedExperiment
+from core.analysis.results.log import Context, ResultLog
+from core.analysis.results.measures import Basis
+from core.analysis.results.table import build_table
+from core.model.conditions import Condition
+from core.model.loop import swarm_loop
+from core.model.order_times import OrderTimes
+from core.model.toggles import BASELINE, OwnSwitch, parse_toggles, pressed
+from core.report.results.words import ResultWords, gain_text
+from tests.support.recorded import loads
+from tests.support.sessions.interleaved import BATCHED, ended, record
+from tests.support.tiers import sized
+from tests.support.tui.fixtures import FakeSession
+
+SNAPSHOT = FakeSession(cycles=1).snapshot()
+
+
+class Sitting:
+    """A log of cycles whose times the test chooses, which begins with the baseline at 100 ms."""
+
+    def __init__(self, **changes):
+        self.log = ResultLog()
+        self.now_ns = SNAPSHOT.taken_ns
+        self.cycle = 0
+        self.experiments = []
+        self.run("baseline", 100.0, **changes)
+
+    def run(self, toggles, ms, count=30, *, idle_s=0, bar_s=0, faults=(), **changes):
+        self.now_ns += idle_s * 10**9
+        template = replace(SNAPSHOT.cycles[0], toggles=parse_toggles(toggles), wall_ms=ms, **changes)
+        for _ in range(count):
+            self.cycle += 1
+            self.log.add([replace(template, cycle=self.cycle, started_ns=self.now_ns)], self.experiments, faults)
+            self.now_ns += bar_s * 10**9 or int(ms * 1e6)
+        return self
+
+    def experiment(self, design, **changes):
+        state = ended(InterleavedExperiment(design), lambda n, each: record(n, 80.0 if each.batching else 100.0, each))
+        self.experiments.append(replace(state, **changes))
+        return self
+
+    def table(self, context=None):
+        snapshot = replace(SNAPSHOT, toggles=self.log.last.toggles, condition=self.log.last.condition)
+        return build_table(self.log, self.experiments, snapshot, context)
+
+    def words(self):
+        return ResultWords(self.table(), swarm_loop((OwnSwitch("t", "cache", "cold", "warm"),)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("load", sized(["changing"], full=[*loads.BUSY_PROCESSES, loads.SLOWED_HOST]))
+def test_nine_of_ten_intervals_of_keys_without_effect_contain_one(load):
+    cycles = loads.recorded_cycles(load)
+    random = np.random.default_rng(0)
+    intervals = []
+    for _ in range(sized(20, full=200)):
+        lengths = random.choice([10, 30, 100, len(cycles) // 6], 5)
+        at = random.integers(len(cycles) - lengths.sum())
+        log = ResultLog()
+        toggles = BASELINE
+        for key, length in zip("0bsmc", lengths, strict=True):
+            toggles = pressed(toggles, key)
+            log.add([replace(each, toggles=toggles) for each in cycles[at : at + length]], ())
+            at += length
+        intervals += [row.gain.interval for row in build_table(log, (), SNAPSHOT).rows[1:]]
+    stated = [each for each in intervals if each is not None]
+    assert len(stated) >= 0.9 * len(intervals)
+    assert np.mean([not each.excludes_one for each in stated]) >= 0.9
+
+
+def test_a_gain_is_against_the_neighbouring_cycles_and_not_against_the_older_row():
+    _, batched, compact = Sitting().run("b", 20.0, 243).run("b", 60.0, 480).run("b,s", 60.0).table().rows
+    assert (batched.figures.cycle_ms, batched.clear_ratio) == (20.0, 5.0)
+    assert compact.gain.times_ms == (60.0, 60.0)
+    assert compact.is_unclear
+
+
+@pytest.mark.parametrize("between", [{"leader": 0}, {"idle_s": 60}, {"numpy_kernels": 1}])
+def test_no_gain_is_stated_across_an_interruption(between):
+    row = Sitting().run("b", 20.0, **between).table().rows[1]
+    assert (gain_text(row), row.reference) == ("not compared", BASELINE)
+
+
+def test_neither_a_long_bar_nor_the_election_after_m_is_an_interruption():
+    assert Sitting(bar_s=3600).run("m=raft", 20.0, bar_s=3600, leader=0).table().rows[1].clear_ratio == 5.0
+
+
+@pytest.mark.parametrize("other", [{"condition": Condition.REGION}, {"faults": ("fault: node 1 is paused",)}])
+def test_each_condition_and_fault_has_its_own_table(other):
+    sitting = Sitting().run("b", 20.0).run("b,s", 500.0, **other)
+    assert [row.figures.cycle_ms for row in sitting.table().rows] == [500.0]
+    assert [row.figures.cycle_ms for row in sitting.table(Context()).rows] == [100.0, 20.0]
+
+
+def test_quick_presses_are_measured_together_and_counted():
+    words = Sitting().run("b", 50.0, 2).run("b,p", 20.0).words()
+    assert [words.label(row) for row in words.table.rows] == ["all off", "b p on"]
+    assert words.table.omissions == ("Settings that ended too soon to be measured: 1.",)
+
+
+def test_of_two_comparisons_the_longer_stays_although_the_shorter_looks_better():
+    sitting = Sitting().run("b", 50.0).run("baseline", 900.0, 10)
+    assert sitting.table().rows[1].clear_ratio == 2.0
+
+
+def test_an_overall_gain_needs_a_comparison_of_its_own():
+    sitting = Sitting().run("b", 20.0).run("b,t", 5.0)
+    assert not sitting.words().overall()
+    assert sitting.words().headline().endswith("“t cache warm” may have helped as much.")
+    assert sitting.run("baseline", 50.0).words().overall().startswith("Row 3 against row 1, before/after: 10.0× faster")
+
+
+def test_the_headline_says_that_fills_came_later():
+    sitting = Sitting(order_times=OrderTimes((100.0,))).run("c", 10.0, order_times=OrderTimes((900.0,)))
+    assert sitting.words().headline().endswith("but fills come 9.0× later.")
+
+
+def test_an_experiment_settles_its_row_in_either_direction_but_only_under_its_condition():
+    backwards = pair_design(BATCHED, BASELINE)
+    sitting = Sitting().run("b", 90.0).experiment(backwards, condition=Condition.REGION)
+    assert sitting.table().rows[1].is_unclear
+    row = sitting.experiment(backwards).table().rows[1]
+    assert (row.gain.basis, row.clear_ratio) == (Basis.EXPERIMENT, pytest.approx(1.25))
+
+
+def test_a_factorial_experiment_adds_a_row_per_key_and_none_for_its_blocks():
+    sitting = Sitting()
+    sitting.experiment(toggle_design(BASELINE, "bp"), started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 4 * 10**9)
+    rows = sitting.run("b,p", 80.0, 25).run("b", 80.0, 25).run("baseline", 100.0).table().rows
+    assert [(row.keys, row.gain.basis) for row in rows[1:]] == [(("b",), Basis.FACTORIAL), (("p",), Basis.FACTORIAL)]
+    assert rows[1].figures.cycle_ms == 80.0
