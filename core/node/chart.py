@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
+from core.market.live.live_bars import LiveBars
 from core.model.price_chart import STEPS_MAX, PriceChart
 from core.state.machine import SwarmState
 
@@ -48,11 +49,19 @@ class ChartHistory:
             raise ValueError(f"cannot chart {steps} steps: must be 1 to {STEPS_MAX}")
         layout, step = self._data.layout, self._step()
         last = layout.row_of(step)
+        if self._awaits_first_bar(last):
+            last -= 1
         closes = self._closes(last, steps)[symbols.index(symbol)]
         rows = np.arange(last + 1 - len(closes), last + 1)
         ahead = rows - layout.first_trading_row
         numbers = np.where(ahead < 0, ahead, rows - last + step)
         return PriceChart(symbol, numbers, self._data.times_ns(rows), closes, self._equity_at(numbers))
+
+    def _awaits_first_bar(self, row: int) -> bool:
+        """Return whether `row` is a live market's first bar and is still incomplete, so that only history exists."""
+        bars = self._data.events
+        is_undecided = int(self._state.decided_step.max()) < 0
+        return isinstance(bars, LiveBars) and row == bars.first and is_undecided and not bars.is_whole(row)
 
     def _closes(self, last: int, steps: int) -> NDArray[np.float64]:
         """Return up to `steps` closes that end at row `last`, [instruments, rows]. A live market may hold fewer."""

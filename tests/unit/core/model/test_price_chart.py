@@ -64,6 +64,15 @@ def test_a_node_knows_prices_from_before_it_traded_and_equity_from_then_on(node:
     assert chart.equity[2:].tolist() == [700 * quantum, 700 * quantum, 900 * quantum], "nothing was decided at step 1"
 
 
+def test_the_history_is_charted_before_the_first_live_bar(tmp_path: Path) -> None:
+    MARKET.save(tmp_path, history())
+    data = LiveMarket.load(tmp_path, TRADED).data(tmp_path)
+    account: Any = Account()
+    chart = ChartHistory(data, account, lambda: 0).chart("AAA", 2)
+    assert chart.steps.tolist() == [-2, -1]
+    assert chart.closes.tolist() == [14.98, 14.99]
+
+
 @pytest.mark.parametrize(("symbol", "steps"), [("ZZZ", 5), ("AAA", 0), ("AAA", STEPS_MAX + 1)])
 def test_what_cannot_be_charted_is_refused(node: Any, symbol: str, steps: int) -> None:
     with pytest.raises(ValueError, match=r"is not traded|must be 1 to"):
