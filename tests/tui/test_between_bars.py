@@ -78,8 +78,9 @@ def test_the_header_says_trading_only_while_the_next_bar_would_be_traded() -> No
     assert word(waiting(0)) == "trading"
     assert word(waiting(3, is_overdue=True)) == "no cycles"
     busy = FakeSession(cycles=3).snapshot()
-    paused = replace(busy.nodes[0], activity="paused: the gateway is not accepting orders: disk is full")
-    assert word(replace(busy, nodes=(paused, *busy.nodes[1:]))) == "paused"
+    paused = replace(busy.nodes[busy.leader], activity="paused: the gateway is not accepting orders: disk is full")
+    nodes = tuple(paused if node.node == busy.leader else node for node in busy.nodes)
+    assert word(replace(busy, nodes=nodes)) == "paused"
     assert word(replace(busy, phase="running; the disk that holds /a is full")) == "disk full"
 
 

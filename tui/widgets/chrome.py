@@ -10,15 +10,16 @@ from typing import Final
 from rich.cells import cell_len
 
 from core.analysis.captions import CaptionKind, is_injected
+from core.analysis.tour import refusal as tour_refusal
 from core.client.alerts import STALE_AFTER_S, Alert, has_failed, market_of, next_bar_s
 from core.client.hangs.words import hang_headline
+from core.client.trading_verdict import Activity, Observed, trading_verdict
+from core.formats import ZONE
 from core.model.market_time import market_time
 from core.model.node_status import Duty
 from core.model.phase import RunState, is_compiling
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import Severity, VenueState
-from core.runtime.disk_trouble import FullDisk
-from core.state.signed_changes import TradingState
 from net.former_names import former_arguments
 from tui import help_program
 from tui.figures import age, clock, plain, shortened
@@ -76,19 +77,22 @@ class Mode:
 
 
 class StatusLine(Panel):
-    """The top line: screen tabs on the left, the current status on the right, and session details if they fit."""
+    """The top line: screen tabs on the left, the time zone and the status on the right, and details if they fit."""
 
     mode = Mode()
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         right = self._right(view, width)
         room = width - row_cells(right) - 1
-        tabs = first_fitting(
-            room, *(self._tabs(view, gap, named) for gap, named in ((" ", True), ("", True), ("", False)))
-        )
+        forms = [("", True), ("", False)]
+        if width >= WIDE_CELLS or market_of(view.snapshot) is None:  # otherwise the live figures need the room
+            forms.insert(0, (" ", True))
+        tabs = first_fitting(room, *(self._tabs(view, gap, named) for gap, named in forms))
         facts = [*_live(view) * (width >= 100), *_about(view, width) * (width >= WIDE_CELLS)]
-        about = _fitting(facts, room - row_cells(tabs))
-        return [row_of(tabs, (*about, Part(" "), *right), width)]
+        spare = width - row_cells(tabs) - row_cells(right)
+        zone = first_fitting(spare, (Part(f"  {ZONE} ", "muted"),), (Part(f" {ZONE}", "muted"),), (Part(" "),))
+        about = _fitting(facts, spare - row_cells(zone))
+        return [row_of(tabs, (*about, *zone, *right), width)]
 
     def _tabs(self, view: View, gap: str, are_all_named: bool) -> Row:
         parts: list[Part] = []
@@ -205,25 +209,13 @@ def trading_word(view: View) -> str:
     """Return the status word: `trading` for a swarm, `running` for a program, or the reason why it is not."""
     if view.snapshot.program is not None:
         return _program_word(view, view.snapshot.program)
-    if not view.started:
-        return "failed" if has_failed(view.snapshot) else "starting"
-    if view.snapshot.run_state in (RunState.STOPPING, RunState.STOPPED, RunState.FAILED):
-        return view.snapshot.run_state.value
-    if view.silent_s > STALE_AFTER_S:
-        return "no updates"
-    if view.snapshot.trading != TradingState.ACTIVE:
-        return view.snapshot.trading
-    if view.snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
-        return "paused"
-    if any(node.is_paused for node in view.snapshot.nodes):
-        return "paused"
-    if FullDisk.in_phase(view.snapshot.phase):
-        return "disk full"
-    market = market_of(view.snapshot)
-    is_overdue = market is not None and market.is_overdue
-    if is_overdue or not (view.cycles_per_s or is_between_bars(view)):
-        return "no cycles"
-    return "strategy silent" if view.strategies_silent else "trading"
+    return swarm_activity(view).value
+
+
+def swarm_activity(view: View) -> Activity:
+    is_moving = view.started and (view.cycles_per_s > 0 or is_between_bars(view))
+    observed = Observed(silent_s=view.silent_s, is_stalled=not is_moving, are_strategies_silent=view.strategies_silent)
+    return trading_verdict(view.snapshot, observed).activity
 
 
 def is_paused_on_long_bars(view: View) -> bool:
@@ -380,7 +372,9 @@ class KeyBar(Panel):
         frozen = mode.frozen_at_ns is not None
         keys: list[tuple[str, str, str]] = []
         if mode.choosing:
-            keys += [("enter", "details", "focused.open"), ("/", "filter", "screen.search")]
+            if mode.screen != "compare":  # its panels say what enter does
+                keys.append(("enter", "details", "focused.open"))
+            keys.append(("/", "filter", "screen.search"))
             keys += [("< >", "sort", "focused.sort_next(1)"), ("y", "copy", "focused.copy_row")]
             keys += [("Z", "zoom", "screen.zoom"), ("esc", "back", "focused.leave")]
         elif view.tour is not None:
@@ -390,7 +384,8 @@ class KeyBar(Panel):
         elif mode.started and mode.screen == "signals":
             keys += [("↑ ↓", "instrument", ""), ("←", "", "app.scrub(-1)"), ("→", "step", "app.scrub(1)")]
         elif mode.started and not mode.read_only and view.snapshot.program is None:
-            keys.append(("T", "tour", "app.guide"))
+            if not tour_refusal(view.snapshot):
+                keys.append(("T", "tour", "app.guide"))
         elif not mode.read_only and view.snapshot.program is not None and view.snapshot.program.chosen:
             keys.append(("L", "other cycle", "app.choose_cycle"))
         if mode.next_tab:

@@ -85,7 +85,8 @@ async def read_status(session: Session) -> dict[str, Any]:
     from core.client.alerts import instruments_out, next_bar_s, waiting_exits
     from core.client.link import SwarmLink, UnreachableError
     from core.client.remote.contacts import Contact, contact_members
-    from core.client.remote.status import UNKNOWN, TradingStatus, member_status, swarm_state
+    from core.client.remote.status import UNKNOWN, member_status
+    from core.client.trading_verdict import TradingStatus, trading_verdict
     from core.runtime.hosts.own_keys import role_of
 
     document: dict[str, Any] = {
@@ -105,7 +106,9 @@ async def read_status(session: Session) -> dict[str, Any]:
         contacts = await contact_members(link)
         await wait_until(lambda: link.has_heard_linked, REPORTS_S)
         snapshot = link.snapshot()
-        state, reason = swarm_state(snapshot)
+        verdict = trading_verdict(snapshot)
+        state = verdict.status
+        reason = verdict.reason
     except UnreachableError as error:
         contacts = [Contact.of(link, entry, responds=False) for entry in link.members()]
         snapshot, state, reason = link.snapshot(), TradingStatus.UNKNOWN, str(error)

@@ -14,7 +14,7 @@ from core.state.signed_changes import TradingState
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.view import ViewBuilder
-from tui.widgets.chrome import Banner, CaptionsLine, StatusLine
+from tui.widgets.chrome import Banner, CaptionsLine, KeyBar, StatusLine
 
 
 def test_a_swarm_does_not_trade_while_every_strategy_is_silent():
@@ -98,3 +98,17 @@ def test_what_is_injected_is_called_so_at_80_columns():
 def test_a_wrapped_banner_keeps_its_command_in_one_line():
     rows = Banner().rows(view_with(trading=TradingState.HALTED, trading_reason="kill switch of the operator"), 80, 2)
     assert rows[1][0].text.strip() == "R or `tradetui resume` ends it"
+
+
+@pytest.mark.parametrize("width", [80, 120, 200])
+def test_the_top_line_names_the_zone_and_every_screen(width):
+    snapshot = FakeSession(cycles=3).snapshot()
+    (row,) = StatusLine().rows(ViewBuilder().update(snapshot, snapshot.taken_ns), width, 1)
+    assert {"signals", "UTC", "trading"} <= set("".join(part.text for part in row).split())
+
+
+@pytest.mark.parametrize(("address", "is_offered"), [("", True), ("ws://127.0.0.1:9000", False)])
+def test_the_tour_is_not_offered_at_an_outside_venue(address, is_offered):
+    snapshot = replace(FakeSession(cycles=3).snapshot(), settings={"venue_address": address})
+    (row,) = KeyBar().rows(ViewBuilder().update(snapshot, snapshot.taken_ns), 120, 1)
+    assert any("tour" in part.text for part in row) == is_offered

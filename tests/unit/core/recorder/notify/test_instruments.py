@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from core.client.alerts import alerts
-from core.client.remote.status import TradingStatus, swarm_state
+from core.client.trading_verdict import TradingStatus, trading_verdict
 from core.launch.run import MarketTrouble
 from core.model.node_status import InstrumentStatus, MarketStatus
 from core.model.records import OrderRow, OrderState, PositionRow, SwarmSnapshot
@@ -89,7 +89,7 @@ def test_an_outage_too_short_for_an_alert_is_reported_by_its_missed_steps() -> N
 def test_a_halt_of_all_symbols_is_one_alert_also_if_the_stream_falls_silent_and_they_resume_in_turn() -> None:
     recorder = Recorder()
     assert recorder.kinds(every("halted", problem="silence"), 2 * IDLE_LOOKS) == ["all instruments halted"]
-    assert swarm_state(every("halted"))[0] is TradingStatus.NOT_TRADING
+    assert trading_verdict(every("halted")).status is TradingStatus.NOT_TRADING
     assert recorder.kinds(live(missed=60, CCC="halted")) == ["resumed: AAA, BBB"]
     assert recorder.kinds(live(missed=60)) == ["resumed: CCC"]
 

@@ -6,11 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from core.client.remote.status import TradingStatus, swarm_state
-from core.model.node_status import PeerLink, StrategyStatus
+from core.client.trading_verdict import TradingStatus, trading_verdict
+from core.model.node_status import MarketStatus, PeerLink, StrategyStatus
 from core.model.records import SwarmSnapshot, VenueState
+from core.recorder.notify.watch import AlertWatch
 from net.messages import Mode
 from tests.support.sessions.node_reports import SESSION
+from tui.view import ViewBuilder
+from tui.widgets.chrome import trading_word
 
 ALL = (0, 1, 2, 3)
 
@@ -48,20 +51,55 @@ def swarm(seen=ALL, linked=ALL, activity="leading", **changes) -> SwarmSnapshot:
     ],
 )
 def test_the_state_of_the_swarm(snapshot: SwarmSnapshot, state: TradingStatus, reason: str) -> None:
-    found = swarm_state(snapshot)
-    assert found[0] is state
-    assert reason in found[1]
+    found = trading_verdict(snapshot)
+    assert found.status is state
+    assert reason in found.reason
 
 
 @pytest.mark.parametrize(("silent", "state"), [(9, TradingStatus.NOT_TRADING), (8, TradingStatus.TRADING)])
 def test_a_leader_whose_strategy_never_works_does_not_trade(silent: int, state: TradingStatus) -> None:
     snapshot, strategy = swarm(), StrategyStatus("idea.py", "", 9, silent, "No module named 'model'", 0)
     nodes = (replace(snapshot.nodes[0], strategies=(strategy,)), *snapshot.nodes[1:])
-    assert swarm_state(replace(snapshot, nodes=nodes))[0] is state
+    assert trading_verdict(replace(snapshot, nodes=nodes)).status is state
 
 
 @pytest.mark.parametrize(("linked", "state"), [(ALL, TradingStatus.TRADING), (ALL[:3], TradingStatus.NOT_TRADING)])
 def test_five_raft_nodes_need_four_to_trade(linked: tuple[int, ...], state: TradingStatus) -> None:
     snapshot = swarm(seen=linked, linked=linked)
     nodes = [replace(each, replica=replace(each.replica, mode=Mode.RAFT, voters=(*ALL, 4))) for each in snapshot.nodes]
-    assert swarm_state(replace(snapshot, nodes=tuple(nodes)))[0] is state
+    assert trading_verdict(replace(snapshot, nodes=tuple(nodes))).status is state
+
+
+def with_leader(snapshot: SwarmSnapshot, **changes) -> SwarmSnapshot:
+    return replace(snapshot, nodes=(replace(snapshot.nodes[0], **changes), *snapshot.nodes[1:]))
+
+
+def with_feeds(*problems: str) -> SwarmSnapshot:
+    snapshot = swarm()
+    markets = (MarketStatus(1_000, 5.0, 0, 0, 0, problem=problem) for problem in problems)
+    nodes = (replace(node, market=market) for node, market in zip(snapshot.nodes, markets, strict=True))
+    return replace(snapshot, nodes=tuple(nodes))
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "word", "is_trading"),
+    [
+        (swarm(), "trading", True),
+        (swarm(trading="reducing"), "reducing", True),
+        (swarm(trading="reducing", venue=VenueState.DOWN), "paused", False),
+        (with_leader(swarm(), denied_cycles="every order was denied"), "orders blocked", False),
+        (swarm(linked=(0, 1)), "no quorum", False),
+        (swarm(activity="done: 5 cycles"), "done", False),
+        (swarm(phase="failed: the supervisor is gone"), "trading", True),
+        (swarm(phase="failed: node-0 keeps dying", seen=()), "failed", False),
+        (with_feeds("lost", "", "", ""), "trading", True),
+        (with_feeds("lost", "lost", "lost", "lost"), "no prices", False),
+    ],
+)
+def test_the_monitor_status_and_the_heartbeat_agree(snapshot: SwarmSnapshot, word: str, is_trading: bool) -> None:
+    watch = AlertWatch()
+    for cycles in (5, 6):
+        watch.look(replace(snapshot, cycles_total=cycles), (), snapshot.taken_ns)
+    assert watch.is_trading == is_trading
+    assert (trading_verdict(snapshot).status is TradingStatus.TRADING) == is_trading
+    assert trading_word(ViewBuilder().update(snapshot, snapshot.taken_ns)) == word

@@ -1,0 +1,187 @@
+"""Decides whether a swarm is trading, for the monitor's top line, `tradetui status` and the recorder's heartbeat."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum, StrEnum
+from typing import Final, NamedTuple
+
+from core.client.alerts import STALE_AFTER_S, has_failed, has_started, voters
+from core.model.node_status import Duty, NodeStatus, why_no_signals
+from core.model.phase import RunState
+from core.model.records import SwarmSnapshot, VenueState
+from core.runtime.disk_trouble import FullDisk
+from core.runtime.plain_text import age
+from core.state.signed_changes import TradingState
+from net.consensus.membership import byzantine_quorum, majority
+from net.messages import Mode
+
+ALL_REFUSED: Final = "every recent order was either not sent, or rejected by the venue"
+
+
+class TradingStatus(StrEnum):
+    TRADING = "trading"
+    NOT_TRADING = "not trading"
+    UNKNOWN = "unknown"
+    """This machine reaches too few members to tell; the swarm may be trading."""
+
+
+class Activity(Enum):
+    """What a swarm is doing. The value is the word in the monitor's top line."""
+
+    TRADING = "trading"
+    REDUCING = "reducing"
+    NO_UPDATES = "no updates"
+    OUT_OF_REACH = "unknown"
+    STARTING = "starting"
+    STOPPING = "stopping"
+    STOPPED = "stopped"
+    FAILED = "failed"
+    DONE = "done"
+    HALTED = "halted"
+    PAUSED = "paused"
+    NO_LEADER = "no leader"
+    NO_QUORUM = "no quorum"
+    DISK_FULL = "disk full"
+    NO_PRICES = "no prices"
+    NO_CYCLES = "no cycles"
+    STRATEGY_SILENT = "strategy silent"
+    ORDERS_BLOCKED = "orders blocked"
+
+
+class Verdict(NamedTuple):
+    activity: Activity
+    reason: str
+    """A clause for the user. It may contain untrusted text."""
+
+    @property
+    def status(self) -> TradingStatus:
+        if self.activity in (Activity.TRADING, Activity.REDUCING):
+            return TradingStatus.TRADING
+        if self.activity in (Activity.NO_UPDATES, Activity.OUT_OF_REACH):
+            return TradingStatus.UNKNOWN
+        return TradingStatus.NOT_TRADING
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Observed:
+    """Trouble that no single snapshot shows, and that only a client which keeps watching can report."""
+
+    silent_s: float = 0.0
+    """Time since the last message from the swarm."""
+    is_stalled: bool = False
+    """Whether cycles are due, but none completes."""
+    are_strategies_silent: bool = False
+    """Whether all of the user's strategies failed at the latest steps."""
+    are_orders_refused: bool = False
+    """Whether the gateway denied, or the venue rejected, all of the latest orders."""
+
+
+def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -> Verdict:
+    """Return whether orders can be decided and sent right now, and the reason."""
+    observed = observed or Observed()
+    obstacle = _obstacle(snapshot, observed)
+    if obstacle is not None:
+        # A failure alone decides nothing, because the members can trade on without their supervisor.
+        return Verdict(Activity.FAILED, snapshot.phase) if has_failed(snapshot) else obstacle
+    if snapshot.trading == TradingState.REDUCING:
+        return Verdict(Activity.REDUCING, f"only orders that reduce positions: {snapshot.trading_reason}")
+    return Verdict(Activity.TRADING, f"node {snapshot.leader} leads")
+
+
+def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> Verdict | None:
+    """Return what keeps the swarm from trading. A cause takes precedence over its consequences."""
+    if observed.is_stalled and not has_started(snapshot):
+        return Verdict(Activity.STARTING, "the swarm is starting")
+    if snapshot.run_state is RunState.STOPPING:
+        return Verdict(Activity.STOPPING, "the swarm is being stopped")
+    if snapshot.run_state is RunState.STOPPED:
+        return Verdict(Activity.STOPPED, "the swarm was stopped")
+    if observed.silent_s > STALE_AFTER_S:
+        return Verdict(Activity.NO_UPDATES, f"no update from the swarm for {age(observed.silent_s)}")
+    nodes = [node for node in snapshot.nodes if node.reachable and node.replica is not None]
+    if snapshot.trading == TradingState.HALTED and (nodes or snapshot.gateway_connected):
+        return Verdict(Activity.HALTED, f"halted: {snapshot.trading_reason}")
+    if disk := FullDisk.in_phase(snapshot.phase):
+        return Verdict(Activity.DISK_FULL, disk.message)
+    voting = voters(snapshot)
+    leader = next((node for node in nodes if node.node == snapshot.leader), None)
+    if leader is None or not _has_quorum(leader, voting):
+        return _without_leader(nodes, voting)
+    needed = byzantine_quorum(len(voting))
+    if _linked_voters(leader, voting) < needed:  # Raft commits with fewer nodes than a decision needs opinions
+        reason = f"no quorum: {needed} of {len(voting)} voting nodes must check each decision"
+        return Verdict(Activity.NO_QUORUM, reason)
+    return _pause(snapshot, leader) or _price_trouble(leader, nodes) or _cycle_trouble(leader, observed)
+
+
+def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> Verdict | None:
+    if leader.duty is Duty.DONE:
+        return Verdict(Activity.DONE, leader.activity)
+    if leader.duty is None:
+        return Verdict(Activity.PAUSED, leader.activity)
+    if snapshot.gateway_connected and snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
+        return Verdict(Activity.PAUSED, f"the venue is {snapshot.venue}")
+    return None
+
+
+def _price_trouble(leader: NodeStatus, nodes: Sequence[NodeStatus]) -> Verdict | None:
+    market = leader.market
+    if market is None:
+        return None
+    if market.is_all_out:
+        return Verdict(Activity.NO_PRICES, market.problem or "every instrument is late, halted or delisted")
+    # A leader whose own feed fails trades on the bars of its peers.
+    if all(node.market.problem for node in nodes if node.market is not None):
+        return Verdict(Activity.NO_PRICES, market.problem)
+    if market.is_overdue:
+        return Verdict(Activity.NO_CYCLES, market.problem or "a bar has closed, but no cycle has decided it")
+    return None
+
+
+def _cycle_trouble(leader: NodeStatus, observed: Observed) -> Verdict | None:
+    if leader.denied_cycles:
+        return Verdict(Activity.ORDERS_BLOCKED, leader.denied_cycles)
+    if reason := why_no_signals(leader):
+        return Verdict(Activity.STRATEGY_SILENT, reason)
+    if observed.is_stalled:
+        return Verdict(Activity.NO_CYCLES, "no cycle completes")
+    if observed.are_strategies_silent:
+        return Verdict(Activity.STRATEGY_SILENT, "the strategy failed at the latest steps")
+    if observed.are_orders_refused:
+        return Verdict(Activity.ORDERS_BLOCKED, ALL_REFUSED)
+    return None
+
+
+def _without_leader(nodes: Sequence[NodeStatus], voting: Sequence[int]) -> Verdict:
+    if not nodes:
+        return Verdict(Activity.OUT_OF_REACH, "no node responded")
+    newest = max(nodes, key=lambda node: node.replica.commit_index if node.replica else 0)
+    needed = _quorum(newest, voting)
+    heard = [node for node in nodes if node.node in voting]
+    # The silent voters may be trading without those that responded.
+    if len(voting) - len(heard) >= needed:
+        return Verdict(Activity.OUT_OF_REACH, f"only {len(heard)} of {len(voting)} voting nodes responded")
+    with_quorum = [node for node in heard if _has_quorum(node, voting)]
+    for node in with_quorum:
+        leader = node.replica.leader if node.replica else None
+        if leader not in {each.node for each in nodes} and any(to.peer == leader and to.connected for to in node.links):
+            return Verdict(Activity.OUT_OF_REACH, f"the leader, node {leader}, did not respond to this machine")
+    if with_quorum:
+        return Verdict(Activity.NO_LEADER, "the nodes are electing a leader")
+    return Verdict(Activity.NO_QUORUM, f"no quorum: {needed} of {len(voting)} voting nodes must reach each other")
+
+
+def _quorum(node: NodeStatus, voting: Sequence[int]) -> int:
+    assert node.replica is not None
+    return byzantine_quorum(len(voting)) if node.replica.mode is Mode.BFT else majority(len(voting))
+
+
+def _has_quorum(node: NodeStatus, voting: Sequence[int]) -> bool:
+    return _linked_voters(node, voting) >= _quorum(node, voting)
+
+
+def _linked_voters(node: NodeStatus, voting: Sequence[int]) -> int:
+    linked = {node.node, *(link.peer for link in node.links if link.connected)}
+    return len(linked.intersection(voting))
