@@ -39,7 +39,7 @@ STAGES: Final = {
         Stage("market_data_ingestion", "market data", Group.ANALYSIS),
         MATCHING,
         Stage("news_sentiment_analysis", "news", Group.ANALYSIS),
-        Stage("reasoningbank_query", "memory", Group.ANALYSIS),
+        Stage("reasoningbank_query", "trade memory", Group.ANALYSIS),
         Stage("risk_calculations", "risk", Group.ANALYSIS),
         STRATEGY,
         CONSENSUS,
@@ -53,6 +53,9 @@ VOTING: Final = Stage("quic_consensus", "voting", Group.CONSENSUS)
 WHOLE: Final = Stage(ROOT, "whole cycle", Group.OTHER)
 _PLAIN_NAMES: Final = {
     **{stage.span: stage.name for stage in (WHOLE, *STAGES.values(), ENCODING, VOTING)},
+    # Tables name the technology, while sentences use the stage's own name.
+    MATCHING.span: "patterns (DTW)",
+    CONSENSUS.span: "consensus (QUIC)",
     "pattern_matching_dtw_single": "DTW kernel",
     "news_fetching": "fetching news",
     "news_nlp_processing": "scoring news",

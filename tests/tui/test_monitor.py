@@ -57,7 +57,7 @@ def test_every_toggle_key_reaches_the_swarm_and_shows_its_new_value(size):
 def test_the_main_screen_shows_what_it_must(size):
     async def body(app, client, pilot):
         text = await settle(app, pilot)
-        for word in ("market data", "pattern matching", "orders", "other", "cycles/s", "20 rounds", "2,400"):
+        for word in ("market data", "patterns (DTW)", "orders", "other", "cycles/s", "20 rounds", "2,400"):
             assert word in text
         for word in ("Consensus: Byzantine", "lead", "Optimisations", "batching", "DTW kernel", "all off ✓"):
             assert word in text
@@ -589,7 +589,7 @@ def test_nothing_to_show_yet(size):
             client.fixed = FakeSession(seed=1, cycles=1).snapshot()
             text = await settle(app, pilot)
             if size in SIZES:
-                assert "pattern matching" in text
+                assert "patterns (DTW)" in text
 
     asyncio.run(session())
 
@@ -749,7 +749,7 @@ def test_resizing_through_every_layout_leaves_whole_lines():
             if columns >= 79 and rows >= 20:
                 assert "Slowest: consensus" in text
                 assert "a guided tour" in text
-                assert "pattern matching" in text
+                assert "patterns (DTW)" in text
 
     drive(SIZES[0], body)
 

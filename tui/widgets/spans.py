@@ -252,7 +252,7 @@ def _stage_row(
     style, ran = "strong" if is_largest else "plain", row.inclusive_ms > 0.0
     mean_ms = row.inclusive_ms / max(1, table.cycles)
     mean = f"{milliseconds(mean_ms)} ms" if 0.01 <= mean_ms < 1e4 else duration(mean_ms)
-    name = stage.name
+    name = plain_name(stage.span)
     waiting_share = waiting.get(row.name, 0.0)
     if stage is ORDERS and backlog_share(table) >= BACKLOG_SHARE_MIN:
         name = "orders + backlog"

@@ -1,13 +1,16 @@
-"""Cycles per second over the last minutes, with marks for key presses and faults."""
+"""Cycles per second over the last minutes, or the time of each live cycle, with marks for key presses and faults."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
 from itertools import groupby
 from math import ceil
+from statistics import fmean
 from typing import Final
 
 from core.analysis.statistics import span_time_ms
+from core.client.alerts import market_of
 from core.model.records import CycleRecord
 from core.runtime.plain_text import duration
 from tui.figures import rate, sparkline
@@ -16,17 +19,27 @@ from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, first_fitting
 
 AXIS_CELLS: Final = 4
+TIME_AXIS_CELLS: Final = 9
+MEAN_CYCLES: Final = 20
+"""The number of cycles that are averaged if none has ended in the last seconds."""
 BEHIND_MS: Final = 1_000.0
 """From this lateness, a paced swarm counts as behind its schedule."""
 
 
 class ThroughputPanel(Panel):
-    """A chart of cycles per second, with one column per second and the latest on the right."""
+    """A chart of cycles per second, with one column per second and the latest on the right.
+
+    A live market sets that rate itself, so there each column is the time of one cycle.
+    """
 
     def heading(self, view: View) -> str:
+        if market_of(view.snapshot) is not None:
+            return "Cycle time, bar by bar"
         return f"Throughput: {rate(view.cycles_per_s)} cycles/s"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
+        if market_of(view.snapshot) is not None:
+            return _live_rows(view, width, height)
         room, has_totals = width - AXIS_CELLS, height >= 7
         pace = [pace_line(view, width)] if view.pace is not None and view.cycles_per_s else []
         chart_lines = max(1, height - 1 - has_totals - len(pace))
@@ -36,7 +49,29 @@ class ThroughputPanel(Panel):
             (Part(f"{labels.get(at, ''):>{AXIS_CELLS - 1}} ", "muted"), *line)
             for at, line in enumerate(curve_rows(counts, room, chart_lines, "rate"))
         ]
-        return [*pace, *out, (Part(" " * AXIS_CELLS), *_marks(view, room)), _totals(view)]
+        now_s = view.snapshot.taken_ns // 1_000_000_000
+        marks = _marks(view.marks, room, lambda second: now_s - second)
+        return [*pace, *out, (Part(" " * AXIS_CELLS), *marks), _totals(view)]
+
+
+def _live_rows(view: View, width: int, height: int) -> list[Row]:
+    room = max(1, width - TIME_AXIS_CELLS)
+    cycles = view.snapshot.cycles[-room:]
+    if not cycles:
+        return [(Part("no cycle timed yet", "muted"),)]
+    pace = [pace_line(view, width)] if view.pace is not None and view.cycles_per_s else []
+    has_totals = height >= 7
+    chart_lines = max(1, height - 1 - has_totals - len(pace))
+    times_ms = [record.wall_ms for record in cycles]
+    labels = {chart_lines - 1: "0", 0: duration(max(times_ms))}
+    chart: list[Row] = [
+        (Part(f"{labels.get(at, ''):>{TIME_AXIS_CELLS - 1}} ", "muted"), *line)
+        for at, line in enumerate(curve_rows(times_ms, room, chart_lines, "time"))
+    ]
+    starts_s = [record.started_ns // 1_000_000_000 for record in cycles]
+    visible = [mark for mark in view.marks if mark.second >= starts_s[0]]
+    marks = _marks(visible, room, lambda second: len(cycles) - bisect_left(starts_s, second))
+    return [*pace, *chart, (Part(" " * TIME_AXIS_CELLS), *marks), _totals(view)]
 
 
 def is_behind(view: View) -> bool:
@@ -83,11 +118,13 @@ def shade(line: str, above: str, style: str) -> list[Part]:
     ]
 
 
-def _marks(view: View, width: int) -> list[Part]:
-    """Draw the row below the chart: a labelled arrow at each toggle change, fault or change of leader."""
+def _marks(events: Sequence[Mark], width: int, columns_ago: Callable[[int], int]) -> list[Part]:
+    """Draw the row below the chart: a labelled arrow at each toggle change, fault or change of leader.
+
+    `columns_ago` converts a Unix second to its distance from the right edge.
+    """
     cells = [Part(" ")] * width
-    running = view.snapshot.taken_ns // 1_000_000_000
-    columns = groupby(view.marks, lambda mark: min(width - 1, width - (running - mark.second)))
+    columns = groupby(events, lambda mark: min(width - 1, width - columns_ago(mark.second)))
     marks = {at: _joined(list(same)) for at, same in columns if at >= 0}
     for at, mark in marks.items():
         cells[at] = Part("↑", "warning" if mark.is_fault else "strong")
@@ -108,11 +145,17 @@ def _joined(marks: Sequence[Mark]) -> Mark:
 
 
 def _totals(view: View) -> Row:
-    orders = "<0.1" if 0.0 < view.orders_per_cycle < 0.1 else f"{view.orders_per_cycle:.1f}"
+    total = view.snapshot.cycles_total
+    decisions = view.decisions_per_cycle
+    sent = view.orders_per_cycle
+    if not decisions and (latest := view.snapshot.cycles[-MEAN_CYCLES:]):
+        decisions = fmean(record.decisions_committed for record in latest)
+        sent = fmean(record.orders_sent for record in latest)
+    orders = "<0.1" if 0.0 < sent < 0.1 else f"{sent:.1f}"
     return (
-        Part(f"{view.snapshot.cycles_total:,}"),
-        Part(" cycles so far; ", "muted"),
-        Part(f"{view.decisions_per_cycle:.1f}"),
+        Part(f"{total:,}"),
+        Part(" cycle so far; " if total == 1 else " cycles so far; ", "muted"),
+        Part(f"{decisions:.1f}"),
         Part(" decisions and ", "muted"),
         Part(orders),
         Part(" orders per cycle", "muted"),

@@ -17,7 +17,7 @@ def test_stages_are_in_the_order_of_their_main_work():
         StageCall("pattern_matching_dtw", 1, 2, 20),
         StageCall("strategy_execution", 1, 20, 28),
     ]
-    assert [lane.label for lane in stage_lanes(calls, is_swarm=True)] == ["pattern matching", "strategy"]
+    assert [lane.label for lane in stage_lanes(calls, is_swarm=True)] == ["patterns (DTW)", "strategy"]
 
 
 def test_ticks_are_at_round_times():
