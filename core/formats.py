@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import time
+from decimal import Decimal
 from enum import Enum
 from typing import Final
 
@@ -40,7 +41,9 @@ def format_time(time_ns: int, form: TimeForm = TimeForm.SECOND, *, with_zone: bo
     return f"{text} {ZONE}" if with_zone and form is not TimeForm.DATE else text
 
 
-def format_amount(value: float, account: float | None = None, *, signed: bool = False, brief: bool = False) -> str:
+def format_amount(
+    value: float | Decimal, account: float | Decimal | None = None, *, signed: bool = False, brief: bool = False
+) -> str:
     """Format an amount of the quote currency: `1,234.50` in an account of 10,000, `0.000012` in one of 0.05.
 
     `account` is the account's equity, and gives all its amounts the same decimals. If it is unknown or 0, the amount
@@ -54,12 +57,12 @@ def format_amount(value: float, account: float | None = None, *, signed: bool = 
     return f"{value:{sign}z,.{decimals}f}"
 
 
-def amount_decimals(account: float, *, brief: bool = False) -> int:
+def amount_decimals(account: float | Decimal, *, brief: bool = False) -> int:
     """Return the decimal places that `format_amount` gives the amounts of an account with this equity."""
     if not account or not math.isfinite(account):
         return 2
     # Accounts start at round numbers. Truncating the logarithm would change the decimals with every small loss.
-    decimals = _ACCOUNT_DIGITS - round(math.log10(abs(account)))
+    decimals = _ACCOUNT_DIGITS - round(math.log10(math.fabs(account)))
     if brief and decimals <= 0:
         return 0
     if decimals == 3:  # `100.000` reads as a hundred thousand in many countries

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Iterable, Sequence
 
 from rich.cells import cell_len, set_cell_size
 
+from core.formats import TimeForm, format_amount, format_time
 from core.runtime.plain_text import age as age
 from core.runtime.plain_text import duration, is_plain_ms
 from core.runtime.plain_text import plain as plain
 
 SPARKS = " ▁▂▃▄▅▆▇█"
 EIGHTHS = " ▏▎▍▌▋▊▉█"
+USUAL_ACCOUNT = 1e6
+"""An equity whose amounts have two decimals."""
 
 
 def milliseconds(value_ms: float) -> str:
@@ -51,14 +53,15 @@ def percent(share: float) -> str:
     return "<1%" if share < 0.005 else f"{100.0 * share:.0f}%"
 
 
-def money(value: float) -> str:
-    """Format an amount with two decimals and a sign, so that profit and loss differ without colour."""
-    return f"{value:+,.2f}"
+def money(value: float, *, account: float = USUAL_ACCOUNT) -> str:
+    """Format an amount with a sign, so that profit and loss differ without colour."""
+    return format_amount(value, account, signed=True)
 
 
 def quantity(value: float) -> str:
     """Format a quantity without trailing zeros: `40`, `0.125`."""
-    return f"{value:,.6f}".rstrip("0").rstrip(".")
+    places = min(10, max(1, 13 - len(f"{value:.0f}")))  # further digits are the float's error
+    return f"{value:z,.{places}f}".rstrip("0").rstrip(".")
 
 
 def decimal_places(prices: Iterable[float]) -> int:
@@ -75,8 +78,8 @@ def shortened(text: str, width: int) -> str:
 
 
 def clock(time_ns: int) -> str:
-    """Format a Unix timestamp as the local time of day, HH:MM:SS."""
-    return time.strftime("%H:%M:%S", time.localtime(time_ns / 1e9))
+    """Format a Unix timestamp as HH:MM:SS, for a screen whose top line names the zone."""
+    return format_time(time_ns, TimeForm.CLOCK, with_zone=False)
 
 
 def sparkline(values: Sequence[float | None], width: int, height: int = 1) -> list[str]:

@@ -60,11 +60,11 @@ def _has_no_time(text: str) -> bool:
     return True
 
 
-def time_text(data: MarketData, row: int) -> str:
-    """Return the time of a bar in UTC, in a form that `--from` accepts: only the date for daily bars."""
+def time_text(data: MarketData, row: int, *, with_zone: bool = False) -> str:
+    """Return the time of a bar in UTC, or only the date of a daily bar. Without the zone, `--from` accepts it."""
     time_ns = int(data.ts_ns[row])
     daily = data.spec.step_label == "day" and is_date(time_ns)
-    return market_time(time_ns - data.shift_ns * daily, daily=daily)
+    return market_time(time_ns - data.shift_ns * daily, daily=daily, with_zone=with_zone)
 
 
 def choose_period(

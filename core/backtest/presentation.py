@@ -12,7 +12,9 @@ from typing import Any, Final
 from core.backtest import charts
 from core.backtest.grid import Search, in_words
 from core.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
+from core.backtest.period import time_text
 from core.backtest.positions import ROUND_TRIP_COLUMNS, round_trip_rows
+from core.formats import format_amount
 from core.report.layout import (
     Document,
     Headline,
@@ -32,8 +34,6 @@ ROWS_SHOWN: Final = 200
 ROWS_IN_NOTEBOOK: Final = 10
 _FORMATS: Final = {
     **dict.fromkeys(("entry_price", "exit_price", "average_price"), ",.8g"),
-    "fees": ",.2f",
-    "profit": "+,.2f",
     "return": "+.2%",
 }
 
@@ -41,7 +41,8 @@ _FORMATS: Final = {
 def title(outcome: BacktestOutcome) -> str:
     """Return a heading that names the strategy, its parameters, the data and the period."""
     parameters = f" ({in_words(outcome.parameters)})" if outcome.parameters else ""
-    start, until = outcome.dates
+    start = outcome.dates[0]
+    until = time_text(outcome.data, outcome.period.stop - 1, with_zone=True)
     return f"{outcome.strategy}{parameters} on {outcome.data.spec.name}, {start} to {until}"
 
 
@@ -63,9 +64,10 @@ def conditions(outcome: BacktestOutcome) -> str:
 def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
     found = outcome.to_dict()
     spread = found["spread_charged_bps"]
+    account = found["starting_equity"]
     invested = found["average_invested"]
     return (
-        ("final equity", f"{found['final_equity']:,.2f}"),
+        ("final equity", format_amount(found["final_equity"], account)),
         ("return", f"{found['return']:+.2%}"),
         ("average share invested", "–" if invested is None else f"{invested:.2%}"),
         ("largest drawdown", f"{found['max_drawdown']:.2%}"),
@@ -73,8 +75,8 @@ def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
         ("orders", f"{found['orders']:,}"),
         ("of which at the final close", f"{found['final_close_orders']:,}"),
         ("winning / all round trips", f"{found['winning_round_trips']:,} / {found['round_trips']:,}"),
-        ("turnover", f"{found['turnover']:,.2f}"),
-        ("fees", f"{found['fees']:,.2f}"),
+        ("turnover", format_amount(found["turnover"], account)),
+        ("fees", format_amount(found["fees"], account)),
         ("spread charged, bps", "–" if spread is None else f"{spread:,.2f}"),
         ("buy and hold: return", f"{found['buy_and_hold_return']:+.2%}"),
         ("buy and hold: drawdown", f"{found['buy_and_hold_max_drawdown']:.2%}"),
@@ -117,11 +119,19 @@ def to_dict(outcome: BacktestOutcome, search: Search | None) -> dict[str, Any]:
 
 
 def _listing(
-    columns: tuple[str, ...], rows: Iterable[tuple[Cell, ...]], count: int, rest: str, text_columns: int
+    columns: tuple[str, ...],
+    rows: Iterable[tuple[Cell, ...]],
+    *,
+    count: int,
+    rest: str,
+    text_columns: int,
+    account: float,
 ) -> ReportTable | Paragraph:
     """Return a table of `rows`, which are the first of `count`. `rest` says where to find the others."""
 
     def text(name: str, cell: Cell) -> str:
+        if name in ("fees", "profit") and isinstance(cell, int | float):
+            return format_amount(cell, account, signed=name == "profit")
         if name in _FORMATS and cell is not None:
             return format(cell, _FORMATS[name])
         return cell if isinstance(cell, str) else as_cell(cell)
@@ -141,13 +151,27 @@ def document_of(outcome: BacktestOutcome, search: Search | None, *, in_notebook:
     changed = Items(said) if said else Paragraph("No order was cut, vetoed, denied or left unfilled.")
     summary = ReportTable(("", ""), summary_rows(outcome), f"{conditions(outcome)}.")
     shown, rest = (ROWS_IN_NOTEBOOK, "result.round_trip_rows") if in_notebook else (ROWS_SHOWN, "--round-trips FILE")
-    trips = _listing(ROUND_TRIP_COLUMNS, islice(round_trip_rows(outcome), shown), outcome.round_trips, rest, 5)
+    trips = _listing(
+        ROUND_TRIP_COLUMNS,
+        islice(round_trip_rows(outcome), shown),
+        count=outcome.round_trips,
+        rest=rest,
+        text_columns=5,
+        account=found["starting_equity"],
+    )
     sections = (
         Section("Result", (headline, changed, charts.EQUITY, summary)),
         *([Section("Parameter search", (charts.HEAT_MAP, search_table(search)))] if search else []),
         Section("Round trips", (charts.FILLS, trips)),
     )
-    orders = _listing(ORDER_COLUMNS, islice(outcome.order_rows(), shown), len(outcome.orders), "--orders FILE", 4)
+    orders = _listing(
+        ORDER_COLUMNS,
+        islice(outcome.order_rows(), shown),
+        count=len(outcome.orders),
+        rest="--orders FILE",
+        text_columns=4,
+        account=found["starting_equity"],
+    )
     return Document("Backtest", title(outcome), sections if in_notebook else (*sections, Section("Orders", (orders,))))
 
 

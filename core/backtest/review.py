@@ -11,6 +11,7 @@ import numpy as np
 from core.backtest.outcome import ORDER_STATES, VALUES_AT_ONCE, BacktestOutcome, Passed
 from core.backtest.period import time_text
 from core.backtest.positions import Positions
+from core.formats import format_amount
 from core.market.files.calendars import named
 from core.model.instrument_state import Cause
 from core.model.records import OrderState
@@ -96,7 +97,7 @@ def _open_positions(outcome: BacktestOutcome) -> Iterator[str]:
             state = "was delisted" if data.causes[stop - 1, at] == Cause.DELISTED else "has no price"
             yield (
                 f"{data.spec.symbols[at]} {state} after {time_text(data, last)}, so its position could not be closed;"
-                f" the final equity includes it at its last price, with a value of {value:,.2f}"
+                f" the final equity includes it at its last price, with a value of {format_amount(value)}"
             )
 
 
@@ -105,8 +106,9 @@ def _wide_spread(outcome: BacktestOutcome) -> Iterator[str]:
     asked, charged, spec = outcome.exchange.liquidity.spread_bps, outcome.spread_charged_bps(), outcome.data.spec
     if charged is not None and charged > max(1.25 * asked, asked + 0.1) and not outcome.has_books:
         ticks = named([f"{tick:g}" for tick in sorted(set(spec.tick_sizes), reverse=True)])
+        depth = format_amount(outcome.exchange.liquidity.depth_per_level, brief=True)
         yield (
             f"fills paid a spread of {charged:,.2f} bps, not {asked:g}: quotes are rounded outward to the tick"
-            f" ({ticks}), and an order above {outcome.exchange.liquidity.depth_per_level:,.0f}"
+            f" ({ticks}), and an order above {depth}"
             " (--venue-depth-notional) takes worse price levels"
         )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import datetime
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,6 +11,7 @@ from rich.console import Console
 from rich.table import Table
 
 from core.commands.arguments import Commands, add_number
+from core.formats import TimeForm, format_time
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
 
@@ -143,7 +143,7 @@ def _table(path: Path, roster: Roster) -> Table:
     table = Table("id", "name", "role", "address", "expires", "public key", title=str(path), show_edge=False)
     for entry in roster:
         host_port = "" if entry.address is None else "{}:{}".format(*entry.address)
-        expires = "" if entry.expires_s is None else time.strftime("%Y-%m-%d %H:%MZ", time.gmtime(entry.expires_s))
+        expires = "" if entry.expires_s is None else format_time(int(entry.expires_s) * 10**9, TimeForm.MINUTE)
         gone = " (expired)" if entry.expired() else ""
         table.add_row(str(entry.id), entry.name, entry.role, host_port, expires + gone, entry.public_key.hex())
     return table

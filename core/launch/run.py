@@ -20,6 +20,7 @@ from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, next_bar_s, worst_skew
 from core.client.hangs.words import hang_summary, hang_text
+from core.formats import format_amount
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
@@ -473,8 +474,8 @@ def trading_lines(snapshot: SwarmSnapshot) -> list[str]:
     """Describe the result of the trading, and every reason for which a trade was changed."""
     results, lines = snapshot.results, []
     if results is not None:
-        drawdown = f"{results.drawdown:,.2f} ({results.drawdown_fraction:.2%})"
-        lines.append(f"equity {snapshot.equity:,.2f}; largest drawdown {drawdown}")
+        drawdown = f"{format_amount(results.drawdown, snapshot.equity)} ({results.drawdown_fraction:.2%})"
+        lines.append(f"equity {format_amount(snapshot.equity, snapshot.equity)}; largest drawdown {drawdown}")
         if not results.is_drawdown_exact:
             lines.append("the drawdown leaves out steps that the nodes missed; `tradetui pnl` includes them")
         if results.orders_open:

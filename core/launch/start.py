@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
+from core.formats import format_amount
 from core.gateway.adapters.live_venue import give_leave, holdings_notice
 from core.launch import early_supervisor
 from core.launch.host import host_processes
@@ -276,8 +277,8 @@ def view_exchange(settings: Settings, traded: Instruments | OpenedMarket) -> Exc
 def describe_account(view: ExchangeView, taken: Settings, say: Callable[[str], None]) -> None:
     """Say how much of the account a new session with the settings `taken` uses."""
     quote = view.symbols[0].quote
-    used = f", of which the swarm uses {taken.starting_cash:,.2f}" if taken.capital else ""
-    say(f"the account has {view.holding(quote):,.2f} {quote}{used}")
+    used = f", of which the swarm uses {format_amount(taken.starting_cash)}" if taken.capital else ""
+    say(f"the account has {format_amount(view.holding(quote))} {quote}{used}")
     if taken.starting_holdings or taken.existing_holdings == "keep":
         say(holdings_notice(taken))
 
@@ -331,13 +332,11 @@ def dates_traded(data: MarketData, cycles: int) -> str:
     steps = min(cycles or lap, lap)
     times = step_time_ns(data, 0), step_time_ns(data, steps - 1)
     daily = all(map(is_date, times))
-    first, last = (market_time(each, daily=daily) for each in times)
+    first = market_time(times[0], daily=daily)
+    last = market_time(times[1], daily=daily, with_zone=True)
     count = f"{steps:,} of {lap:,} steps" if steps < lap else f"{lap:,} steps"
     again = "" if 0 < cycles <= lap else ", then again from the start"
-    return (
-        f"trading {first} to {last}{'' if daily else ' UTC'} ({count}){again}; the {layout.first_trading_row:,}"
-        " earlier bars are history"
-    )
+    return f"trading {first} to {last} ({count}){again}; the {layout.first_trading_row:,} earlier bars are history"
 
 
 def _mention_unused_spread(settings: Settings, has_books: bool, say: Callable[[str], None]) -> None:

@@ -19,6 +19,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.formats import format_amount
 from core.market.choices import Wanted
 from core.market.spec import PLACES_MOST, Instruments, decimal_places, tick_size_of_parts
 from core.market.symbols import resolve_symbol
@@ -112,7 +113,7 @@ def units_for(
         elif lots != int(lots):
             raise ValueError(
                 f"the lot size {lot:f} of {symbols[at]} is too small to be represented in an account with "
-                f"{wanted.cash:,.0f} of cash; set lot_sizes to a larger lot size"
+                f"{format_amount(wanted.cash, brief=True)} of cash; set lot_sizes to a larger lot size"
             )
         orders.append(int(lots))
     sizes = tuple(float(quantum / step) for step in steps)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-import numpy as np
-
+from core.formats import TimeForm, format_time
 from core.market.events import MarketData
 
 _SECOND_NS: Final = 1_000_000_000
@@ -17,14 +16,14 @@ def step_time_ns(data: MarketData, step: int) -> int:
     return data.time_ns(data.layout.row_of(step))
 
 
-def market_time(time_ns: int, *, daily: bool | None = None) -> str:
+def market_time(time_ns: int, *, daily: bool | None = None, with_zone: bool = False) -> str:
     """Format Unix time in UTC: `2020-10-07` for `daily` bars, else `2020-10-07 14:30:00`.
 
     By default a bar at midnight counts as daily. Pass `daily` to give all rows of a table the same format.
     """
     if daily is None:
         daily = is_date(time_ns)
-    return str(np.datetime64(int(time_ns) // _SECOND_NS, "s").astype("M8[D]" if daily else "M8[s]")).replace("T", " ")
+    return format_time(time_ns, TimeForm.DATE if daily else TimeForm.SECOND, with_zone=with_zone)
 
 
 def is_date(time_ns: int) -> bool:

@@ -9,6 +9,7 @@ from typing import TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from core.formats import format_amount
 from core.market.events import MarketData
 from core.model.instrument_state import Cause
 from core.model.node_status import MarketStatus
@@ -199,5 +200,6 @@ class PricesWithGaps(RecordedPrices):
             if cause == Cause.DELISTED and (before != cause or not step):
                 close = int(data.events.bars(data.layout.row_of(step)).close[at])
                 value = int(self._state.portfolio.positions[at]) * close * data.spec.quantum
-                held = f"; its position stays at the last price until the lap ends, worth {value:,.2f}" if value else ""
+                worth = format_amount(value)
+                held = f"; its position stays at the last price until the lap ends, worth {worth}" if value else ""
                 self._event(Severity.WARNING, f"{data.spec.symbols[at]} is delisted from step {step:,}{held}")

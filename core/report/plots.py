@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from core.formats import format_amount
 from core.model.spans import ROOT
 from core.report.layout import safe_text
 from core.report.profit import EquityCurve
@@ -165,7 +166,7 @@ def _earned(
             equity.set_yscale("log")
             equity.yaxis.set_minor_formatter("")
     equity.axhline(values[0], color=FAINT, linewidth=0.8)
-    equity.yaxis.set_major_formatter("{x:,.0f}")
+    equity.yaxis.set_major_formatter(lambda value, _: format_amount(value, values[0], brief=True))
     equity.set_ylabel("equity")
     drawdown.fill_between(x, -100 * earned.drawdown[rows], color=MEASURED)
     drawdown.set_ylabel("drawdown, %")

@@ -65,7 +65,7 @@ def test_the_orders_screen_shares_the_selected_instrument():
         assert "Upper: AMD" in await press(pilot, "down")
         assert "Price of AMD" in await press(pilot, "enter")
         text = await press(pilot, "right_square_bracket", "7")
-        assert "BAC: wanted 3,000 long, held none, the order to buy 3,000 was vetoed." in text
+        assert "BAC: the order to buy 3,000 was vetoed; the position was flat," in text
 
     drive(SIZES[1], body, cycles=5)
 
@@ -88,7 +88,7 @@ def test_500_instruments_and_outside_text_in_a_small_window_without_colour(monke
         assert "\x1b" not in text
         assert "Upper: S498" in await press(pilot, "up")
         await press(pilot, "tab")
-        assert "S250: wanted" in await press(pilot, "slash", *"s250", "enter")
+        assert "S250: sold" in await press(pilot, "slash", *"s250", "enter")
 
     drive(SIZES[0], body, cycles=5)
 
@@ -110,7 +110,7 @@ def test_what_is_unused_is_left_out_and_what_is_missing_is_named():
         signals.step = AsyncMock(side_effect=SessionError("no node responds"))
         text = await later(client, pilot)
         assert "not updated: no node responds" in text
-        assert "AAPL: wanted" in text
+        assert "AAPL: bought" in text
         signals.step = AsyncMock(return_value=Missing.NOT_YET)
         assert "No step has been decided yet" in await later(client, pilot)
         del client.signals
@@ -131,7 +131,7 @@ def test_the_table_does_not_wait_for_a_slow_detail(monkeypatch):
 
         client.signals.detail = detail
         text = await press(pilot, "7")
-        assert "AAPL: wanted" in text
+        assert "AAPL: bought" in text
         assert "loading…" in text
         gate.set()
         assert "not available: ValueError: damaged" in await settle(app, pilot)

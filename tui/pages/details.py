@@ -16,8 +16,9 @@ from textual.content import Content
 from textual.geometry import Size
 from textual.screen import ModalScreen
 
+from core.formats import format_time
 from core.model.records import CycleRecord, OrderRow
-from tui.figures import clock, plain
+from tui.figures import plain
 from tui.keys import BINDINGS as KEYS
 from tui.monitor_base import MonitorBase
 from tui.pages.node import NodePage
@@ -164,6 +165,6 @@ def _event(view: View, width: int, key: str) -> list[Row]:
     """Return the page of an event: its full text, which a table may truncate."""
     for event in told_once(view.snapshot.events):
         if f"{event.time_ns} {event.source} {event.text}" == key:
-            head = f"{clock(event.time_ns)}  {plain(event.source)}, {event.severity}"
+            head = f"{format_time(event.time_ns)}  {plain(event.source)}, {event.severity}"
             return [(Part(head, "muted"),), *fold((Part(plain(event.text)),), width, 0)]
     return [(Part("This item is too old: its details are no longer kept.", "muted"),)]

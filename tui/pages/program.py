@@ -10,12 +10,13 @@ from core.analysis.rhythm import counted_cycles
 from core.analysis.statistics import SpanTable, span_table
 from core.analysis.what_if import amdahl, is_sequential, shares, try_lines
 from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
+from core.formats import TimeForm, format_time
 from core.model.loop import UNTIMED, Span, function_of
 from core.model.records import CycleRecord
 from core.model.tries import NOT_A_SANDBOX, TryResult
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import duration
-from tui.figures import clock, percent, plain
+from tui.figures import percent, plain
 from tui.pages.span import SETTINGS_SHOWN, SPARK_LINES
 from tui.view import View
 from tui.widgets.panel import Part, Row
@@ -135,7 +136,7 @@ def _by_setting(view: View, name: str) -> list[Row]:
 
 def cycle_rows(view: View, width: int, record: CycleRecord) -> list[Row]:
     """Return the page of one cycle, with every stage that ran in it."""
-    text = f"It began at {clock(record.started_ns)} and took {duration(record.wall_ms)}"
+    text = f"It began at {format_time(record.started_ns, TimeForm.CLOCK)} and took {duration(record.wall_ms)}"
     if view.table.cycles and view.table.root.p50_ms:
         text += f", {record.wall_ms / view.table.root.p50_ms:,.1f} times the median"
     if record.cpu_ms is not None:

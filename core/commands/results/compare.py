@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +13,7 @@ from rich.table import Table
 
 from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import session_directory
+from core.formats import format_amount
 from core.model.conditions import Condition
 from core.model.toggles import SWITCH_OF_KEY, Toggles, in_words, listed, parse_toggles
 from core.runtime.consoles import remarks
@@ -215,13 +217,15 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     table.add_column("quote currency", no_wrap=True)
     for curve in (first, second):
         table.add_column(curve.name, justify="right")
-    table.add_row("profit", f"{found.first:,.2f}", f"{found.second:,.2f}")
+    account = float(min(first.equity[0], second.equity[0]))
+    table.add_row("profit", format_amount(found.first, account), format_amount(found.second, account))
     for name in ("fees", "turnover"):
-        table.add_row(name, *(f"{getattr(curve, name)[-1]:,.2f}" for curve in (first, second)))
+        table.add_row(name, *(format_amount(getattr(curve, name)[-1], account) for curve in (first, second)))
     table.add_row("largest drawdown", *(f"{curve.drawdown.max():.2%}" for curve in (first, second)))
     table.add_row("Sharpe ratio", first.sharpe_ratio_told, second.sharpe_ratio_told)
     console.print(table)
-    interval = f"{found.difference:+,.2f} ({found.low:+,.2f} to {found.high:+,.2f})"
+    signed = partial(format_amount, account=account, signed=True)
+    interval = f"{signed(found.difference)} ({signed(found.low)} to {signed(found.high)})"
     console.print(
         f"profit of the second session minus the first: {interval}: {found.verdict}", style="bold", highlight=False
     )

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from math import floor, log10
+from typing import SupportsFloat
 
 from rich.console import Console
 from rich.table import Table
 
+from core.formats import amount_decimals, format_amount
 from core.gateway.release import GatewayJournalError
 from core.market.live.live_bars import LiveBars
 from core.model.market_time import market_time, step_time_ns
@@ -46,7 +49,11 @@ def show_performance(session: Session, console: Console, last_step: int | None =
         found, commissions = performance_of(session, settings, data, last_step)
     except (OSError, ValueError, JournalError, GatewayJournalError) as error:
         raise SessionError(f"{session.directory.name}: {error}") from error
-    quantum = spec.quantum
+    account = found.starting_cash * spec.quantum
+
+    def money(quanta: SupportsFloat, *, signed: bool = False, brief: bool = False) -> str:
+        return format_amount(float(quanta) * spec.quantum, account, signed=signed, brief=brief)
+
     table = Table(box=None, pad_edge=False)
     table.add_column("instrument", no_wrap=True)
     for name in ("position", "at", "FIFO", "average", "open", "fees", "turnover", "slip"):
@@ -56,25 +63,27 @@ def show_performance(session: Session, console: Console, last_step: int | None =
     ):
         if not (row.turnover or row.position_lots or row.realised_fifo):
             continue
-        money = (row.realised_fifo, row.realised_average_cost, row.unrealised, row.fees, row.turnover, row.slippage)
+        amounts = (row.realised_fifo, row.realised_average_cost, row.unrealised, row.fees, row.turnover, row.slippage)
         average = _price(row.average_cost_ticks * tick_size) if row.position_lots else "-"
-        cells = [f"{float(value) * quantum:,.0f}" for value in money]
+        cells = [money(each, brief=True) for each in amounts]
         table.add_row(name, f"{row.position_lots * lot_size:,.10g}", average, *cells)
-    console.print(table)
-    profit = (found.equity - found.starting_cash) * quantum
+    # Rich would cut the last digits of a table that is wider than the terminal.
+    table.width = console.measure(table, options=console.options.update_width(sys.maxsize)).maximum
+    console.print(table, crop=False)
+    profit = found.equity - found.starting_cash
     console.print(
-        f"equity {found.equity * quantum:,.2f}, profit {profit:,.2f}; largest drawdown {found.drawdown * quantum:,.2f}"
-        f" ({found.drawdown_fraction:.2%}); turnover {found.turnover * quantum:,.2f}; {found.winning_trades} of"
+        f"equity {money(found.equity)}, profit {money(profit)}; largest drawdown {money(found.drawdown)}"
+        f" ({found.drawdown_fraction:.2%}); turnover {money(found.turnover)}; {found.winning_trades} of"
         f" {found.closed_trades} closed trades won ({found.hit_rate:.1%}); slippage {found.slippage_bps:.2f} bp against"
         " the quote at decision time",
         highlight=False,
     )
     if found.transfers:
-        net = f"{found.transferred * quantum:+,.2f}"
+        net = money(found.transferred, signed=True)
         text = f"transfers, such as deposits and trades by hand: {found.transfers:,}, worth {net}"
         console.print(f"{text}; they count in equity, but not in profit or drawdown", highlight=False)
     valued = f"open positions are valued at the close of step {found.step:,}"
-    valued += f" ({market_time(step_time_ns(data, found.step))})"
+    valued += f" ({market_time(step_time_ns(data, found.step), with_zone=True)})"
     if last_step < 0:
         valued += f", the last with an order; equity and drawdown leave out any later steps, because {unknown}"
     if spec.is_live and len(data.ts_ns) <= data.layout.first_trading_row:
@@ -87,12 +96,12 @@ def show_performance(session: Session, console: Console, last_step: int | None =
                 stale = f"the price of {name} is stale: its last {int(is_known[::-1].argmax()):,} bars are unknown"
                 console.print(stale, highlight=False, markup=False, style="yellow")
     for paid in commissions:
-        rate = f"{paid.quanta / paid.turnover:.3%} of {paid.turnover * quantum:,.2f}"
-        amount = f"{paid.amount:,.8g} {paid.asset}" if paid.asset else f"{paid.amount:,.2f}"
+        rate = f"{paid.quanta / paid.turnover:.3%} of {money(paid.turnover)}"
+        amount = f"{paid.amount:,.8g} {paid.asset}" if paid.asset else format_amount(paid.amount, account)
         text = f"fees as {'maker' if paid.is_maker else 'taker'}: {amount}, {rate}"
         console.print(text, highlight=False, markup=False)
-    if rounding := round(found.rounding * quantum, 2):
-        text = f"rounding to whole lots and ticks changed profit by {-rounding:+,.2f}"
+    if round(found.rounding * spec.quantum, amount_decimals(account)):
+        text = f"rounding to whole lots and ticks changed profit by {money(-found.rounding, signed=True)}"
         console.print(f"{text}; a leftover fraction of a lot stays in the account, but is not valued", highlight=False)
     remarks(console).print(
         "Columns: 'FIFO' is realised profit after fees; 'average' is realised profit at average cost, before fees; "

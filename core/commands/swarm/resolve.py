@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -13,6 +12,7 @@ from rich.table import Table
 
 from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
+from core.formats import TimeForm, format_time
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
 from core.runtime.waiting import wait_until
@@ -111,7 +111,7 @@ def _table(orders: Sequence[OrderInDoubt]) -> Table:
     for each in orders:
         ends = "needs an operator"
         if each.expires_ms is not None:
-            ends = time.strftime("by itself at %H:%M:%S UTC", time.gmtime(each.expires_ms / 1e3))
+            ends = f"by itself at {format_time(each.expires_ms * 1_000_000, TimeForm.CLOCK)}"
         table.add_row(
             each.order, f"{each.side} {each.quantity} {each.instrument} at {each.limit_price}", each.reason, ends
         )

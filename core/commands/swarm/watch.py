@@ -11,6 +11,7 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import add_session_argument, running_session
+from core.formats import TimeForm, format_time
 from core.runtime.consoles import remarks
 
 if TYPE_CHECKING:
@@ -87,7 +88,7 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
                     setting = f"the swarm now runs with toggles {look.toggles.label()}, led by node {look.leader}"
                     console.print("; ".join((setting, *look.condition.captions)), style="dim", highlight=False)
                 word = "DRIFT" if look.slower else "faster" if look.drifting else "moved" if look.moved else "steady"
-                line = f"{time.strftime('%H:%M:%S')}  cycle {look.cycle:,}  {word}: {look.text}"
+                line = f"{format_time(time.time_ns(), TimeForm.CLOCK)}  cycle {look.cycle:,}  {word}: {look.text}"
                 console.print(line, style="bold red" if look.slower else "", highlight=False)
                 if said == looks:
                     break

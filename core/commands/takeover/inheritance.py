@@ -9,6 +9,7 @@ from decimal import Decimal
 from msgspec.structs import replace
 
 from core.commands.takeover.books import Restriction
+from core.formats import amount_decimals, format_amount
 from core.gateway.adapters.preflight import ExchangeView, Holding, starting_settings, usable_cash, usable_holdings
 from core.market.symbols import plain_symbol
 from core.model.records import Severity
@@ -118,7 +119,9 @@ class Inheritance:
             largest = max(self._funded, key=lambda each: each.capital)
             capital = largest.capital
             changes["capital"] = float(capital)
-            self.note(f"the capital stays {capital:,.2f}, as in session {largest.name}; --capital 0 uses all cash")
+            self.note(
+                f"the capital stays {format_amount(capital)}, as in session {largest.name}; --capital 0 uses all cash"
+            )
         if changes and settings.rules < RULES_OF_GENERATIONS:
             raise ConfigError(
                 f"an earlier session kept part of this account aside, which needs rules = {RULES_OF_GENERATIONS} or "
@@ -180,8 +183,9 @@ class Inheritance:
         if legacy.capital and self.settings.capital and self.is_sellable(symbol, amount):
             self._released += amount * price
             self.warn(
-                f"{amount * price:,.2f} return to the capital for {figure(amount)} {symbol}, valued at that session's "
-                f"last price of {figure(price)}; if you received less, lower --capital"
+                f"{format_amount(amount * price, self.settings.capital)} return to the capital for {figure(amount)} "
+                f"{symbol}, valued at that session's last price of {figure(price)}; if you received less, "
+                "lower --capital"
             )
 
     def _take_restriction(self, legacy: Legacy) -> None:
@@ -256,11 +260,17 @@ class Inheritance:
         spent = self._spent()
         cash = max(Decimal(0), capital - spent)
         if not cash and not self._holdings():
-            raise ConfigError(f"capital = {capital:,.2f}, but earlier sessions have used {spent:,.2f}; raise it")
+            raise ConfigError(
+                f"capital = {format_amount(capital)}, but earlier sessions have used "
+                f"{format_amount(spent, capital)}; raise it"
+            )
         in_account = self._view.holding(self._view.symbols[0].quote)
-        self.note(f"after the trades of earlier sessions, the capital of {capital:,.2f} leaves {cash:,.2f} in cash")
-        if round(cash - in_account, 2) > 0:
-            self.warn(f"the account holds only {in_account:,.2f} of that cash")
+        self.note(
+            f"after the trades of earlier sessions, the capital of {format_amount(capital)} leaves "
+            f"{format_amount(cash, capital)} in cash"
+        )
+        if round(cash - in_account, amount_decimals(capital)) > 0:
+            self.warn(f"the account holds only {format_amount(in_account, capital)} of that cash")
         return min(cash, in_account)
 
     def _holdings(self) -> dict[str, Holding]:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from core.commands.takeover.books import day_of
 from core.commands.takeover.inheritance import Inheritance, figure
+from core.formats import amount_decimals, format_amount
 from core.market.symbols import plain_symbol
 from core.model.rules import RULES_OF_TAKEOVERS
 from core.model.scale import scale_of
@@ -127,8 +128,10 @@ class Conversion:
         closes = self._data.events.closes(row - 1, row)[0]
         for at, position in self._positions.items():
             loss += position.amount * (position.close - closes.item(at) * self._scale.ticks[at].step)
-        if round(loss, 2) > 0:
-            self._inheritance.note(f"today's loss of {loss:,.2f} counts towards the daily loss limit")
+        account = self._portfolio.equity(closes) * self._data.spec.quantum
+        if round(loss, amount_decimals(account)) > 0:
+            lost = format_amount(loss, account)
+            self._inheritance.note(f"today's loss of {lost} counts towards the daily loss limit")
         loss_quanta = self._scale.quantum.count_nearest(loss)
         day_equity_quanta = self._portfolio.equity(closes) + loss_quanta
         if day_equity_quanta <= 0:  # The day's profit exceeds this session's equity.

@@ -13,6 +13,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final
 
+from core.formats import format_amount
 from core.gateway.adapters.binance.client import BinanceClient, error_text, reading, result_of
 from core.gateway.adapters.binance.commission_rates import CommissionRates
 from core.gateway.adapters.binance.connection import BinanceWire
@@ -204,8 +205,8 @@ def usable_cash(view: ExchangeView, settings: Settings) -> Decimal:
     cash = view.holding(quote)
     if settings.capital > float(cash):
         raise ConfigError(
-            f"capital = {settings.capital:,.2f}, but the account holds only {cash:,.2f} {quote}; lower it, or fund the "
-            "account"
+            f"capital = {format_amount(settings.capital)}, but the account holds only {format_amount(cash)} {quote}; "
+            "lower it, or fund the account"
         )
     return Decimal(str(settings.capital)) or cash
 

@@ -9,6 +9,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.formats import TimeForm, format_time
 from core.market.choices import Choices
 from core.market.errors import MarketDataError
 from core.market.files.limits import check_cells
@@ -156,7 +157,7 @@ def splits(ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.i
 
 
 def day(ts_ns: np.int64 | int) -> str:
-    return str(np.datetime64(int(ts_ns), "ns").astype("datetime64[D]"))
+    return format_time(int(ts_ns), TimeForm.DATE)
 
 
 def named(names: Sequence[str]) -> str:

@@ -7,6 +7,7 @@ from typing import Final
 
 import numpy as np
 
+from core.formats import format_amount, format_time
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import named, splits
 from core.market.files.own_columns import unbooked_dividends
@@ -30,15 +31,15 @@ def unaffordable(data: MarketData, cash: float, traded: Collection[int] = ()) ->
     least = spec.price(data.events.closes(row, row + 1))[0]
     least *= spec.quantity(np.array(spec.order_lots))
     dear = [
-        f"{spec.symbols[at]} {cost:,.0f}"
+        f"{spec.symbols[at]} {format_amount(cost, cash, brief=True)}"
         for at, cost in enumerate(least.tolist())
         if cost > _SHARE_MOST * cash and at not in traded
     ]
     if not dear:
         return ""
     return (
-        f"Cash of {cash:,.0f} allows no small positions at these minimum order costs: {named(dear)}; raise "
-        "starting_cash, or lower lot_sizes"
+        f"Cash of {format_amount(cash, brief=True)} allows no small positions at these minimum order costs: "
+        f"{named(dear)}; raise starting_cash, or lower lot_sizes"
     )
 
 
@@ -47,11 +48,11 @@ def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) ->
     first, spec = files[0], data.spec
     column = "" if first.kind is Kind.WIDE or first.is_mid else f", prices from the column {first.price}"
     count = f"{len(files)} files, " if len(files) > 1 else ""
-    span = " to ".join(str(np.datetime64(int(data.ts_ns[row]), "ns").astype("datetime64[s]")) for row in (0, -1))
+    span = f"{format_time(data.ts_ns[0], with_zone=False)} to {format_time(data.ts_ns[-1])}"
     step = step_of(data.ts_ns)[1] if isinstance(data.events, PanelEvents) else "1 second"
     sentences = [
         f"{count}{first.kind.value} of {named(spec.symbols)}{column}",
-        f"{spec.steps_total} steps, {step} per step, from {span.replace('T', ' ')} UTC",
+        f"{spec.steps_total} steps, {step} per step, from {span}",
         *([f"read into market.columns: {', '.join(data.columns)}"] if data.columns else []),
         *remarks(data, files, said),
     ]

@@ -12,6 +12,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.formats import format_time
 from core.market.events import MarketData
 from core.runtime.settings import Settings
 from core.strategy.patterns.library_file import read_arrays
@@ -134,7 +135,7 @@ def hindsight(library: PatternLibrary, data: MarketData) -> str:
     shared = [symbol for symbol in data.spec.symbols if symbol in library.symbols]
     if not shared or first_ns > data.ts_ns[-1]:
         return HINDSIGHT
-    dates = [str(np.datetime64(int(ns), "ns").astype("datetime64[s]")) for ns in (first_ns, last_ns)]
+    dates = [format_time(ns) for ns in (first_ns, last_ns)]
     raise ValueError(
         f"the patterns were mined from {dates[0]} to {dates[1]}, which overlaps the period traded in"
         f" {data.spec.name}, and both include {shared[0]}: that is look-ahead bias. Mine the recording"

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -10,10 +12,12 @@ from core.analysis.stages import plain_name
 from core.model.orders.history import DeniedDecision
 from core.model.records import EventRow, OrderState, Severity
 from core.state.signed_changes import TradingState
-from tests.support.tui.fixtures import HISTORY
+from tests.support.tui.fixtures import HISTORY, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, screen_text, settle
 from tui.dialogs.experiment import ExperimentDialog
 from tui.pages.details import DetailsPanel, DetailsScreen, open_details
+from tui.pages.order import OrderPage
+from tui.view import ViewBuilder
 from tui.widgets.orders.life_cycle import LifeCyclePanel
 from tui.widgets.orders.trading import told_once
 
@@ -265,3 +269,15 @@ def test_a_long_page_fits_below_a_banner_and_scrolls_to_its_end():
         assert app.screen.query_one(DetailsPanel).region.bottom == app.size.height - 1
 
     drive(SIZES[0], body)
+
+
+@pytest.mark.parametrize(("agent", "cause"), [("none", "the signal is 0"), ("stop loss", "the stop loss was reached")])
+def test_an_exit_is_explained_without_confidences_and_other_nodes_signals(agent, cause):
+    snapshot = FakeSession(cycles=3).snapshot()
+    history = replace(HISTORY, decision=replace(HISTORY.decision, agent=agent, target=0.0))
+    page = OrderPage(snapshot.orders[0], AsyncMock(return_value=history))
+    asyncio.run(page.follow())
+    text = "".join(part.text for row in page(ViewBuilder().update(snapshot, snapshot.taken_ns), 200) for part in row)
+    assert f"by node 2, because {cause}; target position 0" in text
+    assert text.count("checked it, and did not veto") == 2
+    assert "vetoed it, price band" in text

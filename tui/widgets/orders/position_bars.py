@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from rich.cells import cell_len
 
 from core.client.alerts import instruments_out
+from core.formats import format_amount
 from tui.figures import bar_scale, plain, shortened
 from tui.view import View
 from tui.widgets.orders.trading import PositionsPanel, figure_column, position_value, sign_style
@@ -26,9 +29,9 @@ class PositionBarsPanel(PositionsPanel):
         states = {each.symbol: f" {plain(each.state)}" for each in instruments_out(snapshot)}
         longest = max(cell_len(plain(row.instrument) + states.get(row.instrument, "")) for row in positions)
         name_cells = min(width // 3, longest)
-        form = "+z,.0f" if snapshot.equity >= 100_000 else "+z,.2f"
-        values = figure_column("value", 9, (format(position_value(row), form) for row in shown))
-        profits = figure_column("profit", 9, (format(row.realised + row.unrealised, form) for row in shown))
+        amount = partial(format_amount, account=snapshot.equity, signed=True, brief=True)
+        values = figure_column("value", 9, (amount(position_value(row)) for row in shown))
+        profits = figure_column("profit", 9, (amount(row.realised + row.unrealised) for row in shown))
         room = width - name_cells - 3 - len(profits[0])
         values = values if room - len(values[0]) >= 12 else [""] * len(values)
         half = max(1, (room - len(values[0])) // 2)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.client.alerts import market_of
+from core.formats import format_amount
 from core.model.market_time import market_time
 from core.model.records import SwarmSnapshot
 from tui.figures import bar_scale, money
@@ -37,7 +39,7 @@ class ProfitPanel(Panel):
         history = snapshot.results.history if snapshot.results is not None else None
         held = history.buy_and_hold if history is not None else None
         head = (
-            Part(f"{money(total)}  {total / start:+z.2%}", sign_style(total)),
+            Part(f"{money(total, account=snapshot.equity)}  {total / start:+z.2%}", sign_style(total)),
             *stale_count(snapshot),
             Part(f"   • buy and hold {'unknown' if held is None else f'{held:+z,.2%}'}", "own"),
             Part(" (equal weights)" if held is not None else "", "muted"),
@@ -57,16 +59,20 @@ class ProfitPanel(Panel):
 def results_rows(snapshot: SwarmSnapshot, width: int) -> list[Row]:
     """Return the account's figures, as many per row as fit in `width` cells."""
     realised, unrealised = profit(snapshot)
-    figures = [("equity", Part(f"{snapshot.equity:,.0f}")), ("cash", Part(f"{snapshot.cash:,.0f}"))]
-    figures += [("realised", Part(f"{realised:+,.0f}")), ("unrealised", Part(f"{unrealised:+,.0f}"))]
+    amount = partial(format_amount, account=snapshot.equity, brief=True)
+    figures = [("equity", Part(amount(snapshot.equity))), ("cash", Part(amount(snapshot.cash)))]
+    figures += [
+        ("realised", Part(amount(realised, signed=True))),
+        ("unrealised", Part(amount(unrealised, signed=True))),
+    ]
     if (found := snapshot.results) is None:
         figures.insert(0, ("drawdown", Part("unknown")))
     else:
-        fall = f"-{found.drawdown:,.0f} ({found.drawdown_fraction:.2%})" if found.drawdown else "none"
+        fall = f"-{amount(found.drawdown)} ({found.drawdown_fraction:.2%})" if found.drawdown else "none"
         fall = fall if found.is_drawdown_exact else f"≈ {fall}"
         figures.insert(0, ("largest drawdown", Part(fall, "loss" if found.drawdown else "plain")))
         fees_label = "fees" if market_of(snapshot) is None else "fees+rounding"  # The nodes know only the sum.
-        figures += [(fees_label, Part(f"{found.fees:,.0f}")), ("turnover", Part(f"{found.turnover:,.0f}"))]
+        figures += [(fees_label, Part(amount(found.fees))), ("turnover", Part(amount(found.turnover)))]
         if closed := found.closed_trades:
             figures.append(("won", Part(f"{found.winning_trades / closed:.0%} of {closed:,} trades")))
     rows: list[Row] = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from core.client.alerts import market_of
+from core.formats import format_amount
 from core.model.records import SwarmSnapshot
 from tui.figures import money, plain
 from tui.view import View
@@ -19,7 +20,8 @@ class ProfitHeadline(Panel):
             return [(Part("The profit is not known yet.", "muted"),)]
         if not total and not any(row.quantity for row in snapshot.positions):
             return [(Part("No profit or loss so far, and nothing is held.", "strong"),)]
-        result = f"{_verb(total).capitalize()} {_amount(total)} ({abs(total) / start:.2%})"
+        amount = format_amount(abs(total), snapshot.equity, brief=True)
+        result = f"{_verb(total).capitalize()} {amount} ({abs(total) / start:.2%})"
         if stale_count(snapshot):
             result += " at partly stale prices"
         with_fees = Part(f"{result}{_fees(snapshot)}.", "strong")
@@ -33,16 +35,11 @@ def _verb(change: float) -> str:
     return "lost" if change < 0.0 else "gained"
 
 
-def _amount(value: float) -> str:
-    decimals = 0 if abs(value) >= 100.0 else 2
-    return f"{abs(value):,.{decimals}f}"
-
-
 def _fees(snapshot: SwarmSnapshot) -> str:
     if snapshot.results is None or snapshot.results.fees <= 0.0:
         return ""
     name = "fees" if market_of(snapshot) is None else "fees and rounding"
-    return f" after {_amount(snapshot.results.fees)} in {name}"
+    return f" after {format_amount(snapshot.results.fees, snapshot.equity, brief=True)} in {name}"
 
 
 def _buy_and_hold(snapshot: SwarmSnapshot) -> str:
@@ -60,4 +57,6 @@ def _best_and_worst(snapshot: SwarmSnapshot) -> str:
     worst = min(profits, key=profits.__getitem__)
     if best == worst:
         return ""
-    return f" Best: {plain(best)} {money(profits[best])}; worst: {plain(worst)} {money(profits[worst])}."
+    highest = money(profits[best], account=snapshot.equity)
+    lowest = money(profits[worst], account=snapshot.equity)
+    return f" Best: {plain(best)} {highest}; worst: {plain(worst)} {lowest}."

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from core.formats import format_amount
 from core.model.cuts import Cut
 from core.model.signals import Breaches, Gauge, GaugeKind, Missing
 from tui.figures import percent, plain
@@ -86,16 +87,17 @@ def _gauge_row(gauge: Gauge, width: int, *, is_nearest: bool) -> Row:
 def _amounts(gauge: Gauge, value: float) -> str:
     if not gauge.kind.is_money:
         return f"{small_percent(value) if value > 0 else 'none'}, limit {100 * gauge.limit:g}%"
-    amounts = f"{_money(value)} of {_money(gauge.limit)}"
+    amounts = f"{_abbreviated(value)} of {_abbreviated(gauge.limit)}"
     return f"{amounts}, {plain(gauge.symbol)}" if gauge.symbol and value else amounts
 
 
-def _money(amount: float) -> str:
+def _abbreviated(amount: float) -> str:
+    """Format an amount with three digits, so that a gauge has room for its value, its limit and a symbol."""
     rounded = float(f"{amount:.3g}")
     for unit, size in (("B", 1e9), ("M", 1e6), ("k", 1e3)):
         if rounded >= size:
             return f"{rounded / size:,g}{unit}"
-    return f"{rounded:g}"
+    return format_amount(rounded).removesuffix(".00")
 
 
 def _breaches(breaches: Breaches, *, is_sampled: bool) -> str:

@@ -14,7 +14,7 @@ from core.model.signals.reasons import Code, End, Exit, Why
 from core.model.trade_changes import DENIED, EXPIRED, TOO_LATE, kind_of_veto
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import one_line
-from tui.figures import plain
+from tui.figures import plain, quantity
 from tui.widgets.panel import Part, Row, fit, fold
 from tui.widgets.signals.selection import Failure
 
@@ -40,6 +40,7 @@ _ORDER_STATES: Final = {
 }
 """The state of an order, for the table and for a sentence."""
 FAILED: Final = frozenset((Outcome.VETOED, Outcome.UNFILLED, Outcome.DENIED, Outcome.REJECTED))
+_STOPS: Final = (Exit.STOP_LOSS, Exit.TAKE_PROFIT, Exit.TRAILING_STOP)
 _ROUNDING_FRACTION: Final = 0.01
 """A target that is this close to the wanted position was only rounded."""
 
@@ -49,12 +50,9 @@ def outside(text: str) -> str:
     return plain(one_line(mask_text(text)))
 
 
-def units(quantity: float | None) -> str:
+def units(amount: float | None) -> str:
     """Format a quantity with all its decimals; unknown is a dash."""
-    if quantity is None:
-        return "–"
-    places = min(10, max(1, 13 - len(f"{quantity:.0f}")))  # further digits are the float's error
-    return f"{quantity:z,.{places}f}".rstrip("0").rstrip(".")
+    return "–" if amount is None else quantity(amount)
 
 
 def wanted_units(row: InstrumentSignal) -> float | None:
@@ -119,25 +117,37 @@ def exit_text(trade: Trade) -> str:
     return f"{outcome_text(trade)} ({names})" if names else outcome_text(trade)
 
 
-def _position(quantity: float) -> str:
-    return f"{units(abs(quantity))} {'long' if quantity > 0 else 'short'}" if quantity else "none"
+def _position(amount: float) -> str:
+    return f"{units(abs(amount))} {'long' if amount > 0 else 'short'}" if amount else "flat"
+
+
+def awaits_new_signal(row: InstrumentSignal) -> bool:
+    """Return whether an earlier stop keeps the instrument flat, as it does while the signal keeps its sign."""
+    is_idle = row.trade.outcome is Outcome.NO_ORDER and not (row.held or row.pending)
+    return is_idle and any(reason.code in _STOPS for reason in row.trade.reasons)
 
 
 def facts_sentence(row: InstrumentSignal) -> str:
-    """State what the strategy wanted, what was held and what was traded."""
-    clauses = []
+    """State what was traded, and then from which position towards which target."""
+    symbol = plain(row.symbol)
+    if awaits_new_signal(row):
+        return f"{symbol}: stays flat after its exit, until the signal becomes 0 or changes sides."
     wanted = wanted_units(row)
-    if wanted is not None:
-        clauses.append(f"wanted {_position(wanted)}")
-    if row.target is not None and wanted is None:
-        clauses.append(f"target {_position(row.target)}")
-    elif row.target is not None and row.target != wanted:
-        clauses.append(f"was allowed {_position(row.target)}")
-    held = f"held {_position(row.held)}"
+    target = wanted if row.target is None else row.target
+    held = _position(row.held)
     if row.pending:
-        held += f" and was already {'buying' if row.pending > 0 else 'selling'} {units(abs(row.pending))}"
-    clauses += [held, outcome_text(row.trade, is_sentence=True)]
-    return f"{plain(row.symbol)}: {', '.join(clauses)}."
+        held += f" (already {'buying' if row.pending > 0 else 'selling'} {units(abs(row.pending))})"
+    text = outcome_text(row.trade, is_sentence=True)
+    if target is None:
+        text += f"; the position was {held}"
+    elif row.trade.outcome in (Outcome.FILLED, Outcome.PARTLY_FILLED):
+        is_reached = math.isclose(row.held + row.trade.filled, target)
+        text += f" to go from {held} {'to' if is_reached else 'towards'} {_position(target)}"
+    else:
+        text += f"; the position was {held}, the target {_position(target)}"
+    if wanted is not None and wanted != target:
+        text += f" (cut from {_position(wanted)})"
+    return f"{symbol}: {text}."
 
 
 def reason_sentence(reason: Why) -> Row:

@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
-from tui.widgets.orders.price_chart import _time
+from core.formats import format_time
+from tui.widgets.orders.price_chart import _time_form
 
 HOUR_NS = 3_600 * 10**9
 
 
-@pytest.mark.parametrize(("span_hours", "expected"), [(2, "01:00:00"), (48, "01-01 01:00")])
-def test_bars_are_in_utc_in_every_time_zone(span_hours, expected):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("TZ", "JST-9")
-        time.tzset()
-        shown = _time(HOUR_NS, apart_ns=HOUR_NS, span_ns=span_hours * HOUR_NS)
-    time.tzset()
-    assert shown == expected
+@pytest.mark.parametrize(("span_hours", "expected"), [(2, "01:00:00 UTC"), (48, "01-01 01:00 UTC")])
+def test_the_axis_has_dates_only_if_it_spans_days(span_hours, expected):
+    assert format_time(HOUR_NS, _time_form(apart_ns=HOUR_NS, span_ns=span_hours * HOUR_NS)) == expected

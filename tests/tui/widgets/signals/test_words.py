@@ -36,32 +36,37 @@ def test_reasons_with_the_same_number_keep_their_own_names():
 
 
 def test_every_outcome_has_its_sentence():
+    positions = "the position was flat, the target 30 short."
     endings = {
-        (Outcome.UNDECIDED, 0): "no decision is known.",
-        (Outcome.NO_ORDER, 0): "ordered nothing.",
-        (Outcome.VETOED, 0): "the order to sell 30 was vetoed.",
-        (Outcome.OPEN, 0): "the order to sell 30 is still open.",
-        (Outcome.OPEN, -10): "sold 10 of 30, the rest is still open.",
-        (Outcome.IN_DOUBT, 0): "the order to sell 30 is in doubt.",
-        (Outcome.FILLED, -30): "sold 30. No rule reduced the order.",
-        (Outcome.PARTLY_FILLED, -10): "sold 10 of 30.",
-        (Outcome.UNFILLED, 0): "the order to sell 30 was not filled.",
-        (Outcome.DENIED, 0): "the order to sell 30 was denied.",
-        (Outcome.REJECTED, 0): "the order to sell 30 was rejected.",
+        (Outcome.UNDECIDED, 0): f"no decision is known; {positions}",
+        (Outcome.NO_ORDER, 0): f"ordered nothing; {positions}",
+        (Outcome.VETOED, 0): f"the order to sell 30 was vetoed; {positions}",
+        (Outcome.OPEN, 0): f"the order to sell 30 is still open; {positions}",
+        (Outcome.OPEN, -10): f"sold 10 of 30, the rest is still open; {positions}",
+        (Outcome.IN_DOUBT, 0): f"the order to sell 30 is in doubt; {positions}",
+        (Outcome.FILLED, -30): "sold 30 to go from flat to 30 short. No rule reduced the order.",
+        (Outcome.PARTLY_FILLED, -10): "sold 10 of 30 to go from flat towards 30 short.",
+        (Outcome.UNFILLED, 0): f"the order to sell 30 was not filled; {positions}",
+        (Outcome.DENIED, 0): f"the order to sell 30 was denied; {positions}",
+        (Outcome.REJECTED, 0): f"the order to sell 30 was rejected; {positions}",
     }
     assert {outcome for outcome, _ in endings} == set(Outcome)
     for (outcome, filled), ending in endings.items():
         text = sentence(wanted=-30.2, target=-30, held=0, trade=trade(outcome, ordered=-30, filled=filled))
-        assert text == f"KO: wanted 30 short, held none, {ending}"
+        assert text == f"KO: {ending}"
 
 
 @pytest.mark.parametrize(
     ("fields", "expected"),
     [
-        ({"wanted": 12_000.4}, "wanted 12,000 long, was allowed 9,400 long, held 7,100 long, bought 1,200."),
-        ({"wanted": 0.4321, "target": 0}, "wanted 0.432 long, was allowed none,"),
-        ({"wanted": None}, "KO: target 9,400 long, held"),
-        ({"pending": -50}, "held 7,100 long and was already selling 50,"),
+        ({"wanted": 12_000.4}, "from 7,100 long towards 9,400 long (cut from 12,000 long)."),
+        ({"wanted": 0.4321, "target": 0}, "flat (cut from 0.432 long)"),
+        ({"wanted": None}, "KO: bought 1,200 to go from 7,100 long towards 9,400 long."),
+        ({"pending": -50}, "from 7,100 long (already selling 50)"),
+        (
+            {"held": 0, "target": 0, "trade": trade(Outcome.NO_ORDER, Exit.TAKE_PROFIT)},
+            "KO: stays flat after its exit, until the signal becomes 0 or changes sides.",
+        ),
         (
             {"exits": (trade(Outcome.FILLED, Exit.STOP_LOSS, ordered=-8, filled=-8),)},
             "Before the next bar: sold 8 (stop loss).",
@@ -75,7 +80,7 @@ def test_the_sentence_accounts_for_the_whole_difference(fields, expected):
 def test_a_reason_without_room_is_still_named_and_a_cut_is_marked():
     assert "No-trade band: a gap" in sentence(width=200)
     assert sentence(width=100, height=2).endswith("Also applied: no-trade band (Targets(rebalance=False)).")
-    assert sentence(height=2).endswith("Also applied: no-trade band.")
+    assert sentence(width=84, height=2).endswith("Also applied: no-trade band.")
     assert sentence(height=1).endswith("…")
 
 
@@ -114,4 +119,4 @@ def test_reasons_whose_names_do_not_fit_are_counted():
 )
 def test_an_order_that_was_not_sent_has_the_word_under_which_it_is_counted(outcome, reason, predicate):
     stopped = replace(trade(outcome, ordered=-30), reasons=(reason,))
-    assert f"the order to sell 30 {predicate}." in sentence(width=200, trade=stopped)
+    assert f"the order to sell 30 {predicate};" in sentence(width=200, trade=stopped)

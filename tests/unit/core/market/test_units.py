@@ -124,7 +124,7 @@ def test_who_has_too_little_cash_is_told(tmp_path: Path) -> None:
     said: list[str] = []
     check_data(Settings(data="futures-ticks", starting_cash=10_000), say=said.append)
     assert said == [
-        "futures-ticks: Cash of 10,000 allows no small positions at these minimum order costs: ES 1,647; raise "
+        "futures-ticks: Cash of 10,000.00 allows no small positions at these minimum order costs: ES 1,647.25; raise "
         "starting_cash, or lower lot_sizes"
     ]
     path = closes(BTC=(60_416.14, 2)).write(tmp_path / "btc.csv")

@@ -127,7 +127,7 @@ def profiled_cycles(during: list[int], after: list[int]) -> tuple[list[int], lis
         sampling = asyncio.create_task(profiler.sample(0.01))
         await asyncio.sleep(0)
         excluded = lead(during)
-        assert (await sampling).keys() == {"samples", "decisions"}
+        assert (await sampling).keys() == {"samples", "decisions", "toggles"}
         return excluded + lead(after)
 
     return asyncio.run(profile()), events
@@ -162,6 +162,12 @@ def test_the_cycle_limit_can_only_be_raised(requested: int, limit: int) -> None:
     assert execute(Control.CYCLES, {"cycles": requested}, leader=leader) == f"node 0 stops trading after {limit} cycles"
     assert leader.cycles_max == limit
     leader.wake.assert_called_once()
+
+
+def test_a_run_without_a_cycle_limit_gets_none() -> None:
+    leader = Mock(cycles_max=0)
+    assert execute(Control.CYCLES, {"cycles": 5}, leader=leader) == "node 0 keeps trading: this run has no cycle limit"
+    assert leader.cycles_max == 0
 
 
 def test_an_unlimited_run_gets_no_cycle_limit() -> None:
