@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+import sqlite3
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,7 +12,7 @@ import pytest
 
 from core.gateway import ledger as ledger_module
 from core.gateway.connector import EncodedOrder, VenueTrade, VenueUpdate
-from core.gateway.journal import OrderJournal
+from core.gateway.journal import JOURNAL_NAME, JournalDamagedError, OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.gateway.placement import Outbox
 from core.model.orders import OrderRequest, RefusedTransition, TimeInForce, initialise, move
@@ -160,6 +162,26 @@ def test_old_finished_orders_leave_memory_and_are_still_found(tmp_path: Path, mo
     assert ledger.get(NAME) is not None
     assert ledger.absorb(update(S.EXPIRED, 7, trade(1, 7))) is None  # a late fill of one of them
     assert ledger.get(NAME).cumulative_quantity == 7  # type: ignore[union-attr]
+
+
+def test_orders_are_found_together_in_memory_and_in_the_journal(tmp_path, monkeypatch):
+    monkeypatch.setattr(ledger_module, "RECENT_MAX", 1)
+    ledger, _ = submitted(tmp_path, count=4)
+    *ending, still_open = ledger.unfinished()
+    ended = [ledger.mark(order, S.EXPIRED, "done") for order in ending]
+    ledger.commit()
+    assert list(ledger._recent) == ["tt-2"]
+    assert ledger.get_all([NAME, "tt-1", "tt-2", "tt-3", "tt-none"]) == [*ended, still_open, None]
+
+
+def test_damage_to_the_last_of_many_orders_is_found_at_the_start(tmp_path):
+    _, journal = submitted(tmp_path, count=1_001)
+    journal.close()
+    with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as database, database:
+        last_row = database.execute("SELECT * FROM orders").fetchall()[-1]
+        database.execute("UPDATE orders SET quantity = 11 WHERE client_order_id = ?", last_row[:1])
+    with pytest.raises(JournalDamagedError, match="checksum"):
+        OrderJournal(tmp_path)
 
 
 def test_reports_from_memory_are_those_of_the_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
