@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import REPOSITORY
+from tests.support.tiers import is_full
 
 PAGE = (REPOSITORY / "docs" / "internals" / "extending.md").read_text(encoding="utf-8")
 RECIPES = {section.partition("\n")[0].split()[-1]: section for section in PAGE.split("\n## ")[1:]}
@@ -43,8 +44,9 @@ def test_what_the_recipe_says_can_be_done(recipe: str, tmp_path: Path) -> None:
     environment = os.environ | {"PYTHONPATH": str(tmp_path)}
     (check,) = blocks(recipe, "python")
     command = [sys.executable, "-c", check]
-    before = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, encoding="utf-8")
-    assert before.returncode, "the check passes without the change: it checks nothing"
+    if is_full():
+        before = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True)
+        assert before.returncode, "the check passes without the change: it checks nothing"
     for commands in blocks(recipe, "sh"):
         subprocess.run(["sh", "-e", "-c", commands], cwd=tmp_path, check=True)
     (change,) = blocks(recipe, "diff")

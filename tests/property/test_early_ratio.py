@@ -85,6 +85,7 @@ def on_one_setting(before_cycles: int, changes: int) -> Iterator[tuple[list[floa
 
 @pytest.mark.slow
 @pytest.mark.parametrize("before_cycles", [3, 29, 450])
+@pytest.mark.ci_cases("29")
 def test_few_changes_without_effect_are_ever_given_a_ratio_in_their_first_cycles(before_cycles: int) -> None:
     """Room for nothing but chance gave one to 10, 65 and 29 % of them: the machine's speed wanders."""
     looks = range(1, CYCLES_NEEDED) if before_cycles >= CYCLES_NEEDED else range(1, max(LOOKS), 6)
@@ -97,6 +98,7 @@ def test_few_changes_without_effect_are_ever_given_a_ratio_in_their_first_cycles
 
 @pytest.mark.slow
 @pytest.mark.parametrize("before_cycles", [30, 450])
+@pytest.mark.ci_cases("30")
 def test_few_changes_without_effect_are_ever_called_sure(before_cycles: int) -> None:
     wrong = 0
     for seed, (before, after) in enumerate(on_one_setting(before_cycles, 200)):

@@ -72,6 +72,7 @@ def test_w_walks_down_the_slowest_cycles_from_any_screen_even_without_their_reco
 
 
 @pytest.mark.parametrize("size", [(80, 24), (100, 30), (120, 40), (200, 50)])
+@pytest.mark.ci_cases("size0")
 def test_causes_that_a_members_system_hides_are_named(size):
     async def body(app, session, press):
         assert "/proc" not in await press("W")

@@ -186,6 +186,7 @@ def test_tab_and_the_mouse_switch_the_pane(size):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", [(100, 24), (120, 32), (200, 24), (200, 36)])
+@pytest.mark.ci_cases("size0")
 def test_a_low_window_has_orders_positions_and_events_too(size):
     async def body(app, client, pilot):
         if size[1] < 30:
@@ -240,6 +241,8 @@ def test_help_explains_every_span_and_key(size):
         seen = screen_text(app)
         pages = 40 if size == SIZES[0] else 10
         for _ in range(pages):
+            if all(name in seen for name in (*NAMES, "optimistic execution")):
+                break
             await pilot.press("pagedown")
             await pilot.pause()
             seen += screen_text(app)
@@ -563,6 +566,7 @@ def _luminance(colour: Color) -> float:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", [*SIZES, (20, 5), (1, 1)])
+@pytest.mark.ci_cases("size0", "size1")
 def test_nothing_to_show_yet(size):
     client = FakeClient()
     app = MonitorApp(client, clock_ns=lambda: 0, tick_s=0.0)
@@ -795,6 +799,7 @@ def test_text_from_outside_is_no_markup_on_any_screen(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("theme", ["textual-light", "ansi-dark", "monokai"])
+@pytest.mark.ci_cases("ansi-dark")
 def test_other_themes_repaint(theme):
     async def body(app, client, pilot):
         before = app.export_screenshot()

@@ -146,7 +146,7 @@ def test_a_command_that_is_chosen_twice_at_once_closes_the_palette_once():
 
 @pytest.mark.slow
 def test_three_hundred_random_keys():
-    play(300, seed=1, sizes=False)
+    play(sized(100, full=300), seed=1, sizes=False)
 
 
 @pytest.mark.slow

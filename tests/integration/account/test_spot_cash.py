@@ -80,7 +80,7 @@ def failing_sales(folder: Path) -> dict[str, Any]:
         ("optimised", "ccxt"),
     ],
 )
-@pytest.mark.ci_cases("p,m=raft-binance", "b,c,o,m=auto-fix", "optimised-ccxt")
+@pytest.mark.ci_cases("b,c,o,m=auto-fix", "optimised-ccxt")
 def test_a_swarm_cuts_purchases_like_the_backtest_when_sales_fail(tmp_path: Path, toggles: str, protocol: str) -> None:
     if protocol == "ccxt":
         pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
@@ -116,7 +116,7 @@ def test_a_swarm_cuts_purchases_like_the_backtest_when_sales_fail(tmp_path: Path
 
 
 @pytest.mark.parametrize(("error_lots", "gateways"), [(0, 1), (0, 2), (1, 1)])
-@pytest.mark.ci_cases("0-2", "1-1")
+@pytest.mark.ci_cases("0-2")
 def test_verify_compares_a_cut_with_the_journal_of_a_gateway_that_died_after_sending_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error_lots: int, gateways: int
 ) -> None:

@@ -141,7 +141,7 @@ def test_a_gateway_killed_at_random_moments(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_venue_killed_at_random_moments(tmp_path: Path) -> None:
-    kill_venue_often(tmp_path, times=sized(2, full=4), seed=2)
+    kill_venue_often(tmp_path, times=sized(1, full=4), seed=2)
 
 
 @pytest.mark.prove

@@ -38,6 +38,7 @@ from tests.support.processes.joined_hosts import (
     trading_site,
     watching,
 )
+from tests.support.tiers import sized
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.swarm
@@ -69,6 +70,8 @@ def checkout(commit: str, variable: str, tmp_path_factory: pytest.TempPathFactor
         pytest.skip(f"commit {commit} is not in this checkout; set {variable} to a checkout of it")
     folder = tmp_path_factory.mktemp("old-release")
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    # Otherwise, the processes that start together would each compile the same modules.
+    subprocess.run(python_of(folder, "import core.node.node, core.gateway.process"), check=True)
     return folder
 
 
@@ -187,6 +190,7 @@ async def upgrade_joined_hosts(
 ) -> int:
     """Upgrade a swarm that starts under `rules`, and return the first epoch of the new rules."""
     async with trading_site(folder) as (processes, exchange, settings):
+        settings |= sized({"pattern_count": 50}, full={})
         chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles, "pace": "5/s"})
         await asyncio.to_thread(subprocess.run, [*python_of(release, FOUND), chosen, folder / "operator"], check=True)
         hosts = {name: Session(folder / f"founder-{number}") for number, name in enumerate(FOUNDER_NAMES)}

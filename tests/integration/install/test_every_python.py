@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+from functools import cache
 from importlib import metadata
 from pathlib import Path
 
@@ -43,18 +44,24 @@ def install(version: str, wheel: Path, folder: Path) -> Path:
     return python
 
 
+@pytest.fixture(scope="module")
+def installed(wheel, tmp_path_factory):
+    """Return a function that installs the wheel on a version of Python once, and returns that Python."""
+    return cache(lambda version: install(version, wheel, tmp_path_factory.mktemp("environment")))
+
+
 @pytest.mark.parametrize("version", VERSIONS)
-def test_every_monitor_works_in_a_terminal(version, wheel, tmp_path, tmp_path_factory):
-    python = install(version, wheel, tmp_path_factory.mktemp("environment"))
+def test_every_monitor_works_in_a_terminal(version, installed, tmp_path):
+    python = installed(version)
     if version in sized(["3.13"], full=VERSIONS):
         use_every_monitor(python.with_name("tradetui"), tmp_path)
     else:
         use_main_monitors(python.with_name("tradetui"), tmp_path)
 
 
-def test_the_quickfix_tests_pass_on_the_oldest_python(wheel, tmp_path):
+def test_the_quickfix_tests_pass_on_the_oldest_python(installed):
     """QuickFIX has no wheel for Python 3.13, so the main suite skips these tests there."""
-    python = install(VERSIONS[0], wheel, tmp_path / "environment")
+    python = installed(VERSIONS[0])
     uv("pip", "install", "--python", python, "--no-deps", "--requirements", REPOSITORY / "requirements-tests.lock")
     tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--fail-on-skip", *QUICKFIX_TESTS]
     run(tests, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": ""})

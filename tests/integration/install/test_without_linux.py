@@ -10,6 +10,7 @@ import pytest
 
 from core.runtime.module_command import module_command
 from tests.support.installing import run
+from tests.support.tiers import sized
 
 WITHOUT_LINUX = """
 import errno, fcntl, os, select, sys
@@ -74,8 +75,10 @@ def environment(tmp_path: Path) -> dict[str, str]:
 @pytest.mark.parametrize("readable", ["/proc/cpuinfo", ""])
 def test_a_swarm_trades_and_syncs_fully(readable: str, environment: dict[str, str], tmp_path: Path) -> None:
     environment["READABLE"] = readable
-    trade = ("run", "--cycles", "20", "--durability", "strict", "--session", str(tmp_path / "session"))
-    assert "20 cycles in" in run([*module_command("tui.cli.commands", *trade)], env=environment)
+    environment |= sized({"TRADETUI_TOGGLES": "optimised", "TRADETUI_PATTERN_COUNT": "50"}, full={})
+    cycles = sized("3", full="20")
+    trade = ("run", "--cycles", cycles, "--durability", "strict", "--session", str(tmp_path / "session"))
+    assert f"{cycles} cycles in" in run([*module_command("tui.cli.commands", *trade)], env=environment)
     assert len(list(tmp_path.glob("synced-*"))) >= 4
     run([*module_command("tui.cli.commands", "verify", str(tmp_path / "session"))], env=environment)
 

@@ -16,6 +16,7 @@ from core.venue.events import OrderAccepted
 from tests.support.market.in_turn import SYMBOLS, flat_market
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running
+from tests.support.tiers import sized
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.venue.fill_record import venue_events, venue_fill_times_ms
 from tests.support.virtual.network import DELAYS_S
@@ -79,11 +80,12 @@ def test_no_order_expires_and_the_time_to_the_fill_is_the_venues(tmp_path, keys,
         assert waited_ms == 0
 
 
-@pytest.mark.events_max(70_000, "it compares swarms at a slow venue")
+@pytest.mark.events_max(50_000, "it compares swarms at a slow venue")
 def test_asynchronous_confirmation_overlaps_deciding_with_sending_without_delaying_fills(tmp_path):
     slow = {"venue_latency_ms": 30, "link": "delay=20ms"}
-    off = list(trade(tmp_path / "off", 12, toggles="b,m=raft", **slow).client.cycles)
-    on = list(trade(tmp_path / "on", 12, toggles="b,m=raft,c", **slow).client.cycles)
+    cycles = sized(7, full=12)
+    off = list(trade(tmp_path / "off", cycles, toggles="b,m=raft", **slow).client.cycles)
+    on = list(trade(tmp_path / "on", cycles, toggles="b,m=raft,c", **slow).client.cycles)
     assert mean(cycle.wall_ms for cycle in on) < 0.7 * mean(cycle.wall_ms for cycle in off)
     assert summarise_fills(on).mean_ms < summarise_fills(off).mean_ms
 

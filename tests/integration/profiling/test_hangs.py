@@ -65,6 +65,7 @@ def test_a_hung_cycle_is_named_while_it_lasts_and_after_a_kill(kind: str) -> Non
 
 
 @pytest.mark.parametrize("kind", ["socket", "future", "regex", "gather"])
+@pytest.mark.ci_cases("socket", "gather")
 def test_a_first_pass_that_hangs_is_named_although_no_cycle_can_be_chosen(kind: str) -> None:
     body, call, cause = HANGS[kind]
     assert_named_and_kept(hanging_bot(body, call, at=1), cause, "")

@@ -55,6 +55,9 @@ def test_a_helper_imports_next_to_nothing(tmp_path: Path, config: Config) -> Non
     ],
     ids=["script", "module", "import", "fork", "marks", "copied marks"],
 )
+@pytest.mark.ci_cases(
+    "script-named", "module-recipe", "import-named", "fork-recipe", "marks-named", "copied marks-recipe"
+)
 def test_a_child_that_is_the_bot_loses_no_cycle(tmp_path: Path, config: Config, arguments: tuple[str, ...]) -> None:
     write(tmp_path, strategy=STRATEGY)
     shutil.copy(MARKS_FILE, tmp_path / "copied.py")

@@ -104,18 +104,21 @@ def folder(tmp_path: Path) -> Path:
 
 @pytest.mark.parametrize("ending", ENDINGS)
 @pytest.mark.parametrize("argv", [SCRIPT, (PYTHON, "-m", "bot")], ids=["script", "module"])
+@pytest.mark.ci_cases("script-return", "script-ctrl-c", "module-exit", "module-exception")
 def test_named_functions(folder: Path, argv: Sequence[str], ending: str) -> None:
     with started(folder, f"{BOT}trade()\n{ENDINGS[ending]}", NAMED, argv) as probed:
         assert_ends_as_usual(probed, argv)
 
 
 @pytest.mark.parametrize("ending", ENDINGS)
+@pytest.mark.ci_cases("exception")
 def test_marks(folder: Path, ending: str) -> None:
     with started(folder, f"{BOT}{MARKS}trade()\n{ENDINGS[ending]}", Config(chooses=True)) as probed:
         assert_ends_as_usual(probed)
 
 
 @pytest.mark.parametrize("ending", ENDINGS)
+@pytest.mark.ci_cases("ctrl-c")
 def test_a_try_that_is_switched_on(folder: Path, ending: str) -> None:
     config = Config(cycles=("bot:step",), tries=(("bot:price", "ledger:price"),))
     # `--try` imports `inspect`, and with that Python 3.12 and 3.13 finalise in another order.

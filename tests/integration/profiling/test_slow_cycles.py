@@ -34,6 +34,7 @@ def test_planted_stalls_get_their_cause_and_place(style, tmp_path):
 
 
 @pytest.mark.parametrize(("hidden", "expected"), [("schedstat", (("program",), ())), ("syscall", ((), ("program",)))])
+@pytest.mark.ci_cases("schedstat-expected0")
 def test_the_recording_says_what_the_programs_system_hides(hidden, expected, tmp_path):
     program = write_bot(tmp_path, f"{hiding(hidden)}run(100)\nfetch = lambda: time.sleep(0.3)\nrun(1)")
     command = [TRADETUI, "profile", "--json", "result.json", "--session", "session", *CYCLE, "--", *program]

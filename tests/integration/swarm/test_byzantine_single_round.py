@@ -32,7 +32,7 @@ pytestmark = pytest.mark.virtual
 
 ONE_ROUND = "b,s,o,x,p,c"
 TWO_ROUNDS = "b,s,x,p,c"
-CYCLES = sized(35, full=60)
+CYCLES = sized(28, full=60)
 WARM_UP_CYCLES = 20
 """The nodes relay their votes until they have measured their links."""
 RESIZES_EACH_BAR = """\

@@ -97,6 +97,7 @@ async def stays(swarm: VirtualSwarm, duration_s: float = BOUND_S + 3) -> None:
 
 
 @pytest.mark.parametrize("lapse", [Lapse.ORDERS, Lapse.REPORTS, Lapse.GATEWAY], ids=lambda lapse: lapse.name)
+@pytest.mark.ci_cases("GATEWAY")
 def test_the_successor_finishes_withheld_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lapse: Lapse) -> None:
     take_reports = OrderFlow.take_reports
     appoint = GatewayLinks._appoint

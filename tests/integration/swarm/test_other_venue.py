@@ -23,6 +23,7 @@ from core.venue.exchange import NewOrder
 from core.venue.process import TRADER, ReplayedPrices, Venue
 from core.venue.settings import VenueSettings
 from tests.support.processes.swarm import RunningSwarm, process_ids, running_swarm
+from tests.support.tiers import sized
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
@@ -54,6 +55,7 @@ def test_keys_stay_with_the_gateway(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         monkeypatch.setenv("TRADETUI_VENUE_API_SECRET", keys.secret)
         try:
             away = {"venue_address": f"ws://127.0.0.1:{port}", "reconcile_interval_s": 0.5, "pace": "10/s"}
+            away |= sized({"pace": "2/s", "toggles": "optimised", "pattern_count": 50}, full={})
             async with running_swarm(tmp_path, **away) as swarm:
                 await until(lambda: venue.exchange.orders_of(TRADER), 60, "an order at the other venue")
                 venue.exchange.place(TRADER, NewOrder("by-hand", 0, 1, 1, 1, TimeInForce.GTC), unix_ms())

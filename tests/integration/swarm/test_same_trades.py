@@ -24,6 +24,7 @@ from core.venue.process import journal_path
 from tests.support.market.recordings import Sheet
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running_swarm
+from tests.support.tiers import sized
 from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
@@ -177,7 +178,7 @@ def test_a_rotation_by_weights_trades_like_the_backtest_through_a_change_of_lead
     tmp_path: Path, toggles: str
 ) -> None:
     settings = written(tmp_path, KINDS, has_gaps=True, text=ROTATION)
-    steps = 40 if toggles == "baseline" else 100
+    steps = 40 if toggles == "baseline" else sized(40, full=100)
     expected = backtest_orders(settings, steps, has_stops=True)
     assert steps // 10 < len({step for step, *_ in expected}) < steps * 2 // 3, "positions must also drift"
     assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True)) == expected
@@ -186,11 +187,12 @@ def test_a_rotation_by_weights_trades_like_the_backtest_through_a_change_of_lead
 @ALSO_REAL
 def test_vetoes_that_follow_the_commit_leave_the_trades_of_a_vectorised_backtest(tmp_path: Path) -> None:
     settings = written(tmp_path, KINDS, text=VECTORISED)
-    unlimited = backtest_orders(settings, 100, has_stops=True)
+    steps = sized(40, full=100)
+    unlimited = backtest_orders(settings, steps, has_stops=True)
     settings["var_budget_fraction"] = 0.01
-    expected = backtest_orders(settings, 100, has_stops=True)
+    expected = backtest_orders(settings, steps, has_stops=True)
     assert expected != unlimited
-    assert asyncio.run(swarm_orders(tmp_path, settings, 100, "optimised,m=raft", rough=True, vetoes=True)) == expected
+    assert asyncio.run(swarm_orders(tmp_path, settings, steps, "optimised,m=raft", rough=True, vetoes=True)) == expected
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -215,6 +215,7 @@ def check_matches(session, details):
 @pytest.mark.parametrize(
     ("strategy", "toggles"), [("", "b,p,o,c,m=raft"), (str(EXAMPLE), "b,p,m=raft")], ids=["built-in", "example"]
 )
+@pytest.mark.ci_cases("built-in")
 def test_200_steps_agree_with_the_log_the_journal_and_numpy(tmp_path, monkeypatch, strategy, toggles):
     # Keep every step at a faster pace, because idle virtual time is expensive.
     monkeypatch.setattr(keeper, "SLOW_STEP_S", 0.1)

@@ -17,6 +17,7 @@ from core.runtime.session import Session, running_sessions
 from tests.support.market.recordings import closes
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm
+from tests.support.tiers import sized
 from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import block_until, until
 
@@ -25,7 +26,7 @@ pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 
 @pytest.mark.virtual
 @ALSO_REAL
-@pytest.mark.events_max(90_000, "each key is pressed there and back")
+@pytest.mark.events_max(70_000, "each key is pressed in turn")
 def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: Path) -> None:
     """All eleven keys in a row and back; each following record runs under what was pressed, its decisions whole."""
 
@@ -34,7 +35,7 @@ def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: P
         async with running_swarm(tmp_path, toggles="optimised", pattern_count=50) as swarm:
             await hears_of_an_order_and_of_each_process(swarm)
             toggles = swarm.snapshot().toggles
-            for key in [*FIELD_OF_KEY, "0", "9", *BACK, "9"]:
+            for key in [*FIELD_OF_KEY, "0", "9", *sized([], full=[*BACK, "9"])]:
                 answer = await swarm.client.press(key)
                 before, toggles = toggles, pressed(toggles, key)
                 changed = differences(toggles, before)
@@ -46,7 +47,7 @@ def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: P
 
     session = asyncio.run(press_all())
     book = check_books(session, settled=False)
-    assert book.state.cycles_done >= 22
+    assert book.state.cycles_done >= sized(11, full=22)
 
 
 async def hears_of_an_order_and_of_each_process(swarm: RunningSwarm) -> None:
@@ -89,6 +90,7 @@ async def kill_leader(swarm: RunningSwarm) -> None:
 
 @pytest.mark.virtual
 @ALSO_REAL
+@pytest.mark.ci_cases("real")
 def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_doubled(tmp_path: Path) -> None:
     """Leaders, the venue, the gateway, on a market whose instruments have ticks and lots of their own.
 

@@ -23,6 +23,7 @@ import pytest
 from tests.released.ports import free_port
 from tests.support.processes.browser import CHROMIUM, Page, answers, browser_page, start
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.tiers import is_full
 from tests.support.waiting import until
 
 pytestmark = [
@@ -194,11 +195,12 @@ def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
             assert await page.evaluate(NOTICE) == "", "a reload keeps control"
 
             await page.evaluate("sessionStorage.clear()")
-            async with other_pages(f"{plain}ws", 7):
-                await until(lambda: read_only_monitors(server) == 7, what="a monitor for each page", every_s=0.2)
-                await visit(page, plain, f"{MESSAGE}.includes('7 read-only pages are already open')")
-                assert read_only_monitors(server) == 7
-                await keep_picture(page, "refused")
+            if is_full():  # `test_serve.py` tests the limit without starting seven monitors.
+                async with other_pages(f"{plain}ws", 7):
+                    await until(lambda: read_only_monitors(server) == 7, what="a monitor for each page", every_s=0.2)
+                    await visit(page, plain, f"{MESSAGE}.includes('7 read-only pages are already open')")
+                    assert read_only_monitors(server) == 7
+                    await keep_picture(page, "refused")
 
             await foreign_page_gets_nothing(page, url, tmp_path / "site")
         assert log.read_text(encoding="utf-8").count(token) == 1

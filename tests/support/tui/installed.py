@@ -91,7 +91,7 @@ def _exit_with(terminal: Terminal, key: str) -> None:
 
 
 def _trade(tradetui: Path, quit_key: str) -> None:
-    with _open(tradetui, *sized(["--pace", "3/s"], full=[])) as terminal:
+    with _open(tradetui, *sized(["--pace", "2/s"], full=[])) as terminal:
         _expect(terminal, CYCLES_SHOWN)
         _press(terminal, "b", "batching +━━● on")
         _press(terminal, "s", "serialization +○●○ Cap'n Proto")

@@ -19,11 +19,11 @@ from tui.app import MonitorApp
 SNAPSHOTS = Path(__file__).parents[2] / "tui" / "snapshots"
 SIZES = ((80, 24), (120, 40), (200, 50))
 EACH_SIZE = [
-    pytest.param(SIZES[0], marks=pytest.mark.slow),
-    SIZES[1],
+    SIZES[0],
+    pytest.param(SIZES[1], marks=pytest.mark.full),
     pytest.param(SIZES[2], marks=[pytest.mark.slow, pytest.mark.full]),
 ]
-"""`make test` draws the middle size, CI also the smallest, and the full tier all three."""
+"""CI draws the smallest size, where most can go wrong. The test of the stored screens draws all three there too."""
 
 
 def monitor(cycles: int = 120, owns_swarm: bool = True) -> tuple[MonitorApp, FakeClient]:

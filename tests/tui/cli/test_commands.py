@@ -375,6 +375,7 @@ def backtest_command(folder: Path, statement: str) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("closing", [">&-", "<&- >&- 2>&-"])
+@pytest.mark.ci_cases("<&- >&- 2>&-")
 def test_a_command_runs_with_closed_streams(tmp_path: Path, closing: str) -> None:
     result = tmp_path / "result.json"
     command = [*backtest_command(tmp_path, "print('bar')"), f"--json={result}"]

@@ -53,6 +53,7 @@ def loops(assembly: str) -> list[list[str]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["AVX-512", "AVX2", "NEON"])
+@pytest.mark.ci_cases("AVX2")
 def test_no_vector_of_the_tile_goes_to_memory_for_want_of_a_register(name: str, tmp_path: Path) -> None:
     instructions = next(each for each in INSTRUCTION_SETS if each.name == name)
     triple = "aarch64-unknown-linux-gnu" if name == "NEON" else "x86_64-unknown-linux-gnu"

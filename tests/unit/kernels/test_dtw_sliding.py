@@ -11,6 +11,7 @@ from kernels import readiness
 from kernels.dtw import z_normalise
 from kernels.dtw_sliding import SlidingWindows, slide, start_sliding
 from kernels.dtw_topk import library_topk, pack_library, pattern_envelopes
+from tests.support.tiers import sized
 
 prices = st.one_of(
     st.integers(1, 200).map(float),
@@ -34,7 +35,7 @@ def check(state: SlidingWindows, values: np.ndarray) -> None:
 @given(st.integers(1, 24), st.integers(0, 30), st.lists(prices, min_size=30, max_size=90))
 @example(4, 1, [1.0, 2.0, 3.0, 1e14, *[1.0, 2.0] * 20])
 @example(8, 2, [1e-162, 2e-162, 5e-162, 1e-162, 3e-162, 2e-162, 1e-162, 9e-162, 4e-162, 1.0, 2.0, *[3.0] * 20])
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sized(40, full=150), deadline=None)
 def test_each_step_equals_the_window_begun_anew(m: int, band: int, series: list[float]) -> None:
     values = np.array([series, series[::-1]])
     state = start_sliding(np.ascontiguousarray(values[:, :m]), band)

@@ -14,6 +14,7 @@ from kernels import cache
 from kernels.readiness import TRADING
 from kernels.warm import KERNELS, ON_DEMAND, Kernel, compile_all
 from tests.support.paths import REPOSITORY
+from tests.support.tiers import is_full
 
 
 def environment(home: Path, **more: str) -> dict[str, str]:
@@ -114,6 +115,8 @@ def test_warming_loads_all_that_trading_calls() -> None:
 @pytest.mark.slow
 def test_warming_leaves_nothing_to_compile_and_a_second_process_only_loads(home: Path) -> None:
     env = environment(home)
+    if not is_full():  # `make kernels` has already compiled them into an empty cache.
+        shutil.copytree(cache.use(), python(CHOSEN, env), dirs_exist_ok=True)
     first = subprocess.run(
         [sys.executable, "-m", "kernels.warm"],
         env=env,

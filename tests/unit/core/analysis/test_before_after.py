@@ -163,6 +163,7 @@ def test_keys_pressed_in_quick_succession_are_reported_together():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("before", [10, 100, 480])
+@pytest.mark.ci_cases("100")
 def test_the_intervals_of_a_key_without_effect_contain_one_on_noise_in_time_order(before):
     """The recording has no CPU times, so the tracker cannot see its changes of load."""
     template = FakeSession(seed=1, cycles=1).snapshot().cycles[0]

@@ -24,6 +24,7 @@ from core.analysis.interleaved import (
 from core.model.toggles import BASELINE, FIELD_OF_KEY, Toggles, pressed
 from tests.support.recorded.noise import drawn_ms
 from tests.support.sessions.interleaved import BATCHED, DESIGN, noise, record, watch
+from tests.support.tiers import sized
 
 
 def run(
@@ -236,7 +237,8 @@ def log_ratios(replicates: int, seed: int, *, bursts: bool = False) -> np.ndarra
 @pytest.mark.slow
 def test_without_an_effect_at_most_five_of_a_hundred_experiments_are_ever_certain():
     """However often somebody looks, and whenever he accepts."""
-    experiments, replicates = 400, 300
+    experiments = sized(100, full=400)
+    replicates = 300
     wrong = 0
     for seed in range(experiments):
         logs = log_ratios(replicates, seed)
@@ -247,7 +249,8 @@ def test_without_an_effect_at_most_five_of_a_hundred_experiments_are_ever_certai
 @pytest.mark.slow
 def test_load_that_comes_and_goes_is_seldom_taken_for_an_effect():
     """One bootstrap-t interval in ten left out 1 here."""
-    experiments, replicates = 1_000, 24
+    experiments = sized(400, full=1_000)
+    replicates = 24
     wrong = found = 0
     for seed in range(experiments):
         logs = log_ratios(replicates, seed, bursts=True)[:, None]

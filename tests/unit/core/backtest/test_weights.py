@@ -164,6 +164,7 @@ def test_look_ahead_is_found(tmp_path: Path, field: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.ci_cases("0", "1")
 def test_both_forms_give_the_result_of_planning_every_bar(tmp_path: Path, seed: int) -> None:
     random = np.random.default_rng(seed)
     closes = 100 * np.exp(random.normal(0, 0.02, (120, 3)).cumsum(axis=0))

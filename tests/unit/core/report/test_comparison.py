@@ -31,9 +31,10 @@ from tests.support.command_line import said
 from tests.support.recorded.sitting import load
 from tests.support.recorded.spans import drawn_own_ms, recorded_own_ms, slowed
 from tests.support.sessions.recorded import recorded_session
+from tests.support.tiers import sized
 
 CYCLES = 300
-REPEATS = 20
+REPEATS = sized(5, full=20)
 SPAN = "market_data_ingestion"
 
 

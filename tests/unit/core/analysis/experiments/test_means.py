@@ -55,6 +55,7 @@ def test_stored_medians_stay_medians_beside_the_means():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("block", "replicates"), [(2, 8), (8, 12)])
+@pytest.mark.ci_cases("2-8")
 def test_the_interval_holds_on_noise_in_time_order(block, replicates):
     random = np.random.default_rng(0)
     held = []

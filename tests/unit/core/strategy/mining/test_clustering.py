@@ -77,6 +77,7 @@ class Counting:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("stop_after", [0, 1, 3, 6])
+@pytest.mark.ci_cases("3")
 def test_a_stopped_run_goes_on_and_gives_the_same(library: MinedLibrary, tmp_path: Path, stop_after: int) -> None:
     first, second, whole = Counting(stop_after), Counting(), Counting()
     with pytest.raises(KeyboardInterrupt):
