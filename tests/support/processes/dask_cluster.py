@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -41,8 +43,21 @@ def dask_cluster(
         for environment in environments
     ]
     try:
+        _await_listening(scheduler, port)
         yield address, workers
     finally:
         for process in (*workers, scheduler):
             process.kill()
             process.wait()
+
+
+def _await_listening(scheduler: subprocess.Popen[bytes], port: int) -> None:
+    """Wait until the scheduler has started. On a busy machine, that takes longer than the product waits for one."""
+    while True:
+        assert scheduler.poll() is None, "the Dask scheduler ended while it was starting"
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+        except ConnectionRefusedError:
+            time.sleep(0.1)
+        else:
+            return
