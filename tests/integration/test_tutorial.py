@@ -27,23 +27,23 @@ MEASURING = {
 }
 """The output of the commands in measuring.md, both on the page and when they run."""
 COMPARISON = r"mostly from .*quic_consensus \+.*mean cycle time: 0\."
-ENOUGH_CYCLES = r"Time per stage, last ([2-9]\d|\d{3}) cycles"
-"""Twenty cycles under the present setting, which replace the reader's pause between two keys."""
+PAUSE_CYCLES = 20
+"""These cycles replace the reader's pause between two keys."""
 PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}
 END_EARLY = "`a` ends it early"
 TUTORIAL_STEPS = (
-    ("| `b` |", rf"{ENOUGH_CYCLES}.*Last key: b.*rounds +2\d → \d "),
-    ("| `s` |", rf"{ENOUGH_CYCLES}.*Last key: s"),
-    ("| `m` |", r"Time per stage, last \d{3} cycles.*Last key: m.*Consensus: Raft"),
+    ("| `b` |", r"Last key: b.*rounds +2\d → \d "),
+    ("| `s` |", r"Last key: s"),
+    ("| `m` |", r"Last key: m.*Consensus: Raft"),
     ("Press `a`", r"what to compare\?"),
     ("then `c`, then `enter`", r"[Ee]xperiment: async confirm off → on.*makes cycles \S+ faster"),
     (END_EARLY, r"Last experiment: async confirm off → on.*makes cycles \S+ faster"),
     ("press `1`", r"async confirm +○── off"),
     ("Press `i`", r"Inject a condition"),
-    ("and then `5`", rf"{ENOUGH_CYCLES}.*Runs with.*slow exchange"),
-    ("press `p`", rf"{ENOUGH_CYCLES}.*Last key: p"),
+    ("and then `5`", r"Runs with.*slow exchange"),
+    ("press `p`", r"Last key: p"),
     ("press `i`", r"Inject a condition"),
-    ("and `0`", rf"{ENOUGH_CYCLES}.*Runs with(?!.*slow exchange)"),
+    ("and `0`", r"Runs with(?!.*slow exchange)"),
     ("Press `e`", r"\[5 profile\]"),
     ("Press `q`", r"keep trading"),
     ("and then `s`", r""),
@@ -71,6 +71,17 @@ def expect(terminal: Terminal, pattern: str) -> None:
     assert waited_s is not None, f"the screen never showed {pattern!r}:\n{terminal.text()}"
 
 
+def cycles_on(screen: str) -> int:
+    found = re.search(r"([\d,]+) cycles so far", screen)
+    return int(found[1].replace(",", "")) if found else 0
+
+
+def pause(terminal: Terminal) -> None:
+    expect(terminal, CYCLES_SHOWN)
+    wanted = cycles_on(terminal.text()) + PAUSE_CYCLES
+    assert terminal.pump(TIMEOUT_S, lambda screen: cycles_on(screen) >= wanted) is not None, terminal.text()
+
+
 def follow(instruction: str, terminal: Terminal) -> None:
     for key in re.findall(r"`(\w+)`", instruction):
         terminal.send(b"\r" if key == "enter" else key.encode())
@@ -90,10 +101,12 @@ def test_the_tutorial_gives_the_tested_keys_in_order() -> None:
 def test_the_tutorial_leads_to_a_profile_that_pyinstrument_opens(tmp_path: Path) -> None:
     page = guide("tutorial")
     with monitor_of("tradetui", page, tmp_path) as terminal:
-        expect(terminal, ENOUGH_CYCLES)
+        pause(terminal)
         for instruction, pattern in TUTORIAL_STEPS:
             follow(instruction, terminal)
             expect(terminal, pattern)
+            if pattern.startswith(("Last key", "Runs with")):
+                pause(terminal)
         assert terminal.wait(TIMEOUT_S) == 0, terminal.text()
     check(run_all(page, tmp_path), {"pyinstrument --load": r"Samples: +\d+.*Runner\.run"})
     assert list(tmp_path.glob("profiles/*/profile.html"))
