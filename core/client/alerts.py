@@ -262,6 +262,8 @@ def waiting_exits(snapshot: SwarmSnapshot) -> tuple[WaitingExit, ...]:
 
 def has_started(snapshot: SwarmSnapshot) -> bool:
     """Return whether the start-up is over. With long live bars, that is well before the first cycle."""
+    if snapshot.trading == TradingState.HALTED and snapshot.leader is not None:
+        return True  # A session that inherits a halt has no first cycle until it is resumed.
     return snapshot.cycles_total > 0 or any(node.market and node.market.awaits_first_bar for node in snapshot.nodes)
 
 

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.client.trading_verdict import TradingStatus, trading_verdict
+from core.client.alerts import alerts
+from core.client.trading_verdict import Activity, Observed, TradingStatus, trading_verdict
 from core.model.node_status import MarketStatus, PeerLink, StrategyStatus
 from core.model.records import SwarmSnapshot, VenueState
 from core.recorder.notify.watch import AlertWatch
@@ -103,3 +104,9 @@ def test_the_monitor_status_and_the_heartbeat_agree(snapshot: SwarmSnapshot, wor
     assert watch.is_trading == is_trading
     assert (trading_verdict(snapshot).status is TradingStatus.TRADING) == is_trading
     assert trading_word(ViewBuilder().update(snapshot, snapshot.taken_ns)) == word
+
+
+def test_a_swarm_that_starts_halted_is_shown_as_halted():
+    snapshot = swarm(trading="halted", trading_reason="from the monitor", cycles=(), cycles_total=0)
+    assert trading_verdict(snapshot, Observed(is_stalled=True)).activity is Activity.HALTED
+    assert any("HALTED" in alert.text for alert in alerts(snapshot, snapshot.taken_ns))
