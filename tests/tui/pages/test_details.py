@@ -148,7 +148,7 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
         assert "step 3,447 buy 40 AAPL at 125.67 price band: the limit price is too far from the last price" in text
         assert "vetoed by node 3, not by node 0 and node 1" in text
         assert "buy 1,000,000 PEPE[b] at 0.00001234 exposure limit" in text
-        assert "denied by the rules of the swarm, not by node 0" in text
+        assert "denied by the rules of the swarm; node 0" in text
         await pilot.press("slash", *"band", "enter", "Y")
         assert "1 of 2" in await settle(app, pilot)
         for saving in [each for each in app.workers if each.group == "tables"]:
