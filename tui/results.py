@@ -10,6 +10,7 @@ from enum import Enum
 from typing import Final
 
 from core.analysis.advice import crowding
+from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.results.log import ResultLog, disturbances_of
 from core.analysis.results.table import ResultTable, build_table, former_cycles
@@ -30,6 +31,7 @@ class Past(Enum):
     UNREAD = "Earlier results are not read yet."
     READING = "Reading earlier results from the recording…"
     UNREADABLE = "The recording cannot be read, so earlier results may be missing."
+    INCOMPLETE = "The recording lacks some cycles, so earlier results may be missing."
     ELSEWHERE = "The recording is not on this machine, so earlier results may be missing."
 
 
@@ -87,13 +89,16 @@ class ResultTracker:
         latest = self._snapshot or asked
         if former_cycles(latest) != former_cycles(asked):
             return Past.KNOWN
-        if log.last is not None and log.last.cycle + 1 < asked.cycles[0].cycle and asked.program is None:
-            return Past.UNREADABLE  # The recorder has stopped, and this monitor may have watched more than it.
+        # The cycle that a stop interrupts is never recorded, so a resumed session has a small gap.
+        has_gap = log.last is not None and asked.cycles[0].cycle - log.last.cycle - 1 > WARM_UP_CYCLES
+        past = Past.INCOMPLETE if has_gap and asked.program is None else Past.KNOWN
+        if past is Past.INCOMPLETE and self._log.first is not None and self._log.first.cycle < asked.cycles[0].cycle:
+            return past  # The recorder has stopped, and this monitor may have watched more than it.
         self._log = log
         for snapshot in (asked, latest):
             self._add(snapshot, _disturbances(snapshot))
         self._table = build_table(log, self._experiments, latest)
-        return Past.UNREAD if self.past is Past.UNREAD else Past.KNOWN
+        return Past.UNREAD if self.past is Past.UNREAD else past
 
     @property
     def _last_cycle(self) -> int:

@@ -98,6 +98,15 @@ def test_a_monitor_that_attaches_later_has_the_same_table(sitting):
     assert attached_table(sitting, sitting.session) == sitting.watched
 
 
+@pytest.mark.parametrize(("lost", "past"), [(1, Past.KNOWN), (100, Past.INCOMPLETE)])
+def test_a_resumed_session_has_its_rows_before_the_recorder_writes_again(sitting, lost, past):
+    last = sitting.last.cycles[-1]
+    tracker = ResultTracker()
+    tracker.update(replace(sitting.last, cycles=(replace(last, cycle=last.cycle + lost + 1),)), (), at_once=True)
+    table = asyncio.run(tracker.complete(SimpleNamespace(session=sitting.session)))
+    assert (table.rows, tracker.past) == (sitting.watched.rows, past)
+
+
 def test_a_table_without_its_recording_says_what_it_lacks(sitting, tmp_path):
     session = Session(tmp_path)
     assert attached_table(sitting, session).omissions == (Past.ELSEWHERE.value, "Cycles before 1,201 are not included.")

@@ -65,8 +65,8 @@ class Measured:
     """The end of each setting's latest run outside experiments."""
     comparisons: dict[Pair, Comparison] = field(default_factory=dict)
     in_experiments: dict[Toggles, Figures] = field(default_factory=dict)
-    brief_runs: int = 0
-    """The number of times that a new setting ended before it could be measured."""
+    brief: deque[Toggles] = field(default_factory=lambda: deque(maxlen=SETTINGS_MAX))
+    """The settings that never ran long enough to be compared."""
     has_dropped: bool = False
 
 
@@ -74,6 +74,7 @@ class Measured:
 class _Run:
     toggles: Toggles
     cycles: int = 0
+    warm_up: list[CycleRecord] = field(default_factory=list)
     head: list[CycleRecord] = field(default_factory=list)
     tail: deque[CycleRecord] = field(default_factory=lambda: deque(maxlen=CYCLES_KEPT))
     compared_cycles: int = 0
@@ -85,6 +86,8 @@ class _Run:
             self.tail.append(record)
             if len(self.head) < CYCLES_FINAL:
                 self.head.append(record)
+        else:
+            self.warm_up.append(record)
 
     @property
     def is_measured(self) -> bool:
@@ -159,15 +162,18 @@ class ResultLog:
     def _add_to_run(self, record: CycleRecord) -> None:
         if self._run is None or self._run.toggles != record.toggles:
             if self._run is not None and not self._run.is_measured:
-                self._count_brief(self._run.toggles)
+                self._note_brief(self._run)
             self._end_run()
             self._run = _Run(record.toggles)
         self._run.add(record)
 
-    def _count_brief(self, toggles: Toggles) -> None:
+    def _note_brief(self, run: _Run) -> None:
         measured = self._present()
-        if toggles not in measured.settings and toggles not in measured.in_experiments:
-            measured.brief_runs += 1
+        if run.toggles in (*measured.settings, *measured.in_experiments, *measured.brief):
+            return
+        measured.brief.append(run.toggles)
+        if not measured.settings:  # Without this row, the first key would have no reference.
+            measured.settings[run.toggles] = Figures.of(run.warm_up + run.head, self._crowded)
 
     def _add_to_block(self, record: CycleRecord) -> None:
         block = self._blocks.setdefault(record.toggles, [])
@@ -210,6 +216,8 @@ class ResultLog:
             return
         measured = self._present()
         measured.settings[run.toggles] = Figures.of(list(run.tail), self._crowded)
+        if run.toggles in measured.brief:
+            measured.brief.remove(run.toggles)
         previous = self._previous
         is_change = previous is not None and previous.toggles != run.toggles and previous.toggles in measured.settings
         if previous is not None and is_change and run.compared_cycles < len(run.head):
@@ -240,6 +248,7 @@ class ResultLog:
             fills=None if is_compiling else outcome,
             is_overloaded=reference.is_overloaded or figures.is_overloaded,
             reference=reference,
+            reverse_fills=Outcome.of(second, first) if figures.cycle_ms > reference.cycle_ms else None,
         )
         measured.comparisons[pair] = Comparison(reference, figures, gain, weight)
 

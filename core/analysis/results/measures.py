@@ -84,6 +84,8 @@ class Gain:
     """True if an experiment's interval is so narrow that containing 1 means "no difference"."""
     reference: Figures | None = None
     """The reference's cycles in a before/after comparison."""
+    reverse_fills: Outcome | None = None
+    """The outcome of undoing a before/after change that made cycles slower."""
 
     @property
     def is_clear(self) -> bool:

@@ -20,7 +20,7 @@ from core.analysis.experiments.fills import FillEffect
 from core.analysis.results.log import REDUCING, Context, Measured, Pair, ResultLog, disturbances_of
 from core.analysis.results.measures import Basis, Figures, Gain
 from core.model.records import SwarmSnapshot
-from core.model.toggles import Toggles
+from core.model.toggles import BASELINE, Toggles
 
 _UNDISTURBED: Final = Context()
 
@@ -37,6 +37,8 @@ class ResultRow:
     gain: Gain | None
     is_repeat: bool
     """True if an earlier row has the same setting, with another reference."""
+    is_brief: bool
+    """True if the setting ended too soon to be compared."""
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -52,8 +54,15 @@ class ResultRow:
     @property
     def is_unclear(self) -> bool:
         if self.gain is None:
-            return self.reference is not None and self.figures is not None
+            return self.reference is not None and (self.figures is not None or self.is_brief)
         return not (self.gain.is_clear or self.gain.is_tight)
+
+    def as_turned_on(self) -> ResultRow:
+        """Restate a clear loss from turning keys off as the gain of turning them on. Other rows are unchanged."""
+        turns_off = set(self.keys).isdisjoint(changed_keys(BASELINE, self.toggles))
+        if self.reference is None or self.gain is None or not turns_off or self.clear_ratio >= 1.0:
+            return self
+        return replace(self, toggles=self.reference, reference=self.toggles, gain=_turned(self.gain))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,8 +101,13 @@ def build_table(
     order = _in_order(measured, finished)
     if context == present and snapshot.toggles not in order and not is_experimenting:
         order.append(snapshot.toggles)
+    for toggles in measured.brief:
+        if _has_new_value(toggles, order):
+            order.append(toggles)
     rows = _Rows(order, measured, _best_gains(order, measured, finished))
     omissions = list(_omissions(log, measured, snapshot))
+    if passed := sum(toggles not in order for toggles in measured.brief):
+        omissions.append(f"Too brief to get a row: {passed} {'setting' if passed == 1 else 'settings'}.")
     if log.has_results_outside(context) or any(each.result and not _ran_in(each, context) for each in experiments):
         omissions.append("Results under other conditions or faults are kept apart.")
     return ResultTable(
@@ -114,6 +128,11 @@ def _in_order(measured: Measured, experiments: Sequence[ExperimentState]) -> lis
     """Return the settings that get a row: those chosen by a key, and then those that only experiments ran."""
     tried = (toggles for each in experiments for pair, _ in _gains_of(each) for toggles in pair)
     return list(dict.fromkeys((*measured.settings, *tried)))
+
+
+def _has_new_value(toggles: Toggles, others: Sequence[Toggles]) -> bool:
+    """Return whether some toggle has a value that it has in none of `others`, which must not be empty."""
+    return bool(set.intersection(*(set(changed_keys(other, toggles)) for other in others)))
 
 
 def _gains_of(experiment: ExperimentState) -> Iterator[tuple[Pair, Gain]]:
@@ -161,8 +180,8 @@ def _half_width(gain: Gain) -> float:
 
 
 def _turned(gain: Gain) -> Gain:
-    """Return an experiment's gain for the opposite change."""
-    fills = gain.fills.turned() if isinstance(gain.fills, FillEffect) else None
+    """Return the gain for the opposite change."""
+    fills = gain.fills.turned() if isinstance(gain.fills, FillEffect) else gain.reverse_fills
     return replace(gain, interval=gain.interval and inverse(gain.interval), times_ms=gain.times_ms[::-1], fills=fills)
 
 
@@ -211,6 +230,7 @@ class _Rows:
             reference_number=None if reference is None else self._order.index(reference) + 1,
             gain=None if reference is None else self._gains.get((reference, toggles)),
             is_repeat=reference != self._references[toggles],
+            is_brief=toggles in self._measured.brief and toggles not in self._measured.in_experiments,
         )
 
     def _figures(self, reference: Toggles | None, toggles: Toggles) -> Figures | None:
@@ -218,7 +238,10 @@ class _Rows:
         comparisons = self._measured.comparisons
         candidates = [each.figures for pair, each in comparisons.items() if pair == (reference, toggles)]
         candidates += [each.reference for pair, each in comparisons.items() if pair[0] == toggles]
-        for kept in (self._measured.settings, self._measured.in_experiments):
+        sources = [self._measured.settings, self._measured.in_experiments]
+        if toggles in self._measured.brief:
+            sources.reverse()
+        for kept in sources:
             if toggles in kept:
                 candidates.append(kept[toggles])
         return candidates[0] if candidates else None
@@ -229,5 +252,3 @@ def _omissions(log: ResultLog, measured: Measured, snapshot: SwarmSnapshot) -> I
         yield f"Cycles before {log.first.cycle:,} are not included."
     if measured.has_dropped:
         yield "The oldest settings were dropped."
-    if measured.brief_runs:
-        yield f"Settings that ended too soon to be measured: {measured.brief_runs:,}."

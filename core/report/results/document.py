@@ -18,7 +18,7 @@ def results_section(words: ResultWords) -> Section:
         return Section(words.title, ())
     columns = ("row", "key", *words.figure_names, "gain", "measured", "setting")
     rows = tuple(
-        (str(row.number), words.label(row), *words.figures(row), gain_text(row), basis_text(row), words.setting(row))
+        (str(row.number), words.label(row), *words.figures(row), gain_text(row), _basis(words, row), words.setting(row))
         for row in words.table.rows
     )
     table = ReportTable(columns, rows, METHOD, text_columns=2, wrapped=(len(columns) - 1,))
@@ -26,6 +26,11 @@ def results_section(words: ResultWords) -> Section:
     if notes := tuple(filter(None, (words.overall(), *words.warnings(), *words.table.omissions))):
         blocks.append(Items(notes))
     return Section(words.title, tuple(blocks))
+
+
+def _basis(words: ResultWords, row: ResultRow) -> str:
+    times = words.compared_times(row)
+    return f"{basis_text(row)}: {times}" if times else basis_text(row)
 
 
 def row_values(words: ResultWords, row: ResultRow) -> dict[str, str | float | None]:

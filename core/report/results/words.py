@@ -7,6 +7,7 @@ from dataclasses import replace
 from math import hypot, log
 from typing import Final
 
+from core.analysis.before_after import changed_keys
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.direction import inverse
 from core.analysis.results.measures import Basis, Gain
@@ -25,6 +26,8 @@ METHOD: Final = (
     "and misses small gains. An experiment alternates them, so that the machine's changing speed cancels out."
 )
 UNKNOWN: Final = "–"
+DRIFT_FACTOR: Final = 1.2
+"""A gain that differs by more than this from the quotient of its two rows is shown with the times that it compared."""
 
 
 def ratio_text(interval: PairedRatio) -> str:
@@ -49,7 +52,7 @@ def _decimals(interval: PairedRatio) -> int:
 def gain_text(row: ResultRow) -> str:
     gain = row.gain
     if gain is None:
-        if row.figures is None and row.reference is not None:
+        if row.figures is None and row.reference is not None and not row.is_brief:
             return "measuring…"
         return "" if row.reference is None else "not compared"
     if gain.interval is None:
@@ -76,6 +79,8 @@ def is_overloaded(row: ResultRow) -> bool:
 
 
 def _may_equal(smaller: PairedRatio, larger: PairedRatio) -> bool:
+    if not smaller.excludes_one and smaller.high < larger.ratio:
+        return False
     return log(larger.ratio / smaller.ratio) <= hypot(smaller.half_width, larger.half_width)
 
 
@@ -112,6 +117,29 @@ class ResultWords:
         values = {value_name(row.toggles, key) for key in row.keys}
         return f"{' '.join(row.keys)} {values.pop() if len(values) == 1 else 'together'}"
 
+    def short_label(self, row: ResultRow) -> str:
+        """Name a row by its keys alone if cutting its label would hide what changed, as in `all off but b`."""
+        label = self.label(row)
+        if row.reference is not None:
+            return f"{''.join(row.keys)} off" if label.endswith(" off") else label
+        preset = min(BASELINE, OPTIMISED, key=lambda each: len(changed_keys(each, row.toggles)))
+        keys = "".join(changed_keys(preset, row.toggles))
+        if not keys or not self.loop.is_swarm:
+            return label
+        name = self.loop.in_words(preset)
+        return f"{name if len(keys) <= 2 else name.removeprefix('all ')} but {keys}"
+
+    def compared_times(self, row: ResultRow) -> str:
+        """Return the two times behind a gain if the rows' own times suggest another gain; otherwise empty."""
+        if row.gain is None or not row.gain.times_ms or row.figures is None or row.reference_number is None:
+            return ""
+        reference = self.table.rows[row.reference_number - 1].figures
+        if reference is None:
+            return ""
+        before_ms, after_ms = row.gain.times_ms
+        low, high = sorted((before_ms * row.figures.cycle_ms, after_ms * reference.cycle_ms))
+        return f"{duration(before_ms)} → {duration(after_ms)}" if high > DRIFT_FACTOR * low else ""
+
     def _key_label(self, row: ResultRow, key: str) -> str:
         value = value_name(row.toggles, key, self.loop.switches)
         if key in ("s", "m"):
@@ -132,8 +160,20 @@ class ResultWords:
         return cells[: len(self.figure_names)]
 
     def headline(self) -> str:
-        """Say which key helped most. If the intervals cannot separate it from another key, say that too."""
-        rows = (row for row in self.table.rows if not row.is_repeat or len(row.keys) == 1)
+        """Say which key helped most, and name the keys that could not be ranked."""
+        rows = [row.as_turned_on() for row in self.table.rows[1:] if not row.is_repeat or len(row.keys) == 1]
+        known = {self.label(row) for row in rows if row.gain and row.gain.interval}
+        unknown = [f"“{label}”" for label in dict.fromkeys(map(self.label, rows)) if label not in known]
+        if not unknown:
+            return self._ranking(rows)
+        missing = f"No gain is measured yet for {listed(unknown)}."
+        if not known:
+            return missing
+        ranking = self._ranking(rows)
+        return f"Of those measured, {ranking[0].lower()}{ranking[1:]} {missing}"
+
+    def _ranking(self, rows: list[ResultRow]) -> str:
+        """Name the best of the measured `rows`, and another if the intervals cannot separate the two."""
         measured = [(row, row.gain.interval) for row in rows if row.gain and row.gain.interval]
         measured.sort(key=lambda each: -each[1].ratio)
         clear = [(row, interval) for row, interval in measured if interval.excludes_one]
@@ -171,8 +211,10 @@ class ResultWords:
             if row.figures is None:
                 return "It has no measured cycles yet."
             measured = f"Measured over {row.figures.cycles:,} cycles."
-            if row.reference is None:
+            if row.reference_number is None:
                 return measured
+            if self.table.rows[row.reference_number - 1].is_brief:
+                return f"{measured} Row {row.reference_number} ended too soon, so no gain is stated."
             return f"{measured} It did not run next to row {row.reference_number} undisturbed, so no gain is stated."
         if gain.basis is Basis.FACTORIAL:
             return f"Its gain is averaged over the other toggles of an experiment of {gain.cycles:,} cycles."
@@ -185,6 +227,8 @@ class ResultWords:
         for row in rows:
             if harm := harm_of(row.gain):
                 yield f"Row {row.number}: {harm}."
+        if brief := [row for row in rows if row.is_brief]:
+            yield f"{_rows_text(brief)} ran too few cycles to be compared."
         if overloaded := list(filter(is_overloaded, rows)):
             yield f"{_rows_text(overloaded)}: the machine was overloaded, so times are inflated."
         if compiling := [row for row in rows if row.figures is not None and row.figures.is_compiling]:

@@ -108,3 +108,5 @@ def test_an_overload_warning_follows_the_sentence_that_it_qualifies():
     lines = ["".join(part.text for part in row) for row in ExperimentPanel().rows(view, 100, 12)]
     assert lines[1] == "Warning: overloaded machine (do not trust this result)."
     assert OVERLOAD_CAPTION not in "".join(lines[2:])
+    first, *_ = ExperimentPanel().rows(view, 116, 5)
+    assert "95 % interval" in "".join(part.text for part in first)

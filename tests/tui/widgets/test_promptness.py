@@ -10,7 +10,7 @@ from core.model.order_times import OrderTimes
 from core.model.spans import INDEX
 from tests.support.recorded.key_gains import snapshot_of
 from tui.view import ViewBuilder
-from tui.widgets.compare import ExperimentPanel
+from tui.widgets.compare import ResultsPanel
 from tui.widgets.overview.headline import HeadlinePanel
 from tui.widgets.panel import row_cells
 from tui.widgets.profile.ranking import RankingPanel
@@ -76,6 +76,6 @@ def test_overload_does_not_hide_the_advice_about_a_slow_venue():
 def test_all_screens_advise_the_same_key(name, key):
     snapshot = snapshot_of(name)
     assert f"Next: press {key}" in shown(HeadlinePanel(), snapshot)
-    assert f"Next to try: {key}," in shown(ExperimentPanel(), snapshot)
+    assert f"Next to try: {key}," in shown(ResultsPanel(), snapshot, 80, 20)
     ranking = shown(RankingPanel(), snapshot, 80, 20)
     assert ranking.count("→") == ranking.count(f"{key} →") > 0

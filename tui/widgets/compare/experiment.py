@@ -40,6 +40,7 @@ class _Need(IntEnum):
 
     SPACE = auto()
     DETAIL = auto()
+    INTERVAL = auto()
     FIGURE = auto()
     ESSENTIAL = auto()
 
@@ -85,6 +86,10 @@ class ExperimentPanel(Panel):
         while len(groups) > 1 and sum(len(rows) for _, rows in groups) > height:
             least = min(reversed(range(len(groups))), key=lambda at: groups[at][0])
             need, _ = groups.pop(least)
+            if need is _Need.INTERVAL and state.result is not None:  # it may still fit after the sentence
+                _, sentence = groups[0]
+                interval = Part(f" {range_words(state.result.main.ratio)}.", "muted")
+                sentence[-1] = first_fitting(width, (*sentence[-1], interval), sentence[-1])
             if need is not _Need.SPACE:
                 self._hidden += 1
         return [row for _, rows in groups for row in rows]
@@ -119,7 +124,7 @@ def _summary(result: Result, words: ExperimentWords, width: int) -> Iterator[_Li
         return
     for row in paired_bars(result.cell_ms, words.sides, scale_ms=max(result.cell_ms), width=width):
         yield _Need.FIGURE, row
-    yield _Need.DETAIL, (Part(f"From {result.cycles:,} cycles; {range_words(result.main.ratio)}.", "muted"),)
+    yield _Need.INTERVAL, (Part(f"From {result.cycles:,} cycles; {range_words(result.main.ratio)}.", "muted"),)
     if result.main.fills is not None:
         yield _Need.FIGURE, (Part(_fill_sentence(result.main.fills)),)
 

@@ -34,7 +34,8 @@ class ResultRows:
         rows = words.table.rows
         self._scale_ms = max((row.figures.cycle_ms for row in rows if row.figures), default=0.0) or 1.0
         self._stages = _named_stages(words)
-        room = width - _MARK_CELLS - _GAIN_CELLS - (_BASIS_CELLS if lines == 1 else 0)
+        self._basis_cells = max(_BASIS_CELLS, *(len(self._basis(row)) + 2 for row in rows))
+        room = width - _MARK_CELLS - _GAIN_CELLS - (self._basis_cells if lines == 1 else 0)
         self._cells = list(_FIGURE_CELLS[: len(words.figure_names)])
         if lines > 1 and width >= 100:
             self._cells = [cells + 4 for cells in self._cells]
@@ -66,16 +67,24 @@ class ResultRows:
         line = (
             Part(mark, "accent"),
             Part(f"{row.number:>2}{'›' if is_selected else ' '}", "muted"),
-            *fit([Part(self._words.label(row), "strong")], self._label_cells),
+            *fit([Part(self._label(row), "strong")], self._label_cells),
             Part(self._aligned(self._words.figures(row))),
             Part(" !" if has_warning else "  ", "warning"),
             *fit([Part(gain_text(row), _gain_style(row))], _GAIN_CELLS - 2),
         )
-        basis = basis_text(row)
+        basis = self._basis(row)
         if self._lines == 1:
-            return [(*line, *fit([Part(f" {basis}", "muted")], _BASIS_CELLS), *self._bar(row))]
+            return [(*line, *fit([Part(f" {basis}", "muted")], self._basis_cells), *self._bar(row))]
         below = (Part(" " * _MARK_CELLS), *fit(self._bar(row), self._bar_cells), Part(f"  {basis}", "muted"))
         return [line, below, EMPTY][: self._lines]
+
+    def _label(self, row: ResultRow) -> str:
+        label = self._words.label(row)
+        return label if cell_len(label) <= self._label_cells else self._words.short_label(row)
+
+    def _basis(self, row: ResultRow) -> str:
+        times = self._words.compared_times(row)
+        return f"vs {row.reference_number}: {times}" if times else basis_text(row)
 
     def _aligned(self, texts: tuple[str, ...]) -> str:
         return "".join(text.rjust(cells) for text, cells in zip(texts, self._cells, strict=False))

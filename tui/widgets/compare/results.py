@@ -61,7 +61,7 @@ class ResultsPanel(TablePanel):
         self._note_hidden(len(self.table.rows) - len(shown), layout.is_complete and kept_warnings == warnings)
 
         room = height - len(keys) - len(kept_warnings)
-        for detail in self._details(words, layout, is_spacious=lines == 3):
+        for detail in self._details(view, words, layout, is_spacious=lines == 3):
             folded = fold(detail, width, 0)
             if len(page) + len(folded) <= room:
                 page += folded
@@ -87,19 +87,26 @@ class ResultsPanel(TablePanel):
         else:
             keys = (self.own_keys.get(f"app.press('{key}')", key) for key in view.snapshot.loop.keys)
             yield Part(f"Press a toggle's key ({' '.join(keys)}). Each setting keeps a row here.", "strong")
-            if view.advice and not blames_overload(view):
-                best = view.advice[0]
-                yield Part(f"Next to try: {best.key}, to {best.purpose}.", "plain", f"app.press('{best.key}')")
+            yield from self._advice(view)
         if view.is_experiment_elsewhere:
             yield Part("Another operator's experiment is running.", "warning")
 
-    def _details(self, words: ResultWords, layout: ResultRows, *, is_spacious: bool) -> Iterator[Row]:
+    def _advice(self, view: View) -> Row:
+        is_experimenting = view.is_experiment_elsewhere or (view.experiment is not None and view.experiment.running)
+        if self.is_read_only or is_experimenting or not view.advice or blames_overload(view):
+            return EMPTY
+        best = view.advice[0]
+        return (Part(f"Next to try: {best.key}, to {best.purpose}.", "plain", f"app.press('{best.key}')"),)
+
+    def _details(self, view: View, words: ResultWords, layout: ResultRows, *, is_spacious: bool) -> Iterator[Row]:
         """Yield the lines below the rows, the most important first."""
         space = [EMPTY] if is_spacious else []
         yield layout.legend()
         yield from space
         if overall := words.overall():
             yield (Part(overall, "strong"),)
+        if len(words.table.rows) > 1 and (advice := self._advice(view)):
+            yield advice
         if (row := self.table.chosen() or words.table.present_row) is not None:
             yield (Part(f"Row {row.number} is {words.setting(row)}. {words.evidence(row)}"),)
         yield from space

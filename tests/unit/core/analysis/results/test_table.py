@@ -21,19 +21,20 @@ from tests.support.recorded import loads
 from tests.support.sessions.interleaved import BATCHED, ended, record
 from tests.support.tiers import sized
 from tests.support.tui.fixtures import FakeSession
+from tui.widgets.compare.result_rows import ResultRows
 
 SNAPSHOT = FakeSession(cycles=1).snapshot()
 
 
 class Sitting:
-    """A log of cycles whose times the test chooses, which begins with the baseline at 100 ms."""
+    """A log of cycles whose times the test chooses, which begins with the setting `first` at 100 ms."""
 
-    def __init__(self, **changes):
+    def __init__(self, first="baseline", **changes):
         self.log = ResultLog()
         self.now_ns = SNAPSHOT.taken_ns
         self.cycle = 0
         self.experiments = []
-        self.run("baseline", 100.0, **changes)
+        self.run(first, 100.0, **changes)
 
     def run(self, toggles, ms, count=30, *, idle_s=0, bar_s=0, faults=(), **changes):
         self.now_ns += idle_s * 10**9
@@ -105,7 +106,7 @@ def test_each_condition_and_fault_has_its_own_table(other):
 def test_quick_presses_are_measured_together_and_counted():
     words = Sitting().run("b", 50.0, 2).run("b,p", 20.0).words()
     assert [words.label(row) for row in words.table.rows] == ["all off", "b p on"]
-    assert words.table.omissions == ("Settings that ended too soon to be measured: 1.",)
+    assert words.table.omissions == ("Too brief to get a row: 1 setting.",)
 
 
 def test_of_two_comparisons_the_longer_stays_although_the_shorter_looks_better():
@@ -139,3 +140,43 @@ def test_a_factorial_experiment_adds_a_row_per_key_and_none_for_its_blocks():
     rows = sitting.run("b,p", 80.0, 25).run("b", 80.0, 25).run("baseline", 100.0).table().rows
     assert [(row.keys, row.gain.basis) for row in rows[1:]] == [(("b",), Basis.FACTORIAL), (("p",), Basis.FACTORIAL)]
     assert rows[1].figures.cycle_ms == 80.0
+
+
+def test_a_brief_first_setting_keeps_its_row_so_that_the_first_key_can_be_settled():
+    sitting = Sitting(count=4).run("b", 10.0).run("b,c", 2.0)
+    words = sitting.words()
+    assert [row.figures.cycle_ms for row in words.table.rows] == [100.0, 10.0, 2.0]
+    assert words.headline().startswith("Of those measured, “c async confirm” helped most")
+    assert words.headline().endswith("No gain is measured yet for “b batching”.")
+    assert words.unclear() == "“b batching” is unclear"
+    assert "measured" not in sitting.experiment(pair_design(BASELINE, BATCHED)).words().headline()
+
+
+def test_a_key_that_was_undone_too_soon_is_named():
+    words = Sitting().run("b", 10.0, 2).run("baseline", 100.0).run("c", 20.0).words()
+    assert words.headline().endswith("No gain is measured yet for “b batching”.")
+    assert words.unclear() == "“b batching” is unclear"
+
+
+def test_a_key_helped_if_turning_it_off_made_cycles_slower():
+    words = Sitting("b").experiment(pair_design(BASELINE, BATCHED)).words()
+    assert words.headline().startswith("“b batching” helped most: cycles are 1.25× faster")
+    sitting = Sitting("c", order_times=OrderTimes((900.0,))).run("baseline", 900.0, order_times=OrderTimes((100.0,)))
+    assert sitting.words().headline().endswith("but fills come 9.0× later.")
+    assert Sitting().run("b", 900.0).words().headline().startswith("No key has clearly helped.")
+
+
+def test_an_unclear_key_whose_interval_ends_below_the_best_gain_is_no_rival():
+    headline = Sitting().run("s", 100.0).run("s,c", 50.0).words().headline()
+    assert "helped most" in headline
+    assert "as much" not in headline
+
+
+@pytest.mark.parametrize("lines", [1, 2])
+def test_narrow_rows_show_the_changed_key_and_a_reference_time_that_has_drifted(lines):
+    words = Sitting("b").run("b,s", 100.0).run("b", 40.0, idle_s=60).run("b,c", 10.0).words()
+    layout = ResultRows(words, 76, lines)
+    drawn = (line for row in words.table.rows for line in layout.draw(row, is_selected=False))
+    text = "".join(part.text for line in drawn for part in line)
+    assert "all off but b " in text
+    assert "vs 1: 40.0 ms → 10.0 ms" in text
