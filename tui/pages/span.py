@@ -12,6 +12,7 @@ from core.model.node_status import own_switches
 from core.model.records import CycleRecord
 from core.model.spans import MEANING, NAMES, PARENT, ROOT
 from core.model.toggles import FIELD_OF_KEY, OwnSwitch, Toggles, in_words, name_of, pressed
+from core.report.results.words import gain_text
 from core.runtime.plain_text import duration
 from tui.experiments import project
 from tui.figures import milliseconds, percent, plain
@@ -142,7 +143,7 @@ def _toggle(toggles: Toggles, key: str, own: Sequence[OwnSwitch]) -> Row:
 
 
 def _brought(view: View, key: str, name: str, own: Sequence[OwnSwitch]) -> Row:
-    """Describe a toggle's effect, from its latest experiment, else from its last key press, else from a projection."""
+    """Describe a toggle's effect, from its latest experiment, else from a key press, else from a projection."""
     for state in reversed(view.results):
         if state.keys == (key,) and state.result is not None and state.result.spans:
             first, second = state.result.design.cells
@@ -160,6 +161,10 @@ def _brought(view: View, key: str, name: str, own: Sequence[OwnSwitch]) -> Row:
         found = change.cycle_time
         times = f"{milliseconds(found.before_ms)} → {milliseconds(found.after_ms)} ms"
         return (Part(f"since the key was pressed a cycle takes {times}", "muted"),)
+    for row in reversed(view.key_results.rows):
+        if row.keys == (key,) and row.gain is not None:
+            value = plain(value_name(row.toggles, key, own))
+            return (Part(f"switching to “{value}”: {gain_text(row)}; see row {row.number} of screen 2", "muted"),)
     limit = project(view, (key,)).ratio
     if limit <= 1.0:
         return (Part("in use; effect not measured yet", "muted"),)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from dataclasses import replace
 from unittest.mock import AsyncMock
 
@@ -281,3 +282,16 @@ def test_an_exit_is_explained_without_confidences_and_other_nodes_signals(agent,
     assert f"by node 2, because {cause}; target position 0" in text
     assert text.count("checked it, and did not veto") == 2
     assert "vetoed it, price band" in text
+
+
+@pytest.mark.slow
+def test_a_span_keeps_the_gain_of_an_earlier_key():
+    async def body(app, client, pilot):
+        for key in "bs":
+            client.session.press(key)
+            client.session.advance(40)
+            await settle(app, pilot)
+        text = await opened(app, pilot, "span", "quic_network_send")
+        assert re.search(r"switching to “on”: \S+ faster \(\S+\); see row 2 of screen 2", text), text
+
+    drive((120, 40), body)
