@@ -36,7 +36,9 @@ def open_positions(swarm: SwarmSnapshot) -> str:
     if len(names) > _POSITIONS_NAMED:
         names[_POSITIONS_NAMED:] = [f"{len(names) - _POSITIONS_NAMED} more"]
     count = "1 position is" if len(values) == 1 else f"{len(values)} positions are"
-    worth = f", worth {format_amount(sum(values.values()), swarm.equity)}" if all(values.values()) else ""
+    # Until the first cycle, an inherited position is marked at its entry price.
+    is_priced = swarm.cycles_total > 0 and all(values.values())
+    worth = f", worth {format_amount(sum(values.values()), swarm.equity)}" if is_priced else ""
     return f"{count} open at the venue{worth}: {listed(names)}."
 
 

@@ -111,6 +111,7 @@ def test_open_positions_are_named_and_unknown_ones_are_not_called_closed():
     rows = (PositionRow("KO", 10, 1, 60, 0, 0), PositionRow("GE", 0, 1, 5, 0, 0), PositionRow("AMD", -9, 1, 100, 0, 0))
     snapshot = replace(OutsideClient().snapshot(), positions=rows)
     assert open_positions(snapshot).startswith("2 positions are open at the venue, worth 1,500")
+    assert open_positions(replace(snapshot, cycles_total=0)).startswith("2 positions are open at the venue: ")
     assert open_positions(snapshot).endswith(": AMD and KO.")
     assert open_positions(replace(snapshot, settings={})) == open_positions(replace(snapshot, positions=())) == ""
     assert "may be open" in open_positions(replace(snapshot, positions=(), nodes=()))

@@ -20,6 +20,8 @@ class ProfitHeadline(Panel):
             return [(Part("The profit is not known yet.", "muted"),)]
         if not total and not any(row.quantity for row in snapshot.positions):
             return [(Part("No profit or loss so far, and nothing is held.", "strong"),)]
+        if not snapshot.cycles_total:
+            return [(Part("The profit is not known yet: values are at old prices until the first cycle.", "warning"),)]
         amount = format_amount(abs(total), snapshot.equity, brief=True)
         result = f"{_verb(total).capitalize()} {amount} ({abs(total) / start:.2%})"
         if stale_count(snapshot):
