@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import Final
 
 from core.model.toggles import OwnSwitch
+from core.model.verification import Verification
 from net.consensus.effects import ReplicaStatus
 from net.frozen import dataclass
 from net.messages import Mode
@@ -289,6 +290,8 @@ class NodeStatus:
     """Empty unless this node leads."""
     closing: tuple[int, ...] = ()
     """The indices of the instruments that `flatten` is closing. Release 0.4 does not report them."""
+    verification: Verification | None = None
+    """How the node checks the leader's orders; None from releases before 0.6."""
 
     @property
     def duty(self) -> Duty | None:

@@ -48,7 +48,9 @@ RULES_OF_WEIGHTS: Final = 5
 """The first version that replicates the weights of a strategy's last rebalance."""
 RULES_OF_BYZANTINE_SINGLE_ROUND: Final = 5
 """The first version whose nodes cast Byzantine votes for decisions without opinions, and only for their leader's."""
-NEWEST_RULES: Final = 5
+RULES_OF_PLANS: Final = 6
+"""The first version whose nodes sign only their own plan, and vote for one decision per instrument and step."""
+NEWEST_RULES: Final = 6
 """The newest version that this release supports; new sessions start with it."""
 
 

@@ -148,6 +148,8 @@ class DecisionBatch:
     missed: tuple[int, ...] = ()
     """Two prices per row: the highest and the lowest close that passed undecided while its position was held, or
     zeros. Empty if no row has any."""
+    planned_index: int | None = None
+    """Log index of the state from which the step was planned; None if the nodes do not compare their plans."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,36 @@
+"""Whether a node compares the leader's orders with its own plan, or checks only their limits."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+
+class Verification(StrEnum):
+    """How one node checks the leader's orders. Members exchange the values, so they must not change."""
+
+    PLANS = "plans"
+    """The node signs only the plan that it has computed itself."""
+    OUTVOTED = "outvoted"
+    """The node's own plan has recently differed from one that the leader and other nodes computed."""
+    DIVERGENT = "divergent"
+    """Recently no other node shared this node's plan or the leader's, so this node checked only the limits."""
+    BUILT_IN = "built-in"
+    MEMORY = "memory"
+    NEWS = "news"
+    BOOKS = "books"
+    OLD_RULES = "old rules"
+
+    @property
+    def exemption(self) -> str:
+        """Why the plans of this session are never compared; empty if they are."""
+        return _EXEMPTIONS.get(self, "")
+
+
+_EXEMPTIONS: Final = {
+    Verification.BUILT_IN: "the built-in agents trade",
+    Verification.MEMORY: "each node weights several agents or strategies by its own memory",
+    Verification.NEWS: "the strategy reads news",
+    Verification.BOOKS: "the strategy reads order books",
+    Verification.OLD_RULES: "the session has older rules; run `tradetui members rules`",
+}
