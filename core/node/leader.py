@@ -31,7 +31,7 @@ from core.node.leadership.reports import REPORTS_INTERVAL_S, ReportCommitter
 from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
 from core.node.leadership.resending import PROOFS_TIMEOUT_S as PROOFS_TIMEOUT_S
 from core.node.leadership.resending import Resender, decisions_to_resend
-from core.node.leadership.rest import Rest
+from core.node.leadership.rest import Awaited, Rest
 from core.node.leadership.slow_pace import SLOW_PACE_S, SlowPace
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
 from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEOUT_S
@@ -116,6 +116,10 @@ class LeaderLoop:
         self.hangs = LeaderHangs()
         self._woken = Wakeup()
         self._retry_step_s = 0.0
+        self._coming: asyncio.Task[int] | None = None
+        """Waits for the bars of the next live step, once nothing else keeps a cycle from starting."""
+        self._must_reconcile = False
+        """Whether the orders must be reconciled as soon as the venue is connected."""
         self._settlement = Settlement(
             state=parts.state,
             orders=parts.orders,
@@ -222,13 +226,8 @@ class LeaderLoop:
         try:
             await self._reconcile()
             while True:
-                await self._between_cycles()
-                if self._prices.is_live:
-                    step = await self._next_live_step()
-                else:
-                    step = await self._prices.next_step()
-                if step is not None:
-                    await self._trade(step)
+                step = await self._wait_for_step()
+                await self._trade(step)
         finally:
             self.activity = "following"
             self._exits.start_over()
@@ -284,7 +283,7 @@ class LeaderLoop:
             self._single_round.pause()
         if must_reconcile:
             await self._reconcile()
-        if awaits_journal:
+        if awaits_journal or self._must_reconcile:
             return
         next_cycle_requests_reports = self._is_lockstep and self._settlement.will_ask()
         if not next_cycle_requests_reports:
@@ -320,8 +319,10 @@ class LeaderLoop:
 
     def _would_delay_reports(self) -> bool:
         """Return whether the followers might replace this leader if the reports waited for the next batch."""
-        is_watched = bool(self._state.open_decisions) and self._state.toggles.consensus is Consensus.BFT
-        return is_watched and self._cycle.analyses_slowly(self._state.toggles.dtw_kernel)
+        return self._are_reports_watched() and self._cycle.analyses_slowly(self._state.toggles.dtw_kernel)
+
+    def _are_reports_watched(self) -> bool:
+        return bool(self._state.open_decisions) and self._state.toggles.consensus is Consensus.BFT
 
     async def _drain_orders(self) -> None:
         """Commit reports until every order has ended or is in doubt, for at most `LAP_END_TIMEOUT_S`."""
@@ -334,123 +335,150 @@ class LeaderLoop:
                 return
             await asyncio.sleep(CHECK_INTERVAL_S)
 
-    # Waiting for a live step
+    # Between two cycles
 
-    async def _next_live_step(self) -> int | None:
-        """Wait for the next live step and return it. Return None early if toggles must change or trading must pause."""
-        self.activity = f"{Duty.LEADING}, live"
-        self._cycle.forget_last()
-        coming = asyncio.ensure_future(self._coming_step())
-        coming.add_done_callback(lambda _: self.wake())
+    async def _wait_for_step(self) -> int:
+        """Do the work that is due until a cycle may start, and return that cycle's step."""
         try:
-            while not coming.done():
+            while self._coming is None or not self._coming.done():
+                if self._must_reconcile and self.venue is VenueState.CONNECTED:
+                    await self._reconcile()
+                if self._coming is not None and self._is_interrupted():
+                    self._forget_coming_step()
                 self._woken.clear()
-                if self._is_interrupted():
-                    return None
-                if self._state.open_decisions:  # the next decisions should take these fills into account
-                    await self._reports.commit_all()
-                    self._cycle.learn()
-                else:
-                    await self._reports.poll()
-                if not await self._send_exits():
-                    return None
-                while self._is_checkpoint_near() and not (coming.done() or QUIET.left_s()):
-                    await self._agreement.commit(filler_payload(self._state))
-                is_busy = bool(self._state.open_decisions) or self._is_checkpoint_near()
-                await self._woken.sleep(min(CHECK_INTERVAL_S if is_busy else REPORTS_INTERVAL_S, self._exits.pause_s))
-            return coming.result()
+                if await self._toggle_changes.apply():
+                    self._cycle.forget_last()
+                rest = self._reason_to_wait()
+                if rest is not None:
+                    self._begin_rest(rest)
+                    await self._do_due_work(rest.awaited)
+                    await self._woken.sleep(self._longest_sleep_s(rest.awaited))
+                    continue
+                await self._keep_pace()
+                self._plan_slowdown()
+                if not self._prices.is_live:
+                    return await self._prices.next_step()
+                self._coming = asyncio.create_task(self._coming_step())
+                self._coming.add_done_callback(lambda _: self.wake())
+            return self._coming.result()
         finally:
-            coming.cancel()
+            self._forget_coming_step()
+
+    def _reason_to_wait(self) -> Rest | None:
+        """Return why no cycle may start now. This neither waits nor sends anything."""
+        if rest := self._reason_to_rest():
+            return rest
+        if self._must_reconcile:
+            return Rest(Awaited.GATEWAY, f"{Duty.RECONCILING} orders")
+        if self._coming is not None:
+            return Rest(Awaited.BAR, f"{Duty.LEADING}, live")
+        if self._slow_pace.must_wait():
+            return Rest(Awaited.PACE, f"{Duty.LEADING}, pace {self._settings.pace}")
+        if self._slowdown.must_pause():
+            return Rest(Awaited.MONITOR, unattended.ACTIVITY)
+        return None
+
+    def _reason_to_rest(self) -> Rest | None:
+        """Return why trading has stopped, whatever the schedule."""
+        if 0 < self.cycles_max <= self._state.cycles_done:
+            return Rest(Awaited.PERMISSION, done(self.cycles_max))
+        if self._state.trading is TradingState.HALTED:
+            return Rest(Awaited.PERMISSION, f"halted: {self._state.trading_reason}")
+        if self.venue is not VenueState.CONNECTED:
+            return Rest(Awaited.GATEWAY, f"{PAUSED}: {outage_cause(self.venue)}")
+        if trouble := self._resender.trouble:
+            return Rest(Awaited.GATEWAY, f"{PAUSED}: the gateway is not accepting orders: {trouble}")
+        if self._condition is not None and not self._condition.is_confirmed:
+            return Rest(Awaited.PERMISSION, self._condition.activity)
+        return None
+
+    def _begin_rest(self, rest: Rest) -> None:
+        self.activity = rest.activity
+        self._cycle.forget_last()
+        if rest.awaited not in (Awaited.PACE, Awaited.BAR):
+            self._pacer.pause()
+        if rest.awaited is Awaited.GATEWAY:
+            self._must_reconcile = True
+
+    async def _do_due_work(self, awaited: Awaited) -> None:
+        """Perform the duties that do not wait for a cycle."""
+        if self._condition is not None and self.venue is VenueState.CONNECTED:
+            self._condition.request()
+        await self._commit_reports(awaited)
+        if self._prices.is_live and awaited is not Awaited.GATEWAY:
+            await self._send_exits()
+        while self._has_time_for_checkpoint():
+            await self._agreement.commit(filler_payload(self._state))
+
+    async def _commit_reports(self, awaited: Awaited) -> None:
+        if awaited is Awaited.MONITOR:
+            if self._are_reports_watched():
+                await self._reports.poll()
+        elif awaited is Awaited.PACE or not self._state.open_decisions:
+            await self._reports.poll()
+        else:
+            await self._reports.commit_all()
+            if awaited is Awaited.BAR:  # The next decisions should take these fills into account.
+                self._cycle.learn()
+
+    def _longest_sleep_s(self, awaited: Awaited) -> float:
+        """Return the time until more work is due, unless `wake` is called first."""
+        if self.venue is not VenueState.CONNECTED:
+            return REPORTS_INTERVAL_S
+        match awaited:
+            case Awaited.GATEWAY:
+                return CHECK_INTERVAL_S
+            case Awaited.MONITOR:
+                return unattended.CHECK_INTERVAL_S
+            case Awaited.PACE:
+                return min(SLOW_PACE_S / 2, self._exits.pause_s)
+            case Awaited.BAR:
+                is_busy = bool(self._state.open_decisions) or self._is_checkpoint_near()
+            case Awaited.PERMISSION:
+                in_doubt = self._state.generations.in_doubt
+                awaits_condition = self._condition is not None and not self._condition.is_confirmed
+                is_busy = awaits_condition or any(name not in in_doubt for name in self._state.open_decisions)
+        return min(CHECK_INTERVAL_S if is_busy else REPORTS_INTERVAL_S, self._exits.pause_s)
+
+    def _forget_coming_step(self) -> None:
+        if self._coming is not None:
+            self._coming.cancel()
+            self._coming = None
+            self.wake()
 
     async def _coming_step(self) -> int:
         if (pause_s := self._retry_step_s - time.monotonic()) > 0:
             await asyncio.sleep(pause_s)
         return await self._prices.next_step()
 
-    async def _send_exits(self) -> bool:
-        """Advance the exits that must not wait for the next bar. Return False if orders had to be reconciled."""
+    async def _send_exits(self) -> None:
+        """Advance the exits that must not wait for the next bar."""
         if not self._state.exits_between_bars or self.venue is not VenueState.CONNECTED:
-            return True
+            return
         try:
             # A former leader's late commit would block its instruments' exits until the next cycle.
             if not self._has_late_decisions():
                 await self._exits.advance()
-                return True
+                return
         except (GatewayAwayError, RefusedError) as error:
             self._event(Severity.WARNING, f"closing positions was interrupted, and will be tried again: {error}")
         await self._reconcile()
-        return False
 
     def _is_checkpoint_near(self) -> bool:
         return is_checkpoint_near(self._state, self._settings.checkpoint_interval_entries)
 
-    # Between two cycles
+    def _has_time_for_checkpoint(self) -> bool:
+        """Return whether to bring a checkpoint forward now, so that the next live cycle need not wait for it."""
+        awaits_bar = self._coming is not None and not self._coming.done()
+        return awaits_bar and self._is_checkpoint_near() and not QUIET.left_s()
 
-    async def _between_cycles(self) -> None:
-        """Return when the next cycle may start."""
-        while True:
-            await self._wait_until_trading()
-            if self._slow_pace.must_wait():
-                await self._wait_for_slow_pace()
-                continue
-            await self._keep_pace()
-            if not self._slowdown.must_pause():
-                break
-            # Sleep only briefly, so that toggle changes and halts do not wait for the end of the pause.
-            self.activity = unattended.ACTIVITY
-            self._cycle.forget_last()
-            self._pacer.pause()
-            if self._state.open_decisions and self._state.toggles.consensus is Consensus.BFT:
-                await self._reports.poll()  # The followers replace a leader that leaves reports waiting.
-            await asyncio.sleep(unattended.CHECK_INTERVAL_S)
+    def _plan_slowdown(self) -> None:
         self._slowdown.plan_next_pause()
         if self._slowdown.is_active:
             self.activity = unattended.ACTIVITY
 
-    async def _wait_until_trading(self) -> None:
-        """Apply toggle changes, and wait while trading is paused, with the reason in `activity`."""
-        while True:
-            self._woken.clear()
-            if await self._toggle_changes.apply():
-                self._cycle.forget_last()
-            rest = self._reason_to_rest()
-            if rest is None:
-                return
-            self.activity = rest.activity
-            self._cycle.forget_last()
-            self._pacer.pause()
-            if self._condition is not None and self.venue is VenueState.CONNECTED:
-                self._condition.request()
-            if self._state.open_decisions and self.venue is VenueState.CONNECTED:
-                await self._reports.commit_all()
-            else:
-                await self._reports.poll()
-            if self._prices.is_live and not rest.is_outage:
-                await self._send_exits()
-            await self._woken.sleep(self._longest_sleep_s(rest))
-            if rest.is_outage and self.venue is VenueState.CONNECTED:
-                await self._reconcile()
-
-    def _longest_sleep_s(self, rest: Rest) -> float:
-        if self.venue is not VenueState.CONNECTED:
-            return REPORTS_INTERVAL_S
-        awaits_condition = self._condition is not None and not self._condition.is_confirmed
-        awaits_orders = any(name not in self._state.generations.in_doubt for name in self._state.open_decisions)
-        if rest.is_outage or awaits_condition or awaits_orders:
-            return CHECK_INTERVAL_S
-        return min(REPORTS_INTERVAL_S, self._exits.pause_s)
-
-    async def _wait_for_slow_pace(self) -> None:
-        """Wait for a part of a long pause between cycles, without delaying operators, reports or exits."""
-        self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
-        self._cycle.forget_last()
-        self._woken.clear()
-        await self._reports.poll()
-        await self._send_exits()
-        await self._woken.sleep(min(SLOW_PACE_S / 2, self._exits.pause_s))
-
     async def _keep_pace(self) -> None:
-        """Wait until the setting `pace` allows the next cycle."""
+        """Wait until the setting `pace` allows the next cycle, which is at most `SLOW_PACE_S` away."""
         if not self._pacer.interval_s:
             self.activity = Duty.LEADING.value
             return
@@ -464,38 +492,19 @@ class LeaderLoop:
         if not self._prices.is_live:  # a live cycle is due when its bar closes
             self._late_ms = 1e3 * late_s
 
-    def _is_done(self) -> bool:
-        return 0 < self.cycles_max <= self._state.cycles_done
-
-    def _reason_to_rest(self) -> Rest | None:
-        if self._is_done():
-            return Rest(done(self.cycles_max))
-        if self._state.trading is TradingState.HALTED:
-            return Rest(f"halted: {self._state.trading_reason}")
-        if self.venue is not VenueState.CONNECTED:
-            return Rest(f"{PAUSED}: {outage_cause(self.venue)}", is_outage=True)
-        if trouble := self._resender.trouble:
-            return Rest(f"{PAUSED}: the gateway is not accepting orders: {trouble}", is_outage=True)
-        if self._condition is not None and not self._condition.is_confirmed:
-            return Rest(self._condition.activity)
-        return None
-
     # Reconciling with the gateway
 
     async def _reconcile(self) -> None:
         """Commit all outstanding reports, then resend every accepted decision whose order is still open.
 
         This runs after a takeover, or an outage of the gateway or the venue. The gateway never sends an order twice.
+        While the venue is away, the work is left to `_wait_for_step`.
         """
         self._cycle.forget_last()
-        while self.venue is not VenueState.CONNECTED and (rest := self._reason_to_rest()):
-            self.activity = rest.activity
-            self._pacer.pause()
-            if self._is_done():
-                return
-            self._woken.clear()
-            await self._toggle_changes.apply()
-            await self._woken.sleep(REPORTS_INTERVAL_S)
+        self._forget_coming_step()
+        self._must_reconcile = self.venue is not VenueState.CONNECTED
+        if self._must_reconcile:
+            return
         self.activity = f"{Duty.RECONCILING} orders"
         self._orders.start_over(lambda: self._state.last_report)
         if self._single_round is not None:

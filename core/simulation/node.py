@@ -16,12 +16,15 @@ from core.model.messages import OrderKind
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
-from core.model.toggles import Toggles
+from core.model.toggles import DtwKernel, Toggles
 from core.node.agreement import Decided, PendingCommits
 from core.node.execution import Fence, OrderFlow
 from core.node.gateways.links import GatewayLinks
-from core.node.leader import Leader
+from core.node.leader import LeaderLoop
+from core.node.leadership.trading_parts import TradingParts
+from core.node.leadership.unattended import Slowdown
 from core.node.optimistic.single_round import SingleRound
+from core.node.prices import Prices
 from core.runtime.session import GATEWAY_ID
 from core.simulation.exchange import SYMBOLS
 from core.simulation.log import OrderedLog
@@ -93,17 +96,22 @@ class SimulatedNode:
         self._single_round.approve(self._deadline_ms())  # as after a first cycle: all clocks are right at the start
         self._orders = OrderFlow(self, GATEWAY_ID, tracer, self._certify, lambda reason: None, self._single_round)
         stand_in, checkpoint = cast(Any, self), cast(Any, SimpleNamespace(entries_unproven=0))
-        self._leader = Leader(
-            world.settings,
-            state,
-            stand_in,
-            self._orders,
-            stand_in,
-            checkpoint,
-            self._event,
-            lambda record: None,
-            None,
-            self._single_round,
+        parts = TradingParts(
+            settings=world.settings,
+            state=state,
+            orders=self._orders,
+            agreement=stand_in,
+            prices=Prices(state),
+            single_round=self._single_round,
+        )
+        self._leader = LeaderLoop(
+            parts=parts,
+            cycle=stand_in,
+            checkpoint=checkpoint,
+            event=self._event,
+            on_cycle=lambda record: None,
+            is_lockstep=False,
+            slowdown=Slowdown(attendance=None, event=self._event),
         )
         self._gateways = GatewayLinks(
             state,
@@ -235,6 +243,7 @@ class SimulatedNode:
 
     forget_last: Callable[[], None] = staticmethod(lambda: None)
     begins_lap: Callable[[int], bool] = staticmethod(lambda step: False)
+    analyses_slowly: Callable[[DtwKernel], bool] = staticmethod(lambda kernel: False)
 
     async def run(self, step: int, toggles: Toggles) -> SimpleNamespace:
         """Trade one step, or only book the gateway's reports if the strategy has no steps left."""

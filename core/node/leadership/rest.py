@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from typing import NamedTuple
 
 
-class Rest(NamedTuple):
-    """The reason why the leader runs no cycles."""
+class Awaited(Enum):
+    """What must come before the next cycle."""
 
+    PERMISSION = auto()
+    """The end of a halt, a higher limit of cycles, or the gateway's confirmation of a condition."""
+    GATEWAY = auto()
+    """A gateway and a venue that can take orders. The orders are then reconciled."""
+    PACE = auto()
+    MONITOR = auto()
+    """A monitor, or the end of an unattended demonstration's pause."""
+    BAR = auto()
+
+
+class Rest(NamedTuple):
+    """The reason why the leader starts no cycle."""
+
+    awaited: Awaited
     activity: str
     """The reason as monitors show it."""
-    is_outage: bool = False
-    """Whether the gateway or the venue cannot take orders. Orders are reconciled after an outage."""

@@ -18,11 +18,11 @@ from core.model.records import CycleRecord, SwarmSnapshot, VenueState
 from core.model.toggles import BASELINE
 from core.node.agreement import LeadershipLostError
 from core.node.execution import GatewayAwayError, GatewayTroubleError, OrderFlow
-from core.node.leader import Leader
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
 from core.state.generations import Generations
 from net.messages import Application, Channel
+from tests.support.leader_loop import leader_loop
 from tests.support.tui.fixtures import FakeSession
 
 MODEL = FakeSession(seed=5, cycles=10).snapshot()
@@ -97,12 +97,13 @@ class Swarm:
         """What the leader said that it did, at the start of each cycle."""
         nothing = cast(Any, None)
         self.orders = OrderFlow(self, GATEWAY_ID, nothing, nothing, nothing)
-        self.leader = Leader(
-            Settings.model_construct(cycles=cycles, pace=pace), cast(Any, self.state), cast(Any, self), self.orders,
-            cast(Any, SimpleNamespace(place=lambda: (1, 1))),
-            cast(Any, SimpleNamespace(entries_unproven=0)), lambda severity, text: None,
-            lambda record: self.records.append(record.cycle),
-        )  # fmt: skip
+        self.leader = leader_loop(
+            Settings.model_construct(cycles=cycles, pace=pace),
+            self.state,
+            cycle=self,
+            orders=self.orders,
+            on_cycle=lambda record: self.records.append(record.cycle),
+        )
         self.leader.venue = VenueState.CONNECTED
 
     async def run(self, step: int, toggles: object) -> CycleRecord:
@@ -117,6 +118,9 @@ class Swarm:
 
     def begins_lap(self, step: int) -> bool:
         return step % 3 == 0
+
+    def analyses_slowly(self, kernel: object) -> bool:
+        return False
 
     def forget_last(self) -> None:
         """No wait is measured here."""

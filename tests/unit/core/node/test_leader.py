@@ -12,11 +12,11 @@ from core.model.orders import TRANSFER
 from core.model.records import VenueState
 from core.node.agreement import LeadershipLostError
 from core.node.execution import GatewayAwayError
-from core.node.leader import Leader
 from core.node.leadership.reports import ReportCommitter
 from core.runtime.settings import Settings
 from core.state.entries import REPORT_DTYPE, ReportBatch, decode
 from core.state.signed_changes import TradingState
+from tests.support.leader_loop import leader_loop
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.generations import Log
 
@@ -30,7 +30,7 @@ def test_a_transfer_is_committed_during_a_halt() -> None:
         request_reports=lambda since: arrived.append(batch), take_reports=lambda since: next(iter(arrived), None)
     )
     agreement = Mock(commit=AsyncMock(side_effect=LeadershipLostError()))
-    leader = Leader(Settings(), log.state, Mock(), orders, agreement, Mock(), Mock(), Mock())
+    leader = leader_loop(Settings(), log.state, orders=orders, agreement=agreement)
     leader.venue = VenueState.CONNECTED
     leader._reconcile = AsyncMock()  # type: ignore[method-assign]
     with pytest.raises(LeadershipLostError):
@@ -49,9 +49,9 @@ def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) 
 
     settings, orders = Settings(checkpoint_interval_entries=64), Mock(take_reports=lambda since: None)
     prices = Mock(next_step=AsyncMock(return_value=7))
-    leader = Leader(settings, log.state, Mock(), orders, Mock(commit=commit), Mock(), Mock(), Mock(), prices)
+    leader = leader_loop(settings, log.state, orders=orders, agreement=Mock(commit=commit), prices=prices)
     leader.venue = VenueState.CONNECTED
-    assert asyncio.run(leader._next_live_step()) == 7
+    assert asyncio.run(leader._wait_for_step()) == 7
     assert log.state.applied_index == reached
 
 
@@ -61,9 +61,9 @@ def test_a_resting_leader_sleeps_until_it_is_woken(venue: VenueState) -> None:
         state = Log().state
         state.trading = TradingState.HALTED
         cycle = Mock()
-        leader = Leader(Settings(), state, cycle, Mock(take_reports=lambda since: None), Mock(), Mock(), Mock(), Mock())
+        leader = leader_loop(Settings(), state, cycle=cycle)
         leader.venue = venue
-        resting = asyncio.create_task(leader._wait_until_trading())
+        resting = asyncio.create_task(leader._wait_for_step())
         await asyncio.sleep(9.5)
         assert cycle.forget_last.call_count == 10
         state.trading = TradingState.ACTIVE
@@ -79,7 +79,7 @@ def test_a_resting_leader_sleeps_until_it_is_woken(venue: VenueState) -> None:
 )
 def test_waiting_orders_learn_whether_the_gateway_or_the_venue_is_away(venue: VenueState, reason: str) -> None:
     orders = Mock()
-    leader = Leader(Settings(), Log().state, Mock(), orders, Mock(), Mock(), Mock(), Mock())
+    leader = leader_loop(Settings(), Log().state, orders=orders)
     leader.venue_changed(VenueState.CONNECTED)
     leader.venue_changed(venue)
     orders.gateway_lost.assert_called_once_with(reason)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any
 
 import msgpack
 import pytest
@@ -14,7 +14,7 @@ from nacl.signing import SigningKey
 from core.client.client import change_toggles
 from core.model.messages import Control, epoch_to_dict
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Toggles, in_words, pressed
-from core.node.leader import Leader, NotLeadingError, ToggleAnswer
+from core.node.leader import NotLeadingError, ToggleAnswer
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
 from core.runtime.settings import Settings
 from core.state.entries import Applied, PayloadKind, decode, encode_toggle_change
@@ -25,6 +25,7 @@ from core.state.vote_check import ContentVerdict, judge_content, still_matters
 from net.consensus.epoch import Epoch, SwitchError, SwitchOrder, encode_switch, first_epoch, make_epoch, switched_epoch
 from net.consensus.membership import Membership
 from net.messages import Certificate, Committed, Entry, EntryKind, Mode, Phase
+from tests.support.leader_loop import leader_loop
 from tests.support.state.machine import KEYS, change_to, make_state
 
 RAFT = replace(BASELINE, consensus=Consensus.RAFT)
@@ -264,10 +265,7 @@ class OneNode:
         self.asked: list[SwitchOrder] = []
         settings = Settings.model_construct(pace="max")
         self.shell = self
-        nothing = cast(Any, None)
-        self.leader = Leader(
-            settings, log.state, nothing, nothing, cast(Any, self), nothing, self.event, lambda record: None
-        )
+        self.leader = leader_loop(settings, log.state, agreement=self, event=self.event)
 
     async def commit(self, payload: bytes) -> Applied:
         self.before_commit()

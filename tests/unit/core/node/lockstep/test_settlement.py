@@ -11,8 +11,8 @@ from unittest.mock import AsyncMock, Mock, patch
 import pytest
 
 from core.model.proposals import Side
-from core.node.leader import Leader
 from core.node.lockstep.settlement import Settlement
+from tests.support.leader_loop import leader_loop
 from tests.support.state.machine import committed, encoded, judged, make_state, proposals
 
 
@@ -77,7 +77,7 @@ def test_the_leader_asks_for_the_reports_of_orders_that_no_step_waits_for(order:
     state = Gateway(polls=1).state
     cycle, orders = Mock(), Mock(awaits_journal=False, given=set(), journalled=AsyncMock())
     settings = Mock(strategy="own.py", pace="max", cycles=0, gateway_drain_s=-1.0)
-    leader = Leader(settings, state, cycle, orders, Mock(), Mock(), Mock(), Mock())
+    leader = leader_loop(settings, state, cycle=cycle, orders=orders)
     if order == "in doubt":
         state.generations.in_doubt.update({name: each.instrument for name, each in state.open_decisions.items()})
     if order != "awaited":

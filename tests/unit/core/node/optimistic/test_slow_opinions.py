@@ -13,11 +13,11 @@ from core.model.records import VenueState
 from core.model.toggles import OPTIMISED
 from core.node.agreement import LeadershipLostError
 from core.node.cycle import Cycle
-from core.node.leader import Leader
 from core.node.live_prices import LivePrices, StepMissedError
 from core.runtime.settings import Settings
 from core.state.entries import decode
 from core.tracing.tracer import CycleTracer
+from tests.support.leader_loop import leader_loop
 from tests.support.state.generations import Log
 
 
@@ -70,8 +70,9 @@ def test_the_orders_of_a_step_that_was_given_up_go_to_the_gateway_at_once(has_or
     if has_orders:
         log.buy(0)
     cycle = Mock(run=AsyncMock(side_effect=[StepMissedError(), LeadershipLostError()]), begins_lap=lambda step: False)
+    cycle.analyses_slowly.return_value = False
     orders: Any = SimpleNamespace(given=set())
-    leader = Leader(Settings(), log.state, cycle, orders, Mock(), Mock(), Mock(), Mock())
+    leader = leader_loop(Settings(), log.state, cycle=cycle, orders=orders)
     leader.venue = VenueState.CONNECTED
     leader._reconcile = reconcile = AsyncMock()  # type: ignore[method-assign]
     with pytest.raises(LeadershipLostError):
