@@ -23,12 +23,14 @@ from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_PROCESSOR_TIME, RULE
 from core.model.toggles import Consensus, DtwKernel, Toggles
 from core.node.agreement import Agreement, Decided, Traffic
 from core.node.execution import Fence, OrderFlow
-from core.node.faults import beyond_limits
+from core.node.faults import beyond_limits, invented_trade
 from core.node.leadership.trading_parts import TradingParts
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.orders.backlog import hold_entries
+from core.node.plans.leading import LeaderPlans
+from core.node.plans.messages import PlanRefusedError
 from core.node.prices import Prices, RecordedPrices
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines, deadlines_of
@@ -96,8 +98,10 @@ class CycleRunner:
         tracer: CycleTracer,
         overlimit: Callable[[], bool],
         record_activity: Callable[[tuple[int, int, int]], None],
+        plans: LeaderPlans | None = None,
+        invents: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`overlimit()` returns whether to propose beyond the limits, as an injected fault (`core.node.faults`).
+        """`overlimit()` and `invents()` return whether these faults are injected (`core.node.faults`).
 
         `record_activity` receives the intervals in which this node's own code runs during coordination.
         """
@@ -112,6 +116,8 @@ class CycleRunner:
         self._opinions = opinions
         self._tracer = tracer
         self._overlimit = overlimit
+        self._invents = invents
+        self._plans = plans
         self._record_activity = record_activity
         self._may_take_one_round = parts.single_round is not None and not _may_outlast_deadline(parts.settings)
         """Whether a batch may be committed while the peers are still judging it (`SingleRound`). On a live market a
@@ -139,8 +145,10 @@ class CycleRunner:
         await self._analyse_market(step, toggles)
         await self._consult_strategy()
         proposals = await self._propose(step)
-        if self._prices.is_live:
-            proposals = self._hold_entries_if_backlogged(proposals)
+        holds_entries = self._is_backlogged(step)
+        if holds_entries:
+            proposals = self._hold_entries(proposals)
+        proposals = self._offer(step, proposals, holds_entries=holds_entries)
         decided = await self._commit_proposals(step, proposals, toggles)
         accepted = [decision for _, applied in decided for decision in applied.accepted]
         await self._execute(accepted, start)
@@ -154,10 +162,12 @@ class CycleRunner:
         start = self._begin(step, toggles)
         await self._analyse_market(step, toggles)  # needs no fills, so it runs before the wait
         await self._wait_for_fills(step, settlement)
+        if self._plans is not None:
+            self._plans.announce(step)
         await self._consult_strategy()
         if self._trader.weighs_by_memory:
             self._trader.query_memory(self._tracer)  # again, with the trades that closed during the wait
-        proposals = await self._propose(step)
+        proposals = self._offer(step, await self._propose(step), holds_entries=False)
         decided = await self._commit_proposals(step, proposals, toggles)
         await self._execute(self._open_orders_of(step), start)
         return self._finish(start, decided)
@@ -244,10 +254,25 @@ class CycleRunner:
         is_undecided = self._state.decided_step[proposals["instrument"]] < step
         return proposals.compress(is_undecided)
 
-    def _hold_entries_if_backlogged(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
-        """Propose only exits while the gateway is a whole bar behind. Waiting instead would delay the exits too."""
-        if not self._orders.backlog.excess_s(self._state.spec.step_ms / 1e3):
+    def _offer(self, step: int, proposals: NDArray[np.void], *, holds_entries: bool) -> NDArray[np.void]:
+        """Return the step's final proposals, and make them the plan that the peers compare with their own."""
+        if self._plans is None:
             return proposals
+        if proposals.size and self._invents():
+            proposals = self._prices.held(invented_trade(proposals, self._trader.marks.tolist(), self._state))
+        if proposals.size and self._overlimit() and self._plans.is_on:
+            proposals = self._prices.held(beyond_limits(proposals, self._state.limits))
+        self._plans.offer(step, proposals, holds_entries=holds_entries)
+        return proposals
+
+    def _is_backlogged(self, step: int) -> bool:
+        """Return whether the gateway is a whole live bar behind."""
+        if not self._prices.is_live or not self._orders.backlog.excess_s(self._state.spec.step_ms / 1e3):
+            return False
+        return self._plans is None or self._plans.may_hold_entries(step)
+
+    def _hold_entries(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
+        """Propose only the exits. Waiting for the gateway instead would delay those too."""
         proposals, held = hold_entries(proposals, self._state.portfolio)
         if self._state.rules >= RULES_OF_LOGGED_CUTS:
             masks = cut_masks(TradeCut(instrument, Cut.BACKLOG) for instrument in held)
@@ -273,7 +298,12 @@ class CycleRunner:
                 self._may_take_one_round = is_wanted and await self._prices.is_confirmed(step, delay_s)
             deciding = with_steps_timed(self._coordinate(step, proposals, toggles), self._record_activity)
             grace_s = self._deadlines.lifetime_ms / 1e3
-            return await self._prices.in_time(step, grace_s, deciding)
+            try:
+                return await self._prices.in_time(step, grace_s, deciding)
+            except PlanRefusedError as error:
+                if self._plans is None:
+                    raise
+                await self._plans.give_way(step, error)
 
     async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
         """Gather opinions on all proposals and commit them, either one at a time or in concurrent batches."""
@@ -369,6 +399,8 @@ class CycleRunner:
             return None
         if not single_round.applies(toggles, draft.deadline_ms):
             return None
+        if self._plans is not None and not self._plans.expects_agreement():
+            return None
         batch = self._build_batch(draft, opinions=())
         payload = encode_decisions(batch, toggles.serialization)
         if not single_round.suits(batch, payload, toggles, strategy_s=self._strategy_s):
@@ -379,7 +411,13 @@ class CycleRunner:
             prepare = self._orders.prepare
         payloads = self._extra_payloads(toggles, reports=reports)
         payloads.append(payload)
-        return await single_round.decide(batch, payloads, prepare)
+        try:
+            return await single_round.decide(batch, payloads, prepare)
+        except PlanRefusedError as error:
+            if self._plans is not None and error.is_final and toggles.consensus is not Consensus.BFT:
+                single_round.pause()
+                await self._plans.withdraw(batch)
+            raise
 
     async def _decide_in_two_rounds(self, draft: _Draft, toggles: Toggles, *, reports: bool) -> list[Decided]:
         """Gather the peers' opinions first, and then commit the batch with them."""
@@ -431,6 +469,7 @@ class CycleRunner:
             generation=generation,
             deadline_ms=draft.deadline_ms,
             missed=self._prices.missed_extremes(draft.step, draft.proposals),
+            planned_index=None if self._plans is None else self._plans.planned_index,
         )
 
     def _extra_payloads(self, toggles: Toggles, *, reports: bool) -> list[bytes]:

@@ -8,10 +8,15 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+import numpy as np
+from numpy.typing import NDArray
+
 from core.model.records import Severity
 from core.node.lockstep.log_progress import LogProgress
-from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
+from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, as_recall, bars_in, claim_in, postdated, unwrapped
 from core.node.optimistic.vote_gate import VoteGate
+from core.node.plans.check import PlanCheck, Verdict
+from core.node.plans.messages import Claim, Refusal, StepPlan
 from core.node.prices import Prices
 from core.node.rounds.sampler import RoundSampler
 from core.strategy.trader import Trader
@@ -19,6 +24,7 @@ from core.tracing.cycle_trace import TraceBuffer, Work
 from net.messages import Application
 
 _ABOUT_BARS = (OpinionKind.BARS_WANTED, OpinionKind.BARS, OpinionKind.BARS_DIGEST)
+_REQUESTS = (OpinionKind.REQUEST, OpinionKind.REQUEST_AFTER)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,8 +41,86 @@ class Judge:
     spawn: Callable[[Coroutine[Any, Any, None]], None]
     event: Callable[[Severity, str], None]
     gate: VoteGate | None = None
+    plans: PlanCheck | None = None
 
     def deliver(self, sender: int, message: Application) -> None:
+        plans = self.plans
+        if plans is None or not self.has_strategy:
+            self._deliver_unplanned(sender, message)
+        elif message.kind == OpinionKind.PLANNED_REQUEST:
+            self._deliver_request(plans, sender, *claim_in(message))
+        elif message.kind in _REQUESTS and plans.is_on:
+            index, request = unwrapped(message) if message.kind == OpinionKind.REQUEST_AFTER else (0, message)
+            self._deliver_request(plans, sender, index, request, claim=None)
+        elif message.kind == OpinionKind.PLANNING:
+            if plans.follows(sender) and not self.prices.is_live:
+                self.spawn(self._prepare(plans, message.step, index=message.request_id))
+        elif message.kind == OpinionKind.POLL:
+            self.spawn(plans.polling.respond(sender, message))
+        elif message.kind == OpinionKind.STANCE:
+            plans.polling.receive_stance(sender, message)
+        else:
+            self._deliver_unplanned(sender, message)
+
+    # Requests whose plan is compared
+
+    def _deliver_request(
+        self, plans: PlanCheck, sender: int, index: int, request: Application, claim: Claim | None
+    ) -> None:
+        if self.gate is not None and not self.gate.admits(sender, request):
+            return
+        if claim is not None and request.kind == OpinionKind.RECALL:
+            self.opinions.deliver(sender, request, terms=claim.terms)
+            return
+        plan = None if claim is None else plans.plan_behind(sender, request.step, claim)
+        self.spawn(self._compare_first(plans, sender, request, index=index, claim=claim, plan=plan))
+
+    async def _prepare(self, plans: PlanCheck, step: int, index: int) -> None:
+        if await self.progress.reached(index, ASK_AGAIN_S) and not self.prices.is_too_far(step):
+            start_ns = time.perf_counter_ns()
+            await plans.prepare(step, index)
+            self.trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
+
+    async def _compare_first(
+        self,
+        plans: PlanCheck,
+        sender: int,
+        request: Application,
+        *,
+        index: int,
+        claim: Claim | None,
+        plan: StepPlan | None,
+    ) -> None:
+        """Judge a request if its proposals are part of this node's own plan, and otherwise refuse it."""
+        arrived_ns = time.monotonic_ns()
+        asked = bars_in(request)
+        if asked is None or not await self.progress.reached(index, ASK_AGAIN_S):
+            return
+        own_bars = await self.prices.own_bars(asked, request.step)
+        if own_bars is None or self.prices.is_too_far(request.step):
+            return
+        start_ns = time.perf_counter_ns()
+        judged = request
+        verdict: Verdict | Refusal = Verdict.SIGN
+        if plans.is_on and not plans.is_logged(request, claim):
+            verdict = await plans.check(sender, request, claim, plan)
+        elif plans.is_on and self.opinions.has_refused(request):
+            judged = as_recall(request)
+        elif not self.trader.needs_books:
+            await plans.prepare(request.step, index if claim is None else claim.index)
+        self.trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), request.step))
+        if verdict is Verdict.WAIT:
+            return
+        if isinstance(verdict, Refusal):
+            self.opinions.refuse(sender, request, _with_earlier_bars(verdict, request.step, asked, own_bars))
+        else:
+            judged = postdated(judged, time.monotonic_ns() - arrived_ns)
+            self.opinions.deliver(sender, judged, own_bars, terms=b"" if claim is None else claim.terms)
+        self._judged(start_ns, request)
+
+    # Requests whose limits alone are checked, and all other messages
+
+    def _deliver_unplanned(self, sender: int, message: Application) -> None:
         if self.gate is not None and not self.gate.admits(sender, message):
             return
         if message.kind in _ABOUT_BARS:
@@ -89,3 +173,11 @@ class Judge:
             self.trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), request.step))
         self.opinions.deliver(sender, request, own)
         self._judged(start_ns, request)
+
+
+def _with_earlier_bars(refusal: Refusal, step: int, asked: NDArray[np.void], own: NDArray[np.void]) -> Refusal:
+    """Add this node's bars of the missed steps before `step`, if the leader's differ."""
+    is_earlier = asked["step"] < step
+    if not (own != asked)[is_earlier].any():
+        return refusal
+    return Refusal(refusal.objection, own[is_earlier].tobytes() + (refusal.bars or own[~is_earlier].tobytes()))

@@ -35,12 +35,13 @@ from core.node.faults import Wire
 from core.node.instruments_out import RECENT_STEPS, instruments_out
 from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.bar_check import BarCheck
-from core.node.prices import Prices
+from core.node.prices import Prices, StepBars
 from core.state.agreed_bars import BARS_KEPT, AgreedBars
 from core.state.entries import SignedOpinions
 from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
-from core.strategy.step.missed_bars import MissedBars
+from core.strategy.step.basis import Basis
+from core.strategy.step.missed_bars import MissedBars, extremes_of
 from core.strategy.trader import Trader
 from net.messages import Application, Channel
 
@@ -290,10 +291,18 @@ class LivePrices(Prices):
         return self.source.clock.now_ms()
 
     def missed_extremes(self, step: int, proposals: NDArray[np.void]) -> tuple[int, ...]:
-        closes = self._missed_closes
-        if not closes or self._leading[0] != step or self._state.rules < RULES_OF_EXITS:
+        if self._leading[0] != step or self._state.rules < RULES_OF_EXITS:
             return ()
-        return tuple(pick(closes.get(at, [0])) for at in proposals["instrument"].tolist() for pick in (max, min))
+        return extremes_of(self._missed_closes, proposals)
+
+    def closing_ms(self, step: int) -> int:
+        return self._market.closing_ms(step)
+
+    def has_bars(self, step: int) -> bool:
+        return step <= self._feed.newest_closed() and self._feed.is_settled(step)
+
+    def all_bars(self, step: int) -> NDArray[np.void]:
+        return self._rows(step, step)
 
     async def is_confirmed(self, step: int, delay_s: float = 0.0) -> bool:
         return await self.bar_check.is_confirmed(step, delay_s)
@@ -362,7 +371,7 @@ class LivePrices(Prices):
         first = max(decided + 1, step + 1 - most) if decided >= 0 else step
         return self._rows(min(first, step), step)
 
-    def _rows(self, first: int, last: int) -> NDArray[np.void]:
+    def _rows(self, first: int, last: int, causes: list[Cause] | None = None) -> NDArray[np.void]:
         """Return the known bars of steps `first` to `last`.
 
         An instrument that is not traded at `last` gets a placeholder (`absent_bar`) for that step.
@@ -370,7 +379,7 @@ class LivePrices(Prices):
         row, count = self._bars.first, len(self._instruments)
         self._feed.carry(last)
         table = self._bars.table(row + first, row + last + 1)
-        causes = self._causes(last)
+        causes = causes or self._causes(last)
         for instrument in compress(self._instruments, causes):
             table[-1, instrument] = absent_bar(causes[instrument])
         if first == last and self._has_states:
@@ -464,6 +473,17 @@ class LivePrices(Prices):
             own = self._same_places(asked, step)
         self.prepare(step)
         return own
+
+    async def step_bars(self, step: int, basis: Basis, proposed: NDArray[np.void] | None) -> StepBars:
+        await self._missed.fetch(step)
+        self.prepare(step)
+        causes = self._own_causes(step)
+        for at, volume in enumerate(() if proposed is None else proposed["volume"].tolist()):
+            cause = max(0, -volume)
+            if cause != causes[at] and self.bar_check.has_confirmed(step, at, cause):
+                causes[at] = Cause(cause)  # the state changed while the leader was computing
+        missed = self._missed.closes(step, lambda at: not causes[at], basis)
+        return StepBars(self._rows(step, step, causes), causes, missed)
 
     def _same_places(self, asked: NDArray[np.void], step: int) -> NDArray[np.void]:
         """Return this node's version of each bar in `asked`.

@@ -67,6 +67,8 @@ from core.node.parts.market import open_exchange, open_prices
 from core.node.parts.publisher import CyclePublisher
 from core.node.parts.round_trips import report_round_trips_forever
 from core.node.parts.router import MessageRouter
+from core.node.plans.check import PlanCheck
+from core.node.plans.leading import LeaderPlans
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.results import NodeResults
 from core.node.rounds.sampler import RoundSampler
@@ -268,6 +270,16 @@ class Node(FormerNodeMethods):
             single_round=self._single_round,
             condition=self._condition,
         )
+        self._plans = PlanCheck(self._node, self._parts, trader=self._trader, wire=self._faults, event=self._event)
+        leader_plans = LeaderPlans(
+            self._node,
+            self._parts,
+            trader=self._trader,
+            opinions=self._opinions,
+            standing=self._plans.standing,
+            wire=self._faults,
+            event=self._event,
+        )
         cycle = CycleRunner(
             node=self._node,
             parts=self._parts,
@@ -275,6 +287,8 @@ class Node(FormerNodeMethods):
             opinions=self._opinions,
             tracer=self._tracer,
             overlimit=lambda: self._faults.fault is Fault.OVERLIMIT,
+            invents=lambda: self._faults.fault is Fault.INVENTING,
+            plans=leader_plans,
             record_activity=self._trace.activity.append,
         )
         self._boundary = ConditionBoundary(self._state, self._orders.fills, self._orders.latency, self._event)
@@ -341,6 +355,7 @@ class Node(FormerNodeMethods):
             event=self._event,
         )
         self._observer = NodeObserver(
+            bases=self._plans.bases,
             boundary=self._boundary,
             watch=self._watch,
             gate=self._gate,
@@ -371,6 +386,7 @@ class Node(FormerNodeMethods):
     def _build_services(self) -> None:
         """Build the components that respond to the leader, monitors, operators and HTTP requests."""
         self._judge = Judge(
+            plans=self._plans,
             trader=self._trader,
             prices=self._prices,
             opinions=self._opinions,
@@ -397,6 +413,7 @@ class Node(FormerNodeMethods):
             claims=self._claims,
             resignation=self._resignation,
             backfill=self._backfill,
+            standing=self._plans.standing,
             denials=self._observer.denials,
             results=self._results,
             prices=self._prices,
@@ -536,7 +553,7 @@ class Node(FormerNodeMethods):
             spawn(check)
         if isinstance(self._prices, LivePrices):
             spawn(self._prices.run())
-            spawn(prepare_forever(self._parts, self._trader, wire=self._faults, trace=self._trace))
+            spawn(prepare_forever(self._parts, self._trader, plans=self._plans, wire=self._faults, trace=self._trace))
             if self._trader.needs_books:
                 spawn(self._prices.follow_books(Pause(self._session.pause_file)))
 

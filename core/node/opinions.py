@@ -6,6 +6,8 @@ response. The leader continues as soon as it has the opinions of a quorum, inclu
 A request also carries bars if the market is live, or if a strategy sets its own limit prices. A peer whose bars differ
 vetoes the affected proposals and returns its own bars. If f + 1 peers return the same bars, the leader's are wrong.
 
+If the nodes compare their plans (`core.node.plans`), a request also carries a `Claim`, and a peer may refuse it.
+
 A peer remembers its opinions on proposals with a deadline and never changes them, so that a new leader can recall the
 opinions on an entry that was committed without them.
 """
@@ -16,16 +18,18 @@ import asyncio
 import hashlib
 import struct
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE, Veto, veto_quorum
 from core.node.faults import Wire
+from core.node.plans.messages import Claim, PlanRefusedError, Refusal, StepPlan
 from core.state.deadlines import Deadlines
 from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, DecisionBatch, SignedOpinions, opinion_bytes
 from core.state.late_opinions import is_genuine
@@ -42,6 +46,9 @@ _INDEX = struct.Struct("<Q")
 _DEADLINE = struct.Struct("<q")  # Unix, milliseconds; optional, after the bars
 ASK_AGAIN_S = 0.3
 """Interval at which a request is repeated to peers that have not responded, for example while reconnecting."""
+REFUSED_WAIT_S = 3.0
+"""How long a request that a peer has refused waits for the others. That peer may accept a plan from a newer entry."""
+_CLAIM_SIZE = struct.Struct("<I")
 
 
 class OpinionKind(IntEnum):
@@ -56,6 +63,13 @@ class OpinionKind(IntEnum):
     """A request for the peer's earlier opinions on these proposals. A peer that has kept none vetoes the proposals."""
     BARS_DIGEST = 10
     """A digest of a follower's bars, sent to the leader when a live step ends; see `core.node.optimistic.bar_check`."""
+    PLANNED_REQUEST = 11
+    """A REQUEST_AFTER or a RECALL whose body ends with a `Claim`; see `claim_in`."""
+    REFUSAL = 12
+    POLL = 13
+    STANCE = 14
+    PLANNING = 15
+    """The leader is starting a slow strategy on a recording, from the log entry in `request_id`."""
 
 
 class OtherBarsError(RuntimeError):
@@ -95,16 +109,21 @@ class Request:
         "after_index",
         "answers",
         "awaited",
+        "claim",
         "done",
+        "is_recall",
         "message",
         "other_bars",
         "proposer",
+        "refusals",
         "rows",
         "start_s",
         "timer",
     )
 
-    def __init__(self, rows: int, message: Application, after_index: int) -> None:
+    def __init__(self, rows: int, message: Application, after_index: int, *, claim: Claim | None = None) -> None:
+        self.claim = claim
+        self.refusals: dict[int, Refusal] = {}
         self.rows = rows
         self.start_s = time.monotonic()
         self.message = message
@@ -113,6 +132,7 @@ class Request:
         self.other_bars: dict[int, bytes] = {}
         """The bars returned by each peer that disagreed with those in the request."""
         self.accepts: Callable[[SignedOpinions], bool] | None = None
+        self.is_recall = False
         self.awaited = 0
         """Number of responses to wait for, even if fewer make a quorum. It drops to 0 when the request is repeated."""
         self.proposer: int | None = None
@@ -159,6 +179,16 @@ class Opinions:
         """Whether judging a step again gives the same opinions, so that a peer need not remember them."""
         self.after_index = 0
         """If not 0, peers judge this node's requests only after they have applied this log entry."""
+        self.plan: StepPlan | None = None
+        """The plan from which this node's proposals come, if the nodes compare their plans."""
+        self._is_plan_known = False
+        self._refused: deque[tuple[bytes, int]] = deque(maxlen=REQUESTS_IN_FLIGHT_MAX)
+        """The proposals and the deadline of the requests that this node has refused last."""
+
+    def offer(self, plan: StepPlan | None) -> None:
+        """Make the following requests refer to `plan`."""
+        self.plan = plan
+        self._is_plan_known = False
 
     def set_voters(self, peers: Sequence[int], quorum: int) -> None:
         """Set the voters to ask and the quorum, also for open requests.
@@ -182,8 +212,8 @@ class Opinions:
         """Return the opinions of enough peers to make a quorum with this node, in order of arrival.
 
         `bars` (BAR_DTYPE) must include the bar of each proposal, or be None if the log records no bars. There is no
-        timeout; a caller that loses the leadership cancels the call. Raises OtherBarsError, or RuntimeError as `begin`
-        does.
+        timeout; a caller that loses the leadership cancels the call. Raises OtherBarsError, PlanRefusedError, or
+        RuntimeError as `begin` does.
         """
         request = self.begin(step, proposals, bars, deadline_ms, after_index)
         try:
@@ -208,7 +238,10 @@ class Opinions:
 
         Raises RuntimeError when more than `REQUESTS_IN_FLIGHT_MAX` requests are open.
         """
-        request = self._open(OpinionKind.REQUEST, step, proposals, bars, deadline_ms, after_index)
+        claim = None
+        if (plan := self.plan) is not None:
+            claim = Claim(OpinionKind.REQUEST, plan.index, plan.missed_of(proposals), plan)
+        request = self._open(OpinionKind.REQUEST, step, proposals, bars, deadline_ms, after_index, claim)
         self._send(request, self._peers)
         return request
 
@@ -221,14 +254,16 @@ class Opinions:
     async def recall(self, batch: DecisionBatch, verifier: Verifier, after_index: int) -> tuple[SignedOpinions, ...]:
         """Return the opinions of all voters that respond, this node included, on a batch that is already committed."""
         kind, index = (OpinionKind.REQUEST, after_index) if self.judges_again else (OpinionKind.RECALL, 0)
-        request = self._open(kind, batch.step, batch.proposals, batch.bars, batch.deadline_ms, index)
+        claim = None if batch.planned_index is None else Claim(kind, batch.planned_index, batch.missed)
+        request = self._open(kind, batch.step, batch.proposals, batch.bars, batch.deadline_ms, index, claim)
+        request.is_recall = True
         request.accepts = lambda signed: is_genuine(signed, batch, verifier)
         request.awaited = len(set(verifier.nodes) - {batch.proposer})
         if batch.proposer != self._node:
             request.proposer = batch.proposer
         try:
             self._send(request, self._peers)
-            self._take(request, self._node, *self._recalled(request.message))
+            self._take(request, self._node, *self._recalled(request.message, batch.terms))
             self._end_where_enough(request)
             return await request.done
         finally:
@@ -242,6 +277,7 @@ class Opinions:
         bars: NDArray[np.void] | None,
         deadline_ms: int,
         after_index: int,
+        claim: Claim | None,
     ) -> Request:
         """Register a request. Its body holds the time of sending on this node's clock, the bars, and the deadline."""
         if len(self._requests) >= REQUESTS_IN_FLIGHT_MAX:
@@ -254,13 +290,20 @@ class Opinions:
         body += _DEADLINE.pack(deadline_ms) if deadline_ms else b""
         message = Application(Channel.OPINION, kind, self._last_id, step, PROPOSAL_LAYOUT, proposals.tobytes(), body)
         after_index = max(after_index, self.after_index) if kind is OpinionKind.REQUEST else 0
-        request = self._requests[self._last_id] = Request(proposals.size, message, after_index)
+        request = self._requests[self._last_id] = Request(proposals.size, message, after_index, claim=claim)
         return request
 
     def _send(self, request: Request, peers: Sequence[int]) -> None:
         plain = request.message
         kind, body = plain.kind, _ASKED.pack(self._clock_ns()) + plain.body[_ASKED.size :]
-        if request.after_index:
+        if (claim := request.claim) is not None:
+            is_repeated = request.timer is not None
+            if self._is_plan_known and not is_repeated:
+                claim = msgspec.structs.replace(claim, plan=None)
+            encoded = msgspec.msgpack.encode(claim)
+            kind = OpinionKind.PLANNED_REQUEST
+            body = _INDEX.pack(request.after_index) + body + encoded + _CLAIM_SIZE.pack(len(encoded))
+        elif request.after_index:
             kind, body = OpinionKind.REQUEST_AFTER, _INDEX.pack(request.after_index) + body
         request.timer = asyncio.get_running_loop().call_later(ASK_AGAIN_S, self._ask_again, request)
         self._wire.broadcast(peers, _with(plain, kind, body), round_id=plain.request_id)
@@ -271,32 +314,52 @@ class Opinions:
         if not request.done.done():
             self._send(request, [peer for peer in self._peers if peer not in request.answers])
 
-    def deliver(self, sender: int, message: Application, own_bars: NDArray[np.void] | None = None) -> None:
+    def deliver(
+        self, sender: int, message: Application, own_bars: NDArray[np.void] | None = None, *, terms: bytes = b""
+    ) -> None:
         """Handle a message on `Channel.OPINION` from an authenticated node.
 
-        If it is a request with bars (`bars_in`), `own_bars` holds this node's versions of them.
+        If it is a request with bars (`bars_in`), `own_bars` holds this node's versions of them. `terms` are
+        those of its `Claim`.
         """
-        if message.kind == OpinionKind.ANSWER:
+        if message.kind in (OpinionKind.ANSWER, OpinionKind.REFUSAL):
             request = self._requests.get(message.request_id)
-            if request is not None and sender in self._peers and message.step == request.message.step:
+            if request is None or sender not in self._peers or message.step != request.message.step:
+                return
+            if message.kind == OpinionKind.ANSWER:
                 self._take(request, sender, message.records, message.body)
+            elif not request.is_recall:
+                request.refusals[sender] = msgspec.msgpack.decode(message.body, type=Refusal)
+                self._end_where_enough(request)
             return
         answer = None
         if message.kind == OpinionKind.REQUEST:
-            answer = self._answer(message, own_bars)
+            answer = self._answer(message, own_bars, terms)
         elif message.kind == OpinionKind.RECALL:
-            answer = self._recalled(message)
+            answer = self._recalled(message, terms)
         if answer is not None:
             head = Channel.OPINION, OpinionKind.ANSWER, message.request_id, message.step, OPINION_LAYOUT
             self._wire.broadcast((sender,), Application(*head, *answer), round_id=message.request_id)
 
-    def _answer(self, message: Application, own_bars: NDArray[np.void] | None) -> tuple[bytes, bytes] | None:
+    def refuse(self, sender: int, request: Application, refusal: Refusal) -> None:
+        """Respond to a request without opinions."""
+        self._refused.append((request.records, _split(request)[1]))
+        body = msgspec.msgpack.encode(refusal)
+        response = Application(Channel.OPINION, OpinionKind.REFUSAL, request.request_id, request.step, 0, b"", body)
+        self._wire.broadcast((sender,), response, round_id=request.request_id)
+
+    def has_refused(self, request: Application) -> bool:
+        return (request.records, _split(request)[1]) in self._refused
+
+    def _answer(
+        self, message: Application, own_bars: NDArray[np.void] | None, terms: bytes = b""
+    ) -> tuple[bytes, bytes] | None:
         """Judge a request, and return the response as (encoded opinions, signed body), or None to send nothing."""
         proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
         if set(proposals["step"].tolist()) != {message.step} or (bars is None) != (own_bars is None):
             return None
         shown, deadline_ms = None if bars is None else bars_of(proposals, bars), _split(message)[1]
-        key = _key(message.records, shown, deadline_ms)
+        key = _key(message.records, shown, deadline_ms, terms)
         if key in self._given:
             return self._given[key]
         opinions = self._judge(message.step, proposals, _ASKED.unpack_from(message.body)[0])
@@ -309,30 +372,31 @@ class Opinions:
         if bars is not None and own_bars is not None and (own := own_bars.tobytes()) != bars.tobytes():
             opinions["veto"][bars_of(proposals, own_bars) != shown] = Veto.BAR_DIFFERS
             returned = own
-        signature = self._sign(opinion_bytes(self._node, proposals, opinions, shown, deadline_ms))
+        signature = self._sign(opinion_bytes(self._node, proposals, opinions, shown, deadline_ms, terms=terms))
         answer = opinions.tobytes(), signature + returned
         if deadline_ms:
             self._remember(key, answer)
         return answer
 
-    def _recalled(self, message: Application) -> tuple[bytes, bytes]:
+    def _recalled(self, message: Application, terms: bytes = b"") -> tuple[bytes, bytes]:
         """Return the response that this node gave to these proposals earlier.
 
         If it is forgotten, veto all proposals, because the forgotten response may have been a veto.
         """
         proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
         deadline_ms = _split(message)[1]
-        key = _key(message.records, bars, deadline_ms)
+        key = _key(message.records, bars, deadline_ms, terms)
         if key in self._given:
             return self._given[key]
         opinions = np.zeros(proposals.size, OPINION_DTYPE)
         opinions["step"], opinions["instrument"] = proposals["step"], proposals["instrument"]
         opinions["veto"] = Veto.STALE_DATA
-        return opinions.tobytes(), self._sign(opinion_bytes(self._node, proposals, opinions, bars, deadline_ms))
+        signature = self._sign(opinion_bytes(self._node, proposals, opinions, bars, deadline_ms, terms=terms))
+        return opinions.tobytes(), signature
 
     def given_on(self, batch: DecisionBatch) -> NDArray[np.void] | None:
         """Return this node's opinions on exactly this batch, OPINION_DTYPE[k], or None if it remembers none."""
-        answer = self._given.get(_key(batch.proposals.tobytes(), batch.bars, batch.deadline_ms))
+        answer = self._given.get(_key(batch.proposals.tobytes(), batch.bars, batch.deadline_ms, batch.terms))
         if answer is None or len(answer[0]) != batch.proposals.size * OPINION_DTYPE.itemsize:
             return None
         return np.frombuffer(answer[0], OPINION_DTYPE)
@@ -365,11 +429,23 @@ class Opinions:
             wait_s = time.monotonic() - request.start_s
             self.latest = Responses(tuple(request.answers.values()), wait_s, request.start_s)
             request.done.set_result(self.latest.opinions)
+            self._is_plan_known = True
+        elif request.refusals and not request.done.done():
+            self._fail_if_refused(request, needed)
+
+    def _fail_if_refused(self, request: Request, needed: int) -> None:
+        unsigned = set(self._peers).difference(request.answers)
+        refusals = {peer: each for peer, each in request.refusals.items() if peer in unsigned}
+        is_final = len(self._peers) - len(refusals) < needed
+        if refusals and (is_final or time.monotonic() > request.start_s + REFUSED_WAIT_S):
+            request.done.set_exception(PlanRefusedError(refusals, is_final=is_final))
+            request.done.exception()  # The leader may lose its view before it awaits this, which asyncio would log.
 
 
-def _key(records: bytes, bars: NDArray[np.void] | None, deadline_ms: int) -> bytes:
+def _key(records: bytes, bars: NDArray[np.void] | None, deadline_ms: int, terms: bytes) -> bytes:
     """Return a digest of everything in a request that an opinion's signature covers."""
-    return hashlib.sha256(_DEADLINE.pack(deadline_ms) + records + (b"" if bars is None else bars.tobytes())).digest()
+    head = _DEADLINE.pack(deadline_ms) + _CLAIM_SIZE.pack(len(terms)) + terms
+    return hashlib.sha256(head + records + (b"" if bars is None else bars.tobytes())).digest()
 
 
 def _with(message: Application, kind: int, body: bytes) -> Application:
@@ -382,9 +458,28 @@ def unwrapped(message: Application) -> tuple[int, Application]:
     return index, _with(message, OpinionKind.REQUEST, message.body[_INDEX.size :])
 
 
+def claim_in(message: Application) -> tuple[int, Application, Claim]:
+    """Split a PLANNED_REQUEST into the log index to wait for, the plain REQUEST or RECALL, and its claim."""
+    body = message.body[: -_CLAIM_SIZE.size]
+    start = len(body) - int.from_bytes(message.body[-_CLAIM_SIZE.size :], "little")
+    claim = msgspec.msgpack.decode(body[start:], type=Claim)
+    kind = OpinionKind.RECALL if claim.kind == OpinionKind.RECALL else OpinionKind.REQUEST
+    index = max(int.from_bytes(body[: _INDEX.size], "little"), claim.index)
+    return index, _with(message, kind, body[_INDEX.size : start]), claim
+
+
+def as_recall(request: Application) -> Application:
+    return _with(request, OpinionKind.RECALL, request.body)
+
+
+def postdated(request: Application, waited_ns: int) -> Application:
+    """Return a REQUEST as if it had been sent `waited_ns` later, so that a node's own work is no clock skew."""
+    return _with(request, request.kind, _ASKED.pack(asked_ns(request) + waited_ns) + request.body[_ASKED.size :])
+
+
 def asked_ns(request: Application) -> int:
-    """Return when a REQUEST or REQUEST_AFTER was sent, in Unix time on its sender's clock."""
-    start = _INDEX.size if request.kind == OpinionKind.REQUEST_AFTER else 0
+    """Return when a request was sent, in Unix time on its sender's clock."""
+    start = _INDEX.size if request.kind in (OpinionKind.REQUEST_AFTER, OpinionKind.PLANNED_REQUEST) else 0
     return int.from_bytes(request.body[start : start + _ASKED.size], "little")
 
 

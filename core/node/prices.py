@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,11 +13,14 @@ from core.formats import format_amount
 from core.market.events import MarketData
 from core.model.instrument_state import Cause
 from core.model.node_status import MarketStatus
+from core.model.proposals import PROPOSAL_DTYPE
 from core.model.records import Severity
 from core.model.rules import RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
 from core.node.opinions import Opinions
 from core.state.entries import SignedOpinions
 from core.state.machine import SwarmState
+from core.strategy.step.basis import Basis
+from core.strategy.step.books import Books
 from core.strategy.trader import Trader
 from net.messages import Application
 
@@ -25,6 +28,17 @@ STEPS_AHEAD_MAX = 256
 """Most steps past the last decided one for which proposals are judged. Judging advances the feed irreversibly."""
 
 _Result = TypeVar("_Result")
+
+
+class StepBars(NamedTuple):
+    """The prices from which a follower plans a step."""
+
+    rows: NDArray[np.void]
+    """The bar of every instrument, BAR_DTYPE[n]."""
+    causes: Sequence[int]
+    """Each instrument's `Cause` of not being traded; may be empty if all are traded."""
+    missed: Mapping[int, list[int]]
+    """See `Books.missed`."""
 
 
 class Prices:
@@ -53,15 +67,42 @@ class Prices:
         """Return each instrument's `Cause` of not being traded at `step`; may be empty if all are traded."""
         return ()
 
-    def held(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
-        """Return the proposals of one step, with HOLD for each instrument that is not traded at that step."""
-        causes = self._causes(int(proposals["step"][0]))
+    def closing_ms(self, step: int) -> int:
+        """Return the time, on the clock of `now_ms`, from which `step` can be traded."""
+        return 0
+
+    def has_bars(self, step: int) -> bool:
+        return True
+
+    def all_bars(self, step: int) -> NDArray[np.void]:
+        """Return the bars that a user's strategy logs at `step`, for every instrument, BAR_DTYPE[n]."""
+        rows = np.zeros(len(self._state.spec.instruments), PROPOSAL_DTYPE)
+        rows["step"] = step
+        rows["instrument"] = np.arange(rows.size)
+        bars = self.question(rows)
+        assert bars is not None
+        return bars
+
+    async def step_bars(self, step: int, basis: Basis, proposed: NDArray[np.void] | None) -> StepBars:
+        """Return a follower's prices at `step`. `proposed` holds another node's `all_bars`, if known."""
+        return StepBars(self.all_bars(step), self._causes(step), {})
+
+    def held(
+        self, proposals: NDArray[np.void], *, causes: Sequence[int] | None = None, books: Books | None = None
+    ) -> NDArray[np.void]:
+        """Return the proposals of one step, with HOLD for each instrument that is not traded at that step.
+
+        A follower passes the `causes` and `books` from which it planned.
+        """
+        if causes is None:
+            causes = self._causes(int(proposals["step"][0]))
         if not any(causes):
             return proposals
         proposals, is_out = proposals.copy(), np.array(causes)[proposals["instrument"]] != 0
         for name in ("side", "quantity", "reason", "confidence"):
             proposals[name][is_out] = 0
-        proposals["target"][is_out] = self._state.portfolio.positions[proposals["instrument"][is_out]]
+        positions = self._state.portfolio.positions if books is None else np.array(books.held_lots)
+        proposals["target"][is_out] = positions[proposals["instrument"][is_out]]
         return proposals
 
     def traded_cuts(self, step: int, cuts: dict[int, int]) -> dict[int, int]:
@@ -181,10 +222,15 @@ class PricesWithGaps(RecordedPrices):
         # A lap's last step closes every position, or the jump back to the first prices would count as profit.
         return () if self._trader.begins_lap(step + 1) else self._recorded(step)
 
-    def held(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
+    def held(
+        self, proposals: NDArray[np.void], *, causes: Sequence[int] | None = None, books: Books | None = None
+    ) -> NDArray[np.void]:
         """Also keep the target and stop of an instrument without a bar, as the log does on a live market."""
-        rows, step = super().held(proposals), int(proposals["step"][0])
-        causes, tracks = self._causes(step), self._state.tracks.before(step)
+        step = int(proposals["step"][0])
+        if causes is None:
+            causes = self._causes(step)
+        rows = super().held(proposals, causes=causes, books=books)
+        tracks = self._state.tracks.before(step) if books is None else books.tracks
         for row, at in enumerate(rows["instrument"].tolist() if any(causes) else ()):
             if causes[at]:
                 rows["target"][row], rows["reason"][row] = tracks.repeated(at, int(rows["target"][row]))

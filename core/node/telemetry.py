@@ -36,6 +36,7 @@ from core.node.leader import LeaderLoop
 from core.node.leadership.resignation import ResignationPolicy
 from core.node.members.backfill import HistoryBackfill
 from core.node.operators import ControlClaims
+from core.node.plans.standing import Standing
 from core.node.prices import Prices
 from core.node.results import NodeResults
 from core.runtime.hosts.systemd import journal
@@ -196,6 +197,7 @@ class NodeReporter:
     results: NodeResults | None = None
     resignation: ResignationPolicy | None = None
     backfill: HistoryBackfill | None = None
+    standing: Standing | None = None
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         spec, portfolio = self.state.spec, self.state.portfolio
@@ -285,6 +287,7 @@ class NodeReporter:
             market=None if self.prices is None else self.prices.status,
             waiting_exits=self._waiting_exits(),
             closing=self.state.trading_change.closing if self.state.trading_change else (),
+            verification=None if self.standing is None else self.standing.verification,
         )
 
     def _strategies(self) -> tuple[StrategyStatus, ...]:

@@ -82,6 +82,8 @@ _LATE_OPINIONS: Final = struct.Struct("<BQH?B")  # kind, log index, part, is rec
 _EXITS: Final = struct.Struct("<BHBQQQqH")  # kind, gateway, proposer, step, judged index, generation, deadline, rows
 _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
 _MISSED_TAG: Final = b"m"  # optional, after the cuts; two uint64 per proposal follow
+_PLANNED_TAG: Final = b"p"  # optional, after the extremes; a uint64 follows
+_WITHDRAWAL: Final = struct.Struct("<BQQQ")  # kind, epoch, term, step; a uint16 per instrument follows
 
 
 DECODED_KEPT: Final = 64
@@ -111,6 +113,7 @@ class PayloadKind(IntEnum):
     VENUE_RULES = 24
     CONDITION = 25
     EXITS = 26
+    WITHDRAWAL = 27
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +154,11 @@ class DecisionBatch:
     planned_index: int | None = None
     """Log index of the state from which the step was planned; None if the nodes do not compare their plans."""
 
+    @property
+    def terms(self) -> bytes:
+        """What opinions sign besides the proposals, the bars and the deadline."""
+        return b"" if self.planned_index is None else plan_terms(self.planned_index, self.missed)
+
 
 @dataclass(frozen=True, slots=True)
 class ExitBatch(DecisionBatch):
@@ -187,8 +195,20 @@ class LateOpinions:
     """True if the opinions were gathered a second time, after a change of leader or a fault."""
 
 
+@dataclass(frozen=True, slots=True)
+class Withdrawal:
+    """A Raft leader's retraction of decisions that it committed in one round, and that its peers then refused."""
+
+    epoch: int
+    term: int
+    """The leader's term. A copy that is committed later must not undo the successor's decisions."""
+    step: int
+    instruments: tuple[int, ...]
+
+
 Payload = (
     DecisionBatch
+    | Withdrawal
     | ReportBatch
     | LateOpinions
     | ToggleChange
@@ -201,20 +221,28 @@ Payload = (
 )
 
 
+def plan_terms(planned_index: int, missed: tuple[int, ...]) -> bytes:
+    return struct.pack(f"<Q{len(missed)}Q", planned_index, *missed)
+
+
 def opinion_bytes(
     peer: int,
     proposals: NDArray[np.void],
     opinions: NDArray[np.void],
     bars: NDArray[np.void] | None = None,
     deadline_ms: int = 0,
+    *,
+    terms: bytes = b"",
 ) -> bytes:
-    """Return the digest that a peer signs. It covers its id, the proposals, its opinions, and any bars and deadline."""
+    """Return the digest that a peer signs: its id, the proposals, its opinions, and any bars, deadline and terms."""
     digest = hashlib.sha256(b"tradetui deadline %d opinion" % deadline_ms if deadline_ms else b"tradetui opinion")
     digest.update(bytes([peer]))
     digest.update(proposals.tobytes())
     digest.update(opinions.tobytes())
     if bars is not None:
         digest.update(bars.tobytes())
+    if terms:
+        digest = hashlib.sha256(b"tradetui plan" + digest.digest() + terms)
     return digest.digest()
 
 
@@ -252,7 +280,14 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
         parts += [_CUTS_TAG, struct.pack(f"<{len(batch.cuts)}H", *batch.cuts)]
     if batch.missed:
         parts += [_MISSED_TAG, struct.pack(f"<{len(batch.missed)}Q", *batch.missed)]
+    if batch.planned_index is not None:
+        parts += [_PLANNED_TAG, struct.pack("<Q", batch.planned_index)]
     return b"".join(parts)
+
+
+def encode_withdrawal(withdrawal: Withdrawal) -> bytes:
+    head = _WITHDRAWAL.pack(PayloadKind.WITHDRAWAL, withdrawal.epoch, withdrawal.term, withdrawal.step)
+    return head + np.array(withdrawal.instruments, "<u2").tobytes()
 
 
 def exit_bytes(batch: ExitBatch) -> bytes:
@@ -368,6 +403,9 @@ def decode(payload: bytes) -> Payload:
             return LateOpinions(index, part, _decode_opinions(payload, _LATE_OPINIONS.size, count)[0], is_recalled)
         if kind is PayloadKind.EXITS:
             return _decode_exits(payload)
+        if kind is PayloadKind.WITHDRAWAL:
+            _, epoch, term, step = _WITHDRAWAL.unpack_from(payload)
+            return Withdrawal(epoch, term, step, tuple(np.frombuffer(payload[_WITHDRAWAL.size :], "<u2").tolist()))
         if kind is PayloadKind.APPOINTMENT:
             return decode_candidacy(payload[1:])
         if kind is PayloadKind.VENUE_RULES:
@@ -408,10 +446,25 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
     if proposals.size and payload.startswith(_MISSED_TAG, offset):
         missed = struct.unpack_from(f"<{2 * proposals.size}Q", payload, offset + 1)
         offset += 1 + 16 * proposals.size
+    planned_index = None
+    if payload.startswith(_PLANNED_TAG, offset):
+        (planned_index,) = struct.unpack_from("<Q", payload, offset + 1)
+        offset += 9
     if offset != len(payload):
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(
-        step, proposer, proposals, opinions, judged_index, limit_vetoes, bars, cuts, generation, deadline_ms, missed
+        step=step,
+        proposer=proposer,
+        proposals=proposals,
+        opinions=opinions,
+        judged_index=judged_index,
+        limit_vetoes=limit_vetoes,
+        bars=bars,
+        cuts=cuts,
+        generation=generation,
+        deadline_ms=deadline_ms,
+        missed=missed,
+        planned_index=planned_index,
     )
 
 

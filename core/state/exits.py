@@ -90,6 +90,10 @@ class UnfinishedExits:
                 order = DueExit(at, side, min(lots, held), reason, worst_ticks=price)
                 self._exits[at] = _Unfinished(order, kept_lots=held - order.lots)
 
+    def withdraw(self, instruments: Iterable[int]) -> None:
+        for at in instruments:
+            self._exits.pop(at, None)
+
     def booked(self, reports: Applied, portfolio: Portfolio) -> None:
         """Shrink the exits after execution reports were booked. A deposit never enlarges an exit."""
         for decision, veto in reports.vetoed:

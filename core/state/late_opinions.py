@@ -29,7 +29,9 @@ def portfolio_before(state: SwarmState, step: int, proposals: NDArray[np.void]) 
 
 def is_genuine(signed: SignedOpinions, batch: DecisionBatch, verifier: Verifier) -> bool:
     """Return whether a voter other than the proposer signed these opinions on exactly this batch."""
-    covered = opinion_bytes(signed.peer, batch.proposals, signed.opinions, batch.bars, batch.deadline_ms)
+    covered = opinion_bytes(
+        signed.peer, batch.proposals, signed.opinions, batch.bars, batch.deadline_ms, terms=batch.terms
+    )
     is_whole = signed.opinions.size == batch.proposals.size
     return signed.peer != batch.proposer and is_whole and verifier.verifies(signed.peer, covered, signed.signature)
 

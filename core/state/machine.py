@@ -43,6 +43,7 @@ from core.state.entries import (
     Payload,
     PayloadError,
     ReportBatch,
+    Withdrawal,
     decode,
     report_bytes,
     sum_of,
@@ -260,6 +261,8 @@ class SwarmState:
             return Applied(problem=f"rules {self.rules} do not support this kind of entry")
         if isinstance(payload, LateOpinions):
             return Applied(payload)
+        if isinstance(payload, Withdrawal):
+            return self._apply_withdrawal(committed, payload)
         needs_witness = committed.certificate.mode is Mode.AUTO and committed.witness is None
         witnessed = not denied and not (needs_witness and self._is_critical(payload))
         if isinstance(payload, DecisionBatch) and not isinstance(payload, ExitBatch):
@@ -452,8 +455,8 @@ class SwarmState:
     def payload_is_critical(self, payload: bytes) -> bool:
         """Return whether a payload needs Byzantine consensus in auto mode, given the current state.
 
-        Decisions do if any of them is critical (`core.state.limits.is_critical`). Execution reports and late opinions
-        never do. Every other kind, such as an operator's change, always does.
+        Decisions do if any of them is critical (`core.state.limits.is_critical`). Execution reports, late opinions
+        and withdrawals never do. Every other kind, such as an operator's change, always does.
         """
         try:
             return self._is_critical(decode(payload))
@@ -466,7 +469,7 @@ class SwarmState:
             known = bool(instruments) and max(instruments) < len(self.spec.instruments)
             known = known and bars_are_valid(value, self.spec, self.rules)
             return known and any(self._assess(value.proposals, value.bars)[1])
-        return not isinstance(value, (ReportBatch, LateOpinions))
+        return not isinstance(value, (ReportBatch, LateOpinions, Withdrawal))
 
     def _assess(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None) -> tuple[list[int], list[bool]]:
         """Return each proposal's `Veto` code and whether it is critical, at the prices that the batch would set.
@@ -537,6 +540,24 @@ class SwarmState:
         self.decisions_committed += decided
         self.decisions_denied += denied
         return Applied(batch, accepted, denied, tuple(vetoes))
+
+    def _apply_withdrawal(self, committed: Committed, withdrawal: Withdrawal) -> Applied:
+        """Reopen a step, and forget its targets and stops. Its orders stay open until the gateway has denied them."""
+        if committed.certificate.mode is Mode.BFT:
+            return Applied(withdrawal, problem="a Byzantine decision cannot be withdrawn")
+        if (committed.epoch, committed.entry.term) != (withdrawal.epoch, withdrawal.term):
+            return Applied(withdrawal, problem="the withdrawal comes from an earlier leader")
+        named = set(withdrawal.instruments)
+        steps = self.decided_step.tolist()
+        instruments = [at for at, step in enumerate(steps) if step == withdrawal.step and at in named]
+        if not instruments:
+            return Applied(withdrawal, problem="the withdrawn step is not the latest one")
+        if self.live_bars is not None and self.is_decided(withdrawal.step):
+            self.cycles_decided -= 1
+        self.decided_step[instruments] = withdrawal.step - 1
+        self.tracks.withdraw(withdrawal.step, instruments)
+        self.exits.withdraw(instruments)
+        return Applied(withdrawal)
 
     def _apply_exits(self, committed: Committed, part: int, digest: bytes, batch: ExitBatch) -> Applied:
         """Open the orders. No limit applies: the gateway, whose books are newer, checks that they only reduce."""

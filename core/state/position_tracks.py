@@ -175,6 +175,16 @@ class PositionTracks:
     def latest(self) -> Tracks:
         return self._latest
 
+    def copy(self) -> PositionTracks:
+        """Return a copy that later decisions do not change."""
+        made = object.__new__(PositionTracks)
+        vars(made).update(vars(self))
+        return made
+
+    def withdraw(self, step: int, instruments: Sequence[int]) -> None:
+        """Forget the decisions of these instruments at `step`, which is their latest one."""
+        self._latest = self._latest.replaced(instruments, self.before(step).of(instruments))
+
     def before(self, step: int) -> Tracks:
         """Return the tracks without the decisions of `step`."""
         if step > self._newest_step:

@@ -18,11 +18,21 @@ from core.model.rules import (
     RULES_OF_INSTRUMENT_STATES,
     RULES_OF_LOGGED_CUTS,
     RULES_OF_OWN_UNITS,
+    RULES_OF_PLANS,
     RULES_OF_SINGLE_ROUND,
     RULES_OF_URGENT_EXITS,
     RULES_OF_VENUE_RULES,
 )
-from core.state.entries import DecisionBatch, ExitBatch, LateOpinions, Payload, ReportBatch, exit_bytes, opinion_bytes
+from core.state.entries import (
+    DecisionBatch,
+    ExitBatch,
+    LateOpinions,
+    Payload,
+    ReportBatch,
+    Withdrawal,
+    exit_bytes,
+    opinion_bytes,
+)
 from core.state.generations import Candidacy
 from core.state.signed_changes import ConditionChange, TradingChange
 from core.state.venue_rules import RulesUpdate
@@ -47,6 +57,8 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= RULES_OF_CONDITIONS
     if isinstance(value, ExitBatch):
         return rules >= RULES_OF_URGENT_EXITS
+    if isinstance(value, Withdrawal) or (isinstance(value, DecisionBatch) and value.planned_index is not None):
+        return rules >= RULES_OF_PLANS
     if rules >= RULES_OF_EXITS:
         return True
     if (isinstance(value, TradingChange) and value.closing) or (isinstance(value, DecisionBatch) and value.missed):
@@ -84,7 +96,7 @@ def decisions_are_valid(
             return False
         if signatures and not verify_signature(
             voters[signed.peer],
-            opinion_bytes(signed.peer, rows, signed.opinions, batch.bars, batch.deadline_ms),
+            opinion_bytes(signed.peer, rows, signed.opinions, batch.bars, batch.deadline_ms, terms=batch.terms),
             signed.signature,
         ):
             return False

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-from core.state.entries import DecisionBatch, ExitBatch, LateOpinions, PayloadError, ReportBatch, decode
+from core.state.entries import DecisionBatch, ExitBatch, LateOpinions, PayloadError, ReportBatch, Withdrawal, decode
 from core.state.generations import Candidacy
 from core.state.limits import check, marked
 from core.state.machine import JUDGED_INDICES_MAX, SwarmState
@@ -126,7 +126,7 @@ def still_matters(state: SwarmState, payload: bytes) -> bool:
         case ReportBatch():
             is_replaced = value.generation < state.generations.current.number
             return not is_replaced and bool((value.reports["sequence"] > state.last_report).any())
-        case LateOpinions():
+        case LateOpinions() | Withdrawal():
             return False
         case Candidacy():
             return value.succeeds == state.generations.current.number

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from core.model.node_status import OwnParameter, StrategyStatus
 from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY
+from core.model.verification import Verification
 from core.runtime.strategy_source import StrategySource
 from core.strategy.agents import AGENTS, BuiltInAgents
 from core.strategy.api import Market, Strategy
@@ -141,6 +142,18 @@ class Ensemble:
     def is_quick(self) -> bool:
         """Whether every strategy's last call was fast enough to run the next one on the event loop."""
         return not self._members or all(member.is_quick for member in self._members)
+
+    @property
+    def verification(self) -> Verification:
+        """PLANS if the result follows from the bars and the log alone; otherwise the reason why it does not."""
+        if not self._members:
+            return Verification.BUILT_IN
+        member = self._members[0]
+        if len(self._members) > 1 or len(member.agents) > 1:
+            return Verification.MEMORY
+        if "book" in member.needs:
+            return Verification.BOOKS
+        return Verification.NEWS if "news" in member.needs else Verification.PLANS
 
     def voices(self) -> Voices:
         """Describe the agents behind the latest votes."""

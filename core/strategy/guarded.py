@@ -52,6 +52,7 @@ from core.strategy.user.listings.late_listings import LateListings, late_listing
 from core.strategy.user.result_watch import HISTORY_CHECK_STEPS, ResultWatch
 from core.strategy.user.state_watch import StateWatch, state_warning
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
+from core.tracing.processor_time import run_queue_s
 from core.tracing.thread_sampling import sampled_thread
 from net.frozen import dataclass
 
@@ -60,6 +61,8 @@ START_MAX_S: Final = 120.0
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
 """CPU time limit for the import. It is above the limit in `trial`, so that a strategy that passed there also loads."""
 CPU_POLL_S: Final = 0.25
+QUEUED_LIMITS_MAX: Final = 3
+"""A time limit excludes waits for a free CPU, up to this multiple of itself. The nodes of a host compute at once."""
 _IMPORTER: Final = "importlib._bootstrap"
 COMPILERS: Final = ("numba.core.dispatcher", "numba.np.ufunc", _IMPORTER)
 """Modules that are on a thread's stack while it compiles or imports. A step's time limit excludes that time."""
@@ -505,13 +508,16 @@ class GuardedStrategy:
         """Wait for the call. Return a description of the time limit that it exceeded, or an empty string."""
         began_s = now_s = call.loop.time()
         began_cpu_s, compiled_s = self._thread.cpu_s(), 0.0
-        while (left_s := began_s + limit_s + compiled_s - now_s) > 0.0:
+        began_queued_s = run_queue_s(self._thread.native_id)
+        queued_s = 0.0
+        while (left_s := began_s + limit_s + compiled_s + queued_s - now_s) > 0.0:
             await asyncio.wait({call.done}, timeout=min(left_s, CPU_POLL_S, limit_s / 4))
             if call.done.done():
                 return ""
             if self._thread.cpu_s() - began_cpu_s > cpu_limit_s:
                 return f"{cpu_limit_s:g} s of CPU time"
             before_s, now_s = now_s, call.loop.time()
+            queued_s = min(run_queue_s(self._thread.native_id) - began_queued_s, QUEUED_LIMITS_MAX * limit_s)
             if compiled_s < compiling_s and self._thread.is_compiling():
                 compiled_s += now_s - before_s
         return f"{compiling_s:g} s to compile or import" if compiled_s >= compiling_s > 0.0 else f"{limit_s:g} s"

@@ -320,15 +320,16 @@ class Planner:
         times_ns: tuple[int, int],
         *,
         last_of_lap: bool,
+        plan: Plan | None = None,
     ) -> NDArray[np.uint8]:
         """Return a `Veto` code for each of a leader's `orders`, regardless of how the leader splits a step into
         batches.
 
         If this node's `plan` has the same orders, they are checked together with the rest of that plan. `times_ns` are
-        the market times of this step and the previous one.
+        the market times of this step and the previous one. Pass `plan` if it is already computed.
         """
         if self._checked is None or self._checked[0] is not books or self._checked[1] != limits:
-            plan = self.plan(books, said, limits, history, last_of_lap=last_of_lap)
+            plan = plan or self.plan(books, said, limits, history, last_of_lap=last_of_lap)
             own = self.free_exits(plan, books, limits, history, times_ns).proposals
             codes = self.vetoes(own.tolist(), books, limits, history, *times_ns)
             self._checked = books, limits, own, np.array(codes, np.uint8)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -25,8 +25,9 @@ from core.model.node_status import StrategyStatus
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import bar_rows
 from core.model.records import Severity
-from core.model.rules import RULES_OF_PROCEEDS, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE, RULES_OF_WEIGHTS
+from core.model.rules import RULES_OF_PLANS, RULES_OF_PROCEEDS, RULES_OF_STRATEGY_STATE, RULES_OF_WEIGHTS
 from core.model.toggles import DtwKernel
+from core.model.verification import Verification
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
 from core.state.machine import SwarmState
@@ -57,8 +58,10 @@ from core.strategy.sizing import (
     var_calculation,
     within_value_at_risk,
 )
+from core.strategy.step.basis import Basis
 from core.strategy.step.books import Books, books_at
-from core.strategy.step.exits import RefusedExits
+from core.strategy.step.computation import Computation, StepInputs
+from core.strategy.step.exits import RefusedExits, closing_parts
 from core.strategy.step.orders import Plan
 from core.strategy.user.answers import constant
 from core.tracing.tracer import CycleTracer
@@ -113,7 +116,11 @@ class Trader:
         self.cash_rules = self._planner.cash
         self._decision = replace(self._ensemble.decision, gross_max=settings.target_gross_fraction_max)
         self._risk_config = RiskConfig(value_at_risk_max=settings.target_var_fraction_max)
-        self._books: Books | None = None
+        self._inputs: StepInputs | None = None
+        self._computed: Computation | None = None
+        """The latest result of the user's strategies that was computed with all their inputs."""
+        self._reproduced: tuple[StepInputs, Plan] | None = None
+        """The latest result of `plan_of`."""
         self._wishes: Wishes | None = None
         self._var_scale = 1.0
         self._planned: Plan | None = None
@@ -172,6 +179,22 @@ class Trader:
         if self.needs_books:
             told.append("order books read: other nodes check limits only")
         return (*self._captions, *filter(None, told))
+
+    @property
+    def verification(self) -> Verification:
+        """PLANS if the nodes compare their plans in this session; otherwise the reason why they cannot."""
+        found = self._ensemble.verification
+        return Verification.OLD_RULES if found is Verification.PLANS and self._state.rules < RULES_OF_PLANS else found
+
+    @property
+    def is_loaded(self) -> bool:
+        return all(member.strategy is not None for member in self._ensemble.members)
+
+    @property
+    def computation(self) -> Computation:
+        """The result of the user's strategies at the last `consult`."""
+        assert self._computed is not None
+        return self._computed
 
     @property
     def takes_time(self) -> bool:
@@ -234,6 +257,9 @@ class Trader:
         """The current pass through the recording, counted from 1."""
         return self._step.lap + 1 if self._step is not None else 1
 
+    def has_reached(self, step: int) -> bool:
+        return self._step is not None and self._step.number >= step
+
     def begins_lap(self, step: int) -> bool:
         """Return whether `step` is the first step of a pass through the recording."""
         return step % self._feed.data.layout.steps_per_lap == 0
@@ -247,7 +273,7 @@ class Trader:
         if self._step is None or self._step.number != step:
             before = self._step
             self._step = self._feed.advance_to(step)
-            self._prices = self._books = None
+            self._prices = self._inputs = None
             if before is not None and before.lap != self._step.lap:
                 self._ensemble.forget()
             if self._step.first_of_lap and step:
@@ -280,20 +306,20 @@ class Trader:
             self._prices = StepPrices(closes, inputs, situation_vectors(inputs))
         return self._prices
 
+    def _states(self) -> Sequence[str]:
+        return self.live_states(self.step) if self.live_states else ()
+
+    def _step_inputs(self) -> StepInputs:
+        """Return the inputs of the user's strategy at the current step. They stay the same while the log moves on."""
+        if self._inputs is None:
+            basis = Basis.of(self._state)
+            missed = self.missed[1] if self.missed[0] == self.step else {}
+            books = basis.books(self.step, self.marks.tolist(), missed)
+            self._inputs = StepInputs(basis=basis, books=books, prices=self._prepare(), states=self._states())
+        return self._inputs
+
     def _opening_books(self) -> Books:
-        """Return the account at the start of the current step, even if part of the step is already decided."""
-        if self._books is None:
-            state, step = self._state, self.step
-            # On a recording no order is sent until its whole step is decided, so none of these has a fill.
-            unsent = () if self._is_live else [each for each in state.open_decisions.values() if each.step == step]
-            self._books = books_at(step, self.marks.tolist(), state.portfolio, state.tracks, unsent)
-            if self.missed[0] == step and self.missed[1]:
-                self._books = replace(self._books, missed=self.missed[1])
-            if state.rules >= RULES_OF_REMAINDERS:
-                books = self._books
-                if remainders := books.tracks.remainders(books.held_lots, books.closes, state.venue_rules.grids):
-                    self._books = replace(books, remainders=tuple(remainders))
-        return self._books
+        return self._step_inputs().books
 
     def _open_day(self) -> None:
         assert self._step is not None
@@ -358,8 +384,11 @@ class Trader:
         """Get the strategies' signals for the current step, and record the spans of user strategies."""
         start_ns = perf_counter_ns()
         if self._ensemble.is_own:
-            await self._ask(self.step, leads=True)
-            tracer.add_own(self._ensemble.parts)
+            async with self._asking:
+                self._reach(self.step)
+                self._inputs = None
+                if await self._compute(self._step_inputs(), leads=True):
+                    tracer.add_own(self._ensemble.parts)
         else:
             self._reach(self.step)
             self._asked_at = -1  # an earlier view of this step lacks the patterns and the news
@@ -370,7 +399,7 @@ class Trader:
     async def foresee(self, step: int) -> None:
         """Compute the signals for `step` ahead of `judge`, waiting for slow strategies if necessary."""
         if self._ensemble.is_own:
-            await self._ask(step, leads=False)
+            await self._ask(step)
         elif self._reach(step) == step:
             self._view(leads=False)
 
@@ -378,12 +407,28 @@ class Trader:
         """Advance the feed to `step`, but never rewind it. Return the feed's current step."""
         return (self._advance(step) if self._step is None or step > self._step.number else self._step).number
 
-    async def _ask(self, step: int, *, leads: bool) -> None:
-        """Call the strategies for `step`, unless the feed is past it. A follower calls them only once per step."""
+    async def _ask(self, step: int) -> None:
+        """Call the strategies once for `step`, without patterns and news, unless the feed is past it."""
         async with self._asking:
-            if self._reach(step) == step and (leads or step != self._asked_at):
-                self._said = await self._ensemble.ask(self._question(leads=leads))
+            if self._reach(step) == step and step != self._asked_at:
+                self._said = await self._ensemble.ask(self._question(self._step_inputs(), leads=False))
                 self._asked_at = step
+
+    async def _compute(self, inputs: StepInputs, *, leads: bool) -> bool:
+        """Get the strategies' result for `inputs`, and return whether they had to be called.
+
+        A needless second call would put a strategy that keeps state out of step with the other nodes.
+        """
+        last = self._computed
+        may_reuse = self.verification is Verification.PLANS
+        if last is not None and may_reuse and inputs.looks_like(last.inputs) and not (leads and last.said.is_silent):
+            said = last.said
+        else:
+            said = await self._ensemble.ask(self._question(inputs, leads=leads, has_patterns=True))
+        self._computed = Computation(inputs, said)
+        self._said = said
+        self._asked_at = inputs.books.step
+        return last is None or said is not last.said
 
     def _view(self, *, leads: bool) -> Said:
         """Return the strategies' votes for the current step, computing them if needed.
@@ -391,7 +436,7 @@ class Trader:
         step = self.step
         if self._asked_at != step:
             if self._ensemble.is_own:
-                self._said = self._ensemble.ask_now(self._question(leads=leads))
+                self._said = self._ensemble.ask_now(self._question(self._step_inputs(), leads=leads))
             else:  # the built-in agents need no `Market`
                 forecast, scores = (self._forecast, self._scores) if leads else (None, None)
                 votes = all_votes(self._prepare().inputs, forecast, scores)
@@ -399,12 +444,10 @@ class Trader:
             self._asked_at = step
         return self._said or self._ensemble.no_opinion(len(self.marks))
 
-    def _question(self, *, leads: bool) -> Question:
-        """Build the strategies' inputs for the current step. Only the leader includes patterns and news."""
-        closes, inputs, _ = self._prepare()
+    def _question(self, given: StepInputs, *, leads: bool, has_patterns: bool = False) -> Question:
+        """Build the strategies' view of the current step. Only the leader includes the news."""
+        closes, inputs, _ = given.prices
         assert self._step is not None
-        if leads:
-            self._books = None
         self._ensemble.refuse_options(OLD_RULES if self._state.rules < RULES_OF_STRATEGY_STATE else "")
         refusal = _NEEDS_RULES.format(RULES_OF_WEIGHTS) if self._state.rules < RULES_OF_WEIGHTS else ""
         self._ensemble.restrict_weights(is_spot=self._settings.account == "spot", refusal=refusal)
@@ -414,13 +457,13 @@ class Trader:
             self._step,
             closes,
             inputs,
-            self._opening_books(),
-            patterns=self._forecast if leads else None,
+            given.books,
+            patterns=self._forecast if leads or has_patterns else None,
             news=self._scores if leads else None,
             book=self.live_books or partial(recorded_book, self._feed) if self.needs_books else None,
-            states=self.live_states(self._step.number) if self.live_states else (),
+            states=given.states,
         )
-        return Question(market, self._state.toggles, self._state.parameters, leads)
+        return Question(market, given.basis.toggles, given.basis.parameters, leads)
 
     def vote(self, tracer: CycleTracer) -> None:
         """Combine the agents' votes into one signal per instrument, weighting each agent by its past trades."""
@@ -430,7 +473,7 @@ class Trader:
         logic_ns = perf_counter_ns()
         if self._ensemble.is_own:
             memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
-            self._update_planner()
+            self._update_planner(self._step_inputs())
             self._wishes = self._planner.wishes(self._opening_books(), said, self._prepare().closes, memory)
         else:
             self._combined = combine(said.votes, verdict(self._trajectories), self._decision)
@@ -468,11 +511,15 @@ class Trader:
 
     def _plan(self) -> Plan:
         assert self._step is not None
-        limits, is_last = self._state.limits, self._step.last_of_lap
-        self._update_planner()
+        is_last = self._step.last_of_lap
         if self._wishes is not None:
-            books = self._opening_books()
-            return self._planner.orders(books, self._wishes, self._var_scale, limits, last_of_lap=is_last)
+            inputs = self._step_inputs()
+            self._update_planner(inputs)
+            limits = inputs.basis.limits
+            return self._planner.orders(inputs.books, self._wishes, self._var_scale, limits, last_of_lap=is_last)
+        limits = self._state.limits
+        self._planner.grids = self._grids(self.step, self._state.venue_rules.grids, self._states())
+        self._planner.flattened = self._state.trading_change.closing if self._state.trading_change else ()
         assert self._combined is not None
         assert self._sizing is not None
         return plan_of_agents(
@@ -486,15 +533,18 @@ class Trader:
         """Add the orders of an operator's `flatten`, and cut reversals that would be refused to their closing part."""
         state, planner = self._state, self._planner
         is_reducing, refused = state.trading is TradingState.REDUCING, self.refused_exits.instruments
-        held, closing = state.portfolio.positions.tolist(), state.trading_change.closing if state.trading_change else ()
+        held = state.portfolio.positions.tolist()
+        closing = planner.flattened
         if not (closing or any(row[6] * held[row[5]] < 0 for row in plan.orders)):
             return plan
         if self._wishes is None:
             books = books_at(self.step, plan.closes, state.portfolio, with_history=False)
+            limits = state.limits
         else:
             books = self._opening_books()
+            limits = self._step_inputs().basis.limits
         if closing:
-            plan = planner.flatten(plan, books, state.limits, closing)
+            plan = planner.flatten(plan, books, limits, closing)
         # Other nodes and the gateway may refuse what this node expects to pass; the next attempt then only closes.
         planner.closing_only = range(len(held)) if is_reducing else refused
         return planner.free_exits(plan, books, state.limits, self._prepare().closes, self._times_ns())
@@ -505,16 +555,15 @@ class Trader:
         data = self._feed.data
         return self._step.ts_ns, data.time_ns(data.layout.row_of(self._step.number) - 1)
 
-    def _update_planner(self) -> None:
-        self._planner.grids = self._grids()
-        self.cash_rules.counts_sales = self._state.rules >= RULES_OF_PROCEEDS
-        self._planner.flattened = self._state.trading_change.closing if self._state.trading_change else ()
+    def _update_planner(self, inputs: StepInputs) -> None:
+        self._planner.grids = self._grids(inputs.books.step, inputs.basis.grids, inputs.states)
+        self.cash_rules.counts_sales = inputs.basis.rules >= RULES_OF_PROCEEDS
+        self._planner.flattened = inputs.basis.closing
 
-    def _grids(self) -> Sequence[OrderGrid]:
+    def _grids(self, step: int, grids: Sequence[OrderGrid], states: Sequence[str]) -> Sequence[OrderGrid]:
         """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or
         exposure, except at a lap's last step, which closes every position."""
-        grids, states = self._state.venue_rules.grids, self.live_states(self.step) if self.live_states else ()
-        if self.begins_lap(self.step + 1) or all(state == InstrumentState.TRADING for state in states):
+        if self.begins_lap(step + 1) or all(state == InstrumentState.TRADING for state in states):
             return grids
         each = zip(grids or map(OrderGrid, self._feed.data.spec.order_lots), states, strict=True)
         return [grid if state == InstrumentState.TRADING else grid._replace(is_stopped=True) for grid, state in each]
@@ -525,6 +574,47 @@ class Trader:
         self._bank.observe(self._observed_at, self._prepare().situations, said.votes)
 
     # What a follower does.
+
+    async def compute(
+        self, step: int, basis: Basis, *, states: Sequence[str] | None, missed: Mapping[int, list[int]]
+    ) -> Computation | None:
+        """Call the user's strategy as a leader would on `basis`. Return None if the feed is past `step`.
+
+        `states` replaces this node's own view of the instruments, and `missed` is `Books.missed`.
+        """
+        async with self._asking:
+            if self._reach(step) != step:
+                return None
+            is_matched = self._computed is not None and self._computed.inputs.prices is self._prepare()
+            if not is_matched and self._ensemble.needs("patterns"):
+                # All kernels find the same neighbours, and the toggle is there to measure the leader's.
+                await self.match_patterns(DtwKernel.AUTO, CycleTracer())
+                if self.step != step:
+                    return None
+            self._inputs = StepInputs(
+                basis=basis,
+                books=basis.books(step, self.marks.tolist(), missed),
+                prices=self._prepare(),
+                states=self._states() if states is None else states,
+            )
+            await self._compute(self._inputs, leads=False)
+            return self._computed
+
+    def plan_of(self, computation: Computation) -> Plan:
+        """Return what a leader plans from this result, before it cuts any reversal to its closing part."""
+        inputs = computation.inputs
+        books = inputs.books
+        limits = inputs.basis.limits
+        self._update_planner(inputs)
+        is_last = self.begins_lap(books.step + 1)
+        plan = self._planner.plan(books, computation.said, limits, inputs.prices.closes, last_of_lap=is_last)
+        plan = self._planner.flatten(plan, books, limits, inputs.basis.closing)
+        self._reproduced = (inputs, plan)
+        return plan
+
+    def closing_lots(self, plan: Plan, inputs: StepInputs) -> dict[int, int]:
+        """Return, by instrument, the closing part of each order of `plan` that reverses a position."""
+        return closing_parts(plan, inputs.books, self._feed.data.spec.order_lots, inputs.basis.grids)
 
     def judge(
         self, step: int, proposals: NDArray[np.void], proposed_ns: int, portfolio: Portfolio | None = None
@@ -557,9 +647,11 @@ class Trader:
         assert self._step is not None
         if len(passed) and in_lockstep:
             planner, times_ns = self._planner, self._times_ns()
-            self._update_planner()
+            self._update_planner(self._step_inputs())
             terms = self._opening_books(), said, state.limits, closes, times_ns
-            vetoes[passed] = planner.batch_vetoes(proposals.take(passed), *terms, last_of_lap=self._step.last_of_lap)
+            plan = self._reproduced[1] if self._reproduced and self._reproduced[0] is self._inputs else None
+            is_last = self._step.last_of_lap
+            vetoes[passed] = planner.batch_vetoes(proposals.take(passed), *terms, last_of_lap=is_last, plan=plan)
         elif len(passed):
             clocks_ns = proposed_ns, self.clock_ns(), None if self._is_live else self._step.ts_ns
             risk = self._planner.risk

@@ -5,10 +5,20 @@ from __future__ import annotations
 import os
 import time
 import weakref
+from pathlib import Path
 from typing import Final
 
 _SCHEDULER_STATISTICS: Final = "/proc/thread-self/schedstat"
 """Linux's file of a thread's nanoseconds on a CPU, nanoseconds in the run queue, and time slices. Not in psutil."""
+_THREAD_STATISTICS: Final = "/proc/self/task/{}/schedstat"
+
+
+def run_queue_s(native_id: int | None) -> float:
+    """Return how long a thread of this process has waited for a free processor; 0 where the system does not say."""
+    try:
+        return int(Path(_THREAD_STATISTICS.format(native_id)).read_bytes().split()[1]) / 1e9
+    except OSError:
+        return 0.0
 
 
 class ProcessorClock:

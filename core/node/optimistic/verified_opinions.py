@@ -28,10 +28,11 @@ class VerifiedOpinions(Opinions):
         if self._state.toggles.consensus is not Consensus.BFT:
             return request
         signed_bars = None if bars is None else bars_of(proposals, bars)
+        terms = b"" if request.claim is None else request.claim.terms
 
         def is_signed(response: SignedOpinions) -> bool:
             key = self._state.membership.voter_keys.get(response.peer)
-            covered = opinion_bytes(response.peer, proposals, response.opinions, signed_bars, deadline_ms)
+            covered = opinion_bytes(response.peer, proposals, response.opinions, signed_bars, deadline_ms, terms=terms)
             return key is not None and verify_signature(key, covered, response.signature)
 
         request.accepts = is_signed

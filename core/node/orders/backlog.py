@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 
 from core.state.entries import OpenDecision
 from core.state.portfolio import Portfolio
+from core.strategy.step.books import Account
 
 TIMER_RESOLUTION_S: Final = 0.001
 """Added to each wait, because a shorter timer may fire at once."""
@@ -89,7 +90,7 @@ class Backlog:
                     await self._changed.wait()
 
 
-def hold_entries(proposals: NDArray[np.void], portfolio: Portfolio) -> tuple[NDArray[np.void], list[int]]:
+def hold_entries(proposals: NDArray[np.void], portfolio: Portfolio | Account) -> tuple[NDArray[np.void], list[int]]:
     """Turn each order that opens or enlarges a position into a HOLD that keeps its target.
 
     Return the new proposals, PROPOSAL_DTYPE[k], and the instruments whose orders were held.

@@ -30,6 +30,7 @@ from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
 from core.node.parts.lasting_risk import LastingRisk
 from core.node.parts.market import ExchangeAccess
+from core.node.plans.bases import RecentBases
 from core.node.prices import Prices
 from core.node.rounds.sampler import RoundSampler
 from core.node.rounds.sources import SampledEndpoint
@@ -212,11 +213,12 @@ class NodeObserver(ConsensusObserver):
         gate: VoteGate,
         rounds: RoundSampler,
         signals: SignalKeeper,
+        bases: RecentBases,
         **observer_arguments: Any,
     ) -> None:
         super().__init__(**observer_arguments)
         self.on_members = members.follow_log
-        self.followers += [resignation, watch, gate, boundary, rounds, signals]
+        self.followers += [bases, resignation, watch, gate, boundary, rounds, signals]
 
 
 class NodePages(ControlPages):

@@ -8,6 +8,7 @@ from typing import Final
 from core.node.faults import FaultyWire
 from core.node.leadership.trading_parts import TradingParts
 from core.node.live_prices import LivePrices
+from core.node.plans.check import PlanCheck
 from core.strategy.trader import Trader
 from core.tracing.cycle_trace import TraceBuffer, Work
 
@@ -15,7 +16,9 @@ MISSED_STEPS_MAX: Final = 2
 """After this many undecided steps in a row, the leader takes two rounds, and gives up a step when the next one ends."""
 
 
-async def prepare_forever(parts: TradingParts, trader: Trader, *, wire: FaultyWire, trace: TraceBuffer) -> None:
+async def prepare_forever(
+    parts: TradingParts, trader: Trader, *, plans: PlanCheck, wire: FaultyWire, trace: TraceBuffer
+) -> None:
     """Confirm each step's bars to the leader, and prepare to judge the step. The market must be live."""
     state = parts.state
     prices = parts.prices
@@ -38,5 +41,5 @@ async def prepare_forever(parts: TradingParts, trader: Trader, *, wire: FaultyWi
         if (may_advance or must_advance) and not trader.needs_books:
             start_ns = time.perf_counter_ns()
             prices.prepare(step)
-            await trader.foresee(step)
+            await plans.prepare(step, state.applied_index)
             trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))

@@ -5,14 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 from operator import add, mul, sub
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
 from core.state.entries import OpenDecision
-from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks, Tracks
 from net.frozen import dataclass
 
@@ -138,10 +137,28 @@ class Books:
         return spec.price(entry), bars, spec.price(best), spec.price(worst)
 
 
+class Holdings(Protocol):
+    """The part of a `Portfolio` that the books are made from."""
+
+    @property
+    def positions(self) -> NDArray[np.int64]: ...
+
+    @property
+    def reserved_buy(self) -> NDArray[np.int64]: ...
+
+    @property
+    def reserved_sell(self) -> NDArray[np.int64]: ...
+
+    @property
+    def cash(self) -> int: ...
+
+    def average_prices(self) -> list[float]: ...
+
+
 def books_at(
     step: int,
     closes: list[int],
-    portfolio: Portfolio,
+    portfolio: Holdings,
     tracks: PositionTracks | None = None,
     unsent: Iterable[OpenDecision] = (),
     *,

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
 
 from core.market.live.live_bars import ROWS_KEPT, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.source import MarketSource, SourceError
 from core.model.records import Severity
 from core.state.machine import SwarmState
+from core.strategy.step.basis import Basis
 
 FETCHED_MAX: Final = 100_000
 """Most missed steps per instrument that are fetched from the exchange."""
@@ -21,8 +25,15 @@ RECENT_STEPS: Final = 200
 """The feed fetches the bars of at least this many recent steps by itself."""
 
 
+def extremes_of(closes: Mapping[int, list[int]] | None, proposals: NDArray[np.void]) -> tuple[int, ...]:
+    """Return `DecisionBatch.missed` for these proposals, from the missed closes of each instrument."""
+    if not closes:
+        return ()
+    return tuple(pick(closes.get(at, [0])) for at in proposals["instrument"].tolist() for pick in (max, min))
+
+
 class MissedBars:
-    """Supplies the leader with missed closes: recent ones from the node's feed, older ones from the exchange."""
+    """Supplies a node with missed closes: recent ones from the node's feed, older ones from the exchange."""
 
     def __init__(
         self,
@@ -42,10 +53,11 @@ class MissedBars:
         self._asked_until: dict[int, int] = {}
         """By instrument, the step before which no close is requested again."""
 
-    def _gaps(self, step: int) -> dict[int, int]:
+    def _gaps(self, step: int, basis: Basis | None = None) -> dict[int, int]:
         """Return the first missed step before `step` of each instrument that is held."""
-        tracks = self._state.tracks.before(step)
-        each = zip(tracks.steps, tracks.closes, self._state.portfolio.positions.tolist(), strict=True)
+        tracks = (basis or self._state).tracks.before(step)
+        positions = (basis or self._state.portfolio).positions
+        each = zip(tracks.steps, tracks.closes, positions.tolist(), strict=True)
         return {at: last + 1 for at, (last, close, held) in enumerate(each) if held and close and last < step - 1}
 
     async def fetch(self, step: int) -> None:
@@ -78,10 +90,13 @@ class MissedBars:
             else:
                 first += count
 
-    def closes(self, step: int, traded: Callable[[int], bool]) -> dict[int, list[int]]:
-        """Return the missed closes in ticks, oldest first, of each held instrument that is `traded` at `step`."""
+    def closes(self, step: int, traded: Callable[[int], bool], basis: Basis | None = None) -> dict[int, list[int]]:
+        """Return the missed closes in ticks, oldest first, of each held instrument that is `traded` at `step`.
+
+        A follower passes the leader's `basis`, and leaves the warning about unavailable bars to the leader.
+        """
         found, bars = {}, self._bars
-        for at, first in self._gaps(step).items():
+        for at, first in self._gaps(step, basis).items():
             if not traded(at):
                 continue
             known = dict(self._fetched.get(at, {}))
@@ -90,7 +105,8 @@ class MissedBars:
                     known[missed] = bar[3]
             if closes := [close for missed, close in sorted(known.items()) if first <= missed < step]:
                 found[at] = closes
-            if lacking := step - first - len(closes):
+            lacking = step - first - len(closes)
+            if lacking and basis is None:
                 text = f"{self._market.traded.symbols[at]}: {lacking:,} of the {step - first:,} bars since its last"
                 self._event(Severity.WARNING, f"{text} decision are not available, so its stops ignore those bars")
         return found

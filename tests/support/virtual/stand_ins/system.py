@@ -81,3 +81,4 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
         if hasattr(owner, name):
             patch.setattr(owner, name, partial(call_only_in_test, getattr(owner, name), result))
     patch.setattr("core.tracing.processor_time._SCHEDULER_STATISTICS", "")
+    patch.setattr("core.tracing.processor_time._THREAD_STATISTICS", "")

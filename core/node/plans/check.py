@@ -1,0 +1,170 @@
+"""A follower's decision whether to give its opinions on a batch: it does so only for a part of its own plan."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from enum import Enum, auto
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.formats import format_amount
+from core.market.spec import MarketSpec
+from core.model.proposals import PROPOSAL_DTYPE, ProposalRow
+from core.model.records import Severity
+from core.model.toggles import Consensus
+from core.model.verification import Verification
+from core.node.faults import Wire
+from core.node.leadership.trading_parts import TradingParts
+from core.node.opinions import bars_in, bars_of
+from core.node.optimistic.notices import Notices
+from core.node.plans.bases import RecentBases
+from core.node.plans.messages import Claim, Objection, Poll, Refusal, StepPlan
+from core.node.plans.own_plans import OwnPlans
+from core.node.plans.poll import Outcome
+from core.node.plans.polling import Polling
+from core.node.plans.standing import Standing
+from core.strategy.trader import Trader
+from net.messages import Application
+
+_OUTVOTED = "this node's plan differs from the other nodes', so it follows theirs; check its strategy, files and prices"
+_DIVERGENT = "the nodes' plans all differ, so this node checks only the limits of the leader's orders"
+
+
+class Verdict(Enum):
+    """What a follower does with a request that it does not refuse."""
+
+    SIGN = auto()
+    WAIT = auto()
+    """Send nothing. The leader repeats its request."""
+
+
+class PlanCheck:
+    def __init__(
+        self, node: int, parts: TradingParts, *, trader: Trader, wire: Wire, event: Callable[[Severity, str], None]
+    ) -> None:
+        self._state = parts.state
+        self._agreement = parts.agreement
+        self._trader = trader
+        self._event = event
+        self._notices = Notices(event)
+        self.bases = RecentBases(parts.state, parts.prices, is_needed=lambda: self.is_on)
+        self._own = OwnPlans(parts.state, trader, parts.prices, self.bases)
+        self.polling = Polling(node, parts, trader=trader, plans=self._own, wire=wire)
+        self.standing = Standing(parts.state, trader)
+        self._offered: dict[int, StepPlan] = {}
+        """The latest plan that each node has sent as leader."""
+        self._accepted: StepPlan | None = None
+        self._checking = asyncio.Lock()
+        self._opposed_place: tuple[int, int] | None = None
+        """The epoch and term in which this node last reported a leader's plan."""
+
+    @property
+    def is_on(self) -> bool:
+        return self._trader.verification is Verification.PLANS
+
+    def follows(self, node: int) -> bool:
+        return self._agreement.leader == node
+
+    async def prepare(self, step: int, index: int) -> None:
+        """Compute a step from log entry `index` while the leader does. This node must have the step's bars."""
+        if self.is_on:
+            await self._own.prepare(step, index)
+        else:
+            await self._trader.foresee(step)
+
+    def plan_behind(self, sender: int, step: int, claim: Claim) -> StepPlan | None:
+        """Return the plan that a request carries or refers to. Call it as soon as the request arrives."""
+        if claim.plan is not None and claim.plan.is_well_formed(len(self._state.spec.instruments)):
+            self._offered[sender] = claim.plan
+        plan = self._offered.get(sender)
+        return plan if plan is not None and (plan.step, plan.index) == (step, claim.index) else None
+
+    def is_logged(self, request: Application, claim: Claim | None) -> bool:
+        """Return whether a request is for a committed batch with open orders, which a successor has judged again."""
+        if self._state.spec.is_live or (claim is not None and claim.plan is not None):
+            return False
+        batches = (each.batch() for each in self._state.open_decisions.values() if each.step == request.step)
+        return any(batch.proposals.tobytes() == request.records for batch in batches)
+
+    async def check(
+        self, sender: int, request: Application, claim: Claim | None, plan: StepPlan | None
+    ) -> Verdict | Refusal:
+        """Check a request whose step's bars and log entry this node has. `plan` comes from `plan_behind`."""
+        if claim is None and not self._trader.is_loaded:
+            return Verdict.SIGN  # Only the strategy's code says whether its plans can be compared.
+        bars = bars_in(request)
+        if claim is None or bars is None:
+            return Refusal(Objection.UNCHECKED)
+        if plan is None:
+            return Verdict.WAIT
+        verdict = await self._check_plan(sender, plan)
+        if verdict is not Verdict.SIGN:
+            return verdict
+        proposals = np.frombuffer(request.records, PROPOSAL_DTYPE)
+        if plan.contains(proposals, bars_of(proposals, bars), claim.missed):
+            return Verdict.SIGN
+        return Verdict.WAIT if claim.plan is None else Refusal(Objection.UNCHECKED)
+
+    async def _check_plan(self, leader: int, plan: StepPlan) -> Verdict | Refusal:
+        async with self._checking:
+            if plan == self._accepted:
+                return Verdict.SIGN
+            if self._agreement.leads():
+                return Verdict.WAIT
+            comparison = await self._own.compare(plan)
+            if comparison is None:
+                return Refusal(Objection.UNCHECKED)
+            if not comparison.is_same:
+                own = comparison.own.message()
+                # Peers forget old plans, and waiting for their stances would put this node further behind.
+                if self._offered.get(leader) != plan:
+                    return Verdict.WAIT
+                outcome = await self.polling.run(Poll(leaders=plan, own=own), leader)
+                if outcome is None:
+                    return Verdict.WAIT
+                if outcome is Outcome.LEADER_DIFFERS:
+                    return self._refuse(leader, plan, own)
+                self._note(outcome, plan, own)
+            self._accepted = plan
+            return Verdict.SIGN
+
+    def _note(self, outcome: Outcome, plan: StepPlan, own: StepPlan) -> None:
+        if outcome is Outcome.DIVERGENT:
+            self.standing.note(Verification.DIVERGENT, plan.step)
+            self._notices.report(Severity.WARNING, plan.step, _DIVERGENT)
+        elif _have_same_prices(plan, own):  # Late and differing prices have warnings of their own.
+            self.standing.note(Verification.OUTVOTED, plan.step)
+            self._notices.report(Severity.WARNING, plan.step, _OUTVOTED)
+
+    def _refuse(self, leader: int, plan: StepPlan, own: StepPlan) -> Refusal:
+        if not _have_same_prices(plan, own):
+            # An honest leader adopts these bars, or receives its late one, and plans again.
+            return Refusal(Objection.OTHER_PRICES, b"" if own.bars == plan.bars else own.bars)
+        if self._agreement.leader == leader and self._opposed_place != self._agreement.place():
+            self._opposed_place = self._agreement.place()
+            difference = describe_difference(plan.proposals, own.proposals, self._state.spec)
+            self._event(Severity.WARNING, f"step {plan.step}: refusing the plan of node {leader}: {difference}")
+            if self._state.toggles.consensus is Consensus.BFT:
+                self._agreement.shell.give_up_view()
+        return Refusal(Objection.OTHER_PLAN)
+
+
+def _have_same_prices(one: StepPlan, other: StepPlan) -> bool:
+    return one.bars == other.bars and one.history_checksum == other.history_checksum
+
+
+def describe_difference(proposed: NDArray[np.void], own: NDArray[np.void], spec: MarketSpec) -> str:
+    """Name the first order in which a leader's rows differ from this node's, PROPOSAL_DTYPE[n]."""
+    for theirs, ours in zip(proposed.tolist(), own.take(proposed["instrument"]).tolist(), strict=True):
+        if _action(theirs, spec) != _action(ours, spec):
+            return f"it would {_action(theirs, spec)}, and this node would {_action(ours, spec)}"
+    return "its signals, targets, prices or stops differ from this node's"
+
+
+def _action(row: ProposalRow, spec: MarketSpec) -> str:
+    _, lots, _, _, _, at, side, _ = row
+    if not side:
+        return f"not trade {spec.symbols[at]}"
+    return f"{'buy' if side > 0 else 'sell'} {format_amount(lots * spec.lot_sizes[at])} {spec.symbols[at]}"

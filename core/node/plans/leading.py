@@ -1,0 +1,157 @@
+"""The leader's side: sends its plan with its requests, and steps back when the other nodes refuse it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Callable
+from typing import Final, NoReturn
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.instrument_state import Cause
+from core.model.proposals import BAR_DTYPE, veto_quorum
+from core.model.records import Severity
+from core.model.toggles import Consensus
+from core.model.verification import Verification
+from core.node.agreement import RefusedError
+from core.node.execution import Fence
+from core.node.faults import Wire
+from core.node.leadership.trading_parts import TradingParts
+from core.node.opinions import OpinionKind, Opinions, OtherBarsError
+from core.node.plans.messages import Objection, PlanRefusedError, StepPlan
+from core.node.plans.numbers import numbers_of
+from core.node.plans.own_plans import history_checksum
+from core.node.plans.standing import Standing
+from core.state.entries import DecisionBatch, Withdrawal, encode_withdrawal
+from core.strategy.trader import Trader
+from net.messages import Application, Channel
+
+FIRST_PAUSE_S: Final = 0.1
+PAUSE_MAX_S: Final = 3.0
+"""The pause before a refused step is planned again doubles up to this. A resignation takes effect sooner."""
+
+
+class LeaderPlans:
+    def __init__(
+        self,
+        node: int,
+        parts: TradingParts,
+        *,
+        trader: Trader,
+        opinions: Opinions,
+        standing: Standing,
+        wire: Wire,
+        event: Callable[[Severity, str], None],
+    ) -> None:
+        self._node = node
+        self._parts = parts
+        self._state = parts.state
+        self._trader = trader
+        self._opinions = opinions
+        self._standing = standing
+        self._wire = wire
+        self._event = event
+        self._pause_s = FIRST_PAUSE_S
+        self._paused_cycle = -1
+        self._resignations = 0
+
+    @property
+    def is_on(self) -> bool:
+        return self._trader.verification is Verification.PLANS
+
+    @property
+    def planned_index(self) -> int | None:
+        plan = self._opinions.plan
+        return None if plan is None else plan.index
+
+    def announce(self, step: int) -> None:
+        """Let the followers compute a recording's step while this node does. A quick step is not worth the message."""
+        if not self._trader.takes_time:
+            return
+        if self._parts.single_round is not None:
+            self._parts.single_round.pause()  # The followers need the commit index now.
+        peers = [peer for peer in self._state.membership.voters if peer != self._node]
+        index = self._state.applied_index
+        self._wire.broadcast(peers, Application(Channel.OPINION, OpinionKind.PLANNING, index, step, 0, b"", b""))
+        self._wire.flush()
+
+    def may_hold_entries(self, step: int) -> bool:
+        """Return whether the followers can see from the log that the gateway may have a backlog."""
+        return not self.is_on or self._trader.computation.inputs.basis.awaits_orders_before(step)
+
+    def offer(self, step: int, proposals: NDArray[np.void], *, holds_entries: bool) -> None:
+        """Make the following requests for opinions refer to these proposals as the step's plan."""
+        if not self.is_on or not proposals.size:
+            self._opinions.offer(None)
+            return
+        prices = self._parts.prices
+        computation = self._trader.computation
+        plan = StepPlan(
+            step=step,
+            index=computation.inputs.basis.index,
+            rows=proposals.tobytes(),
+            bars=prices.all_bars(step).tobytes(),
+            missed=prices.missed_extremes(step, proposals),
+            numbers=numbers_of(computation.said),
+            history_checksum=history_checksum(computation.inputs),
+            holds_entries=holds_entries,
+        )
+        self._opinions.offer(plan)
+
+    def expects_agreement(self) -> bool:
+        """Return whether to risk one round. Peers may have a working strategy, or a late bar, that this node lacks."""
+        plan = self._opinions.plan
+        if plan is None:
+            return True
+        agreed = self._state.live_bars
+        has_late_bar = agreed is not None and (
+            Cause.NO_BAR in agreed.causes or -Cause.NO_BAR in plan.bar_rows["volume"].tolist()
+        )
+        return not (has_late_bar or self._trader.computation.said.is_silent)
+
+    async def withdraw(self, batch: DecisionBatch) -> None:
+        """Reopen the step of a batch that Raft committed before the peers refused it, and have its orders denied."""
+        state = self._state
+        agreement = self._parts.agreement
+        instruments = tuple(batch.proposals["instrument"].tolist())
+        epoch, term = agreement.place()
+        await agreement.commit(encode_withdrawal(Withdrawal(epoch, term, batch.step, instruments)))
+        decisions = state.open_decisions.values()
+        orders = [each for each in decisions if each.step == batch.step and each.instrument in instruments]
+        # Only the gateway's report closes an order. It denies these, because a node vetoes what it has not signed.
+        await self._parts.orders.execute(orders, state.toggles, in_flight=1, fence=Fence(epoch, term))
+        await self._parts.orders.journalled()
+
+    async def give_way(self, step: int, error: PlanRefusedError) -> NoReturn:
+        """End a refused cycle with OtherBarsError or RefusedError. Resign if f + 1 peers agree on another plan."""
+        enough = veto_quorum(len(self._state.membership.voters))
+        returned = Counter(each.bars for each in error.refusals.values() if each.bars)
+        for bars, peers in returned.most_common(1):
+            if peers >= enough:
+                raise OtherBarsError(np.frombuffer(bars, BAR_DTYPE))
+        opponents = sorted(peer for peer, each in error.refusals.items() if each.objection is Objection.OTHER_PLAN)
+        if self._paused_cycle != self._state.cycles_done:
+            self._paused_cycle = self._state.cycles_done
+            self._pause_s = FIRST_PAUSE_S
+        if len(opponents) >= enough:
+            self._standing.note(Verification.OUTVOTED, step)
+            self._resign(step, opponents)
+            self._pause_s = PAUSE_MAX_S
+        await asyncio.sleep(self._pause_s)
+        self._pause_s = min(2 * self._pause_s, PAUSE_MAX_S)
+        raise RefusedError(f"{error} for step {step}")
+
+    def _resign(self, step: int, opponents: list[int]) -> None:
+        if self._state.toggles.consensus is Consensus.BFT:
+            return  # The opponents have given up the view.
+        names = ", ".join(map(str, opponents))
+        text = f"nodes {names} agree on another plan for step {step}; check this node's strategy and its files"
+        self._event(Severity.WARNING, f"resigning as leader: {text}")
+        successor = opponents[self._resignations % len(opponents)]  # A transfer of leadership can fail.
+        self._resignations += 1
+        # These errors mean that a handover or a change of epoch is in progress.
+        with contextlib.suppress(RuntimeError, ValueError):
+            self._parts.agreement.shell.resign(successor)

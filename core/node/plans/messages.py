@@ -1,0 +1,122 @@
+"""What nodes send each other about their plans, on `Channel.OPINION`."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
+from core.state.entries import plan_terms
+
+
+class StepPlan(msgspec.Struct, frozen=True, array_like=True):
+    """One node's plan for the undecided instruments of a step, however it is then split into batches."""
+
+    step: int
+    index: int
+    """The log entry after which the plan was made."""
+    rows: bytes
+    """PROPOSAL_DTYPE[k], sorted by instrument."""
+    bars: bytes
+    """The step's bar of every instrument, BAR_DTYPE[n]."""
+    missed: tuple[int, ...]
+    """`DecisionBatch.missed` for `rows`."""
+    numbers: bytes
+    """The strategy's result (`core.node.plans.numbers`)."""
+    history_checksum: int
+    """A checksum of the recent closes. It only tells a late bar from a wrong result, so it needs no strong hash."""
+    holds_entries: bool = False
+    """Whether only exits are ordered, because the gateway has a backlog."""
+
+    @property
+    def proposals(self) -> NDArray[np.void]:
+        return np.frombuffer(self.rows, PROPOSAL_DTYPE)
+
+    @property
+    def bar_rows(self) -> NDArray[np.void]:
+        return np.frombuffer(self.bars, BAR_DTYPE)
+
+    def is_well_formed(self, instruments: int) -> bool:
+        count, rest = divmod(len(self.rows), PROPOSAL_DTYPE.itemsize)
+        if not count or rest or len(self.bars) != instruments * BAR_DTYPE.itemsize:
+            return False
+        named = self.proposals["instrument"].tolist()
+        return named == sorted(set(named)) and named[-1] < instruments and len(self.missed) in (0, 2 * count)
+
+    def missed_of(self, proposals: NDArray[np.void]) -> tuple[int, ...]:
+        """Return `DecisionBatch.missed` for some of this plan's rows."""
+        if not self.missed:
+            return ()
+        return tuple(price for row in self._rows_of(proposals).tolist() for price in self.missed[2 * row : 2 * row + 2])
+
+    def contains(self, proposals: NDArray[np.void], bars: NDArray[np.void], missed: tuple[int, ...]) -> bool:
+        """Return whether a batch with these rows, one bar per row, and these extremes is a part of this plan."""
+        if proposals.tobytes() == self.rows and bars.tobytes() == self.bars:
+            return missed == self.missed
+        return (
+            self.proposals.take(self._rows_of(proposals), mode="clip").tobytes() == proposals.tobytes()
+            and self.bar_rows.take(proposals["instrument"]).tobytes() == bars.tobytes()
+            and missed == self.missed_of(proposals)
+        )
+
+    def _rows_of(self, proposals: NDArray[np.void]) -> NDArray[np.intp]:
+        return np.searchsorted(self.proposals["instrument"], proposals["instrument"])
+
+
+class Claim(msgspec.Struct, frozen=True, array_like=True):
+    """What a request for opinions says about the plan from which its proposals come."""
+
+    kind: int
+    """The `OpinionKind` of the request: REQUEST or RECALL."""
+    index: int
+    missed: tuple[int, ...]
+    plan: StepPlan | None = None
+    """Left out once a quorum has it, because a step can take hundreds of requests."""
+
+    @property
+    def terms(self) -> bytes:
+        return plan_terms(self.index, self.missed)
+
+
+class Objection(IntEnum):
+    """Why a node gives no opinions on a batch."""
+
+    OTHER_PLAN = 1
+    """It has the leader's prices, and it and f other followers agree on another plan."""
+    OTHER_PRICES = 2
+    """It and f other followers agree on another plan, which they made from other prices."""
+    UNCHECKED = 3
+    """It cannot plan that step from that log entry, or the batch is no part of the leader's plan."""
+
+
+class Refusal(msgspec.Struct, frozen=True, array_like=True):
+    objection: Objection
+    bars: bytes = b""
+    """The node's own bars, BAR_DTYPE, if they differ from the leader's."""
+
+
+class Poll(msgspec.Struct, frozen=True, array_like=True):
+    """A follower's request to the other followers, when its plan differs from the leader's."""
+
+    leaders: StepPlan
+    own: StepPlan
+
+
+class Stance(msgspec.Struct, frozen=True, array_like=True):
+    """The response to a `Poll`: which of its two plans the responding node has computed too."""
+
+    shares_leaders: bool
+    shares_pollers: bool
+
+
+class PlanRefusedError(RuntimeError):
+    """The leader got no quorum of opinions, because peers refused its plan."""
+
+    def __init__(self, refusals: dict[int, Refusal], *, is_final: bool) -> None:
+        """`is_final` means that too few peers are left for a quorum. Otherwise those have not responded in time."""
+        super().__init__("too few nodes confirmed this node's plan")
+        self.refusals = refusals
+        self.is_final = is_final

@@ -1,0 +1,62 @@
+"""Lets a follower plan from the leader's floats, if they differ from its own only in their last digits.
+
+Processors and libraries round differently. Comparing orders with a tolerance would not help, because a last digit can
+decide a whole lot. So the tolerance applies to the strategy's result, and the orders must then be exactly equal.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.strategy.ensemble import Said
+
+RELATIVE_TOLERANCE: Final = 1e-5
+"""About a hundred times the precision of float32, in which most models compute."""
+SIGNAL_TOLERANCE: Final = 1e-6
+"""An absolute tolerance for signals and sizes. A small one is often the difference of two large numbers."""
+_FRACTIONS: Final = ("votes", "sizes")
+_EXITS: Final = ("stop_loss", "take_profit", "trailing_stop")
+
+
+def _arrays(said: Said) -> dict[str, NDArray[np.float64]]:
+    named = {"votes": said.votes, "sizes": said.sizes, "limit_prices": said.limit_prices}
+    if said.options is not None:
+        named |= {name: getattr(said.options, name) for name in _EXITS}
+    return {name: values for name, values in named.items() if values is not None}
+
+
+def numbers_of(said: Said) -> bytes:
+    return b"".join([values.astype("<f8", copy=False).tobytes() for values in _arrays(said).values()])
+
+
+def with_numbers(own: Said, numbers: bytes) -> Said | None:
+    """Return this node's result with another node's `numbers_of`, or None unless all are close and of equal sign."""
+    if own.is_silent or len(numbers) != len(numbers_of(own)):
+        return None
+    arrays = _arrays(own)
+    table = np.frombuffer(numbers, "<f8").reshape(len(arrays), -1)
+    adopted = {}
+    for (name, values), row in zip(arrays.items(), table, strict=True):
+        other = row.reshape(values.shape)
+        absolute = SIGNAL_TOLERANCE if name in _FRACTIONS else 0.0
+        if not np.allclose(other, values, rtol=RELATIVE_TOLERANCE, atol=absolute, equal_nan=True):
+            return None
+        if not np.array_equal(np.sign(other), np.sign(values), equal_nan=True):
+            return None
+        adopted[name] = other
+    options = own.options
+    if options is not None:
+        options = options._replace(
+            stop_loss=adopted["stop_loss"], take_profit=adopted["take_profit"], trailing_stop=adopted["trailing_stop"]
+        )
+    return replace(
+        own,
+        votes=adopted["votes"],
+        sizes=adopted.get("sizes"),
+        limit_prices=adopted.get("limit_prices"),
+        options=options,
+    )

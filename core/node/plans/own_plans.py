@@ -1,0 +1,145 @@
+"""Computes a follower's own plans, and compares another node's plan with them."""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from collections import deque
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.instrument_state import Cause
+from core.model.proposals import STOP_REASONS
+from core.node.orders.backlog import hold_entries
+from core.node.plans.bases import RecentBases
+from core.node.plans.messages import StepPlan
+from core.node.plans.numbers import numbers_of, with_numbers
+from core.node.prices import Prices, StepBars
+from core.state.machine import SwarmState
+from core.strategy.step.computation import Computation, StepInputs
+from core.strategy.step.missed_bars import extremes_of
+from core.strategy.step.orders import Plan
+from core.strategy.trader import Trader
+
+PLANS_KEPT: Final = 4
+"""A node plans a step again when a late bar or a fill arrives, which the leader may or may not have seen."""
+_STATES: Final = {cause.value: cause.state.value for cause in Cause}
+
+
+def history_checksum(inputs: StepInputs) -> int:
+    return zlib.crc32(inputs.prices.closes.data) if inputs.basis.is_live else 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnPlan:
+    computation: Computation
+    bars: StepBars
+    plan: Plan
+    rows: NDArray[np.void]
+    """The plan's proposals, with HOLD for each instrument that is not traded, PROPOSAL_DTYPE[n]."""
+
+    def message(self) -> StepPlan:
+        inputs = self.computation.inputs
+        return StepPlan(
+            step=self.plan.step,
+            index=inputs.basis.index,
+            rows=self.rows.tobytes(),
+            bars=self.bars.rows.tobytes(),
+            missed=extremes_of(inputs.books.missed, self.rows),
+            numbers=numbers_of(self.computation.said),
+            history_checksum=history_checksum(inputs),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    own: OwnPlan
+    is_same: bool
+
+
+class OwnPlans:
+    def __init__(self, state: SwarmState, trader: Trader, prices: Prices, bases: RecentBases) -> None:
+        self._state = state
+        self._trader = trader
+        self._prices = prices
+        self._bases = bases
+        self._kept: deque[OwnPlan] = deque(maxlen=PLANS_KEPT)
+        self._planning = asyncio.Lock()
+
+    async def prepare(self, step: int, index: int) -> None:
+        """Plan a step while the leader does. This node must have the step's bars."""
+        async with self._planning:
+            await self._plan(step, index, proposed_bars=None)
+
+    async def compare(self, other: StepPlan) -> Comparison | None:
+        """Compare a well-formed plan with this node's own. Return None if this node cannot plan that step."""
+        async with self._planning:
+            if self._bases.find(other.step, other.index) is None:
+                return None
+            for kept in reversed(self._kept):
+                if self._matches(kept, other):
+                    return Comparison(kept, is_same=True)
+            own = await self._plan(other.step, other.index, other.bar_rows)
+            return None if own is None else Comparison(own, self._matches(own, other))
+
+    async def _plan(self, step: int, index: int, proposed_bars: NDArray[np.void] | None) -> OwnPlan | None:
+        basis = self._bases.find(step, index)
+        # A node with a slow strategy would never catch up if it planned the steps that the others have left behind.
+        is_left_behind = self._trader.takes_time and self._state.is_decided(step + 1)
+        if basis is None or is_left_behind or step < self._trader.step:
+            return None
+        bars = await self._prices.step_bars(step, basis, proposed_bars)
+        states = [_STATES[cause] for cause in bars.causes] if basis.is_live else None
+        computation = await self._trader.compute(step, basis, states=states, missed=bars.missed)
+        if computation is None:
+            return None
+        own = self._planned(computation, bars)
+        self._kept.append(own)
+        return own
+
+    def _planned(self, computation: Computation, bars: StepBars) -> OwnPlan:
+        plan = self._trader.plan_of(computation)
+        rows = self._prices.held(plan.proposals, causes=bars.causes, books=computation.inputs.books)
+        return OwnPlan(computation=computation, bars=bars, plan=plan, rows=rows)
+
+    def _matches(self, own: OwnPlan, other: StepPlan) -> bool:
+        inputs = own.computation.inputs
+        if (own.plan.step, inputs.basis.index) != (other.step, other.index) or own.bars.rows.tobytes() != other.bars:
+            return False
+        if other.missed != extremes_of(inputs.books.missed, other.proposals):
+            return False
+        if other.holds_entries and not (inputs.basis.is_live and inputs.basis.awaits_orders_before(other.step)):
+            return False
+        if self._has_rows(own, other):
+            return True
+        said = with_numbers(own.computation.said, other.numbers)
+        if said is None:
+            return False
+        rounded = self._planned(Computation(inputs, said), own.bars)
+        return _only_resizes(own.plan, rounded.plan) and self._has_rows(rounded, other)
+
+    def _has_rows(self, own: OwnPlan, other: StepPlan) -> bool:
+        inputs = own.computation.inputs
+        if own.rows.tobytes() == other.rows:
+            return True
+        proposals = other.proposals
+        rows = own.rows.take(proposals["instrument"])
+        if other.holds_entries:
+            rows, _ = hold_entries(rows, inputs.books.account)
+        # A leader cuts a reversal to its closing part if it expects a refusal, which depends on what it has seen.
+        closing_lots = self._trader.closing_lots(own.plan, inputs)
+        for row, (at, lots) in enumerate(proposals[["instrument", "quantity"]].tolist()):
+            if rows["side"][row] and closing_lots.get(at) == lots:
+                rows["quantity"][row] = lots
+        return rows.tobytes() == other.rows
+
+
+def _only_resizes(own: Plan, rounded: Plan) -> bool:
+    """Return whether another node's last digits neither add an order, nor add or remove a stop."""
+    adds_order = any(side not in (0, own_side) for own_side, side in zip(own.sides, rounded.sides, strict=True))
+    reasons = zip(own.reasons, rounded.reasons, strict=True)
+    changes_stop = any((own_reason in STOP_REASONS) != (reason in STOP_REASONS) for own_reason, reason in reasons)
+    return not (adds_order or changes_stop)

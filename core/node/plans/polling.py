@@ -1,0 +1,109 @@
+"""Sends a follower's polls to the other followers, and responds to theirs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from core.node.faults import Wire
+from core.node.leadership.trading_parts import TradingParts
+from core.node.opinions import OpinionKind
+from core.node.plans.messages import Poll, Stance
+from core.node.plans.own_plans import OwnPlans
+from core.node.plans.poll import Outcome, outcome_of, stances_needed
+from core.runtime.endpoints import timer_scale
+from core.strategy.trader import Trader
+from net.messages import Application, Channel
+
+WAIT_S: Final = 0.3
+"""How long a poll waits for enough stances, and then for the rest. Both fit into a view's progress timeout."""
+
+
+class Polling:
+    """Runs one poll at a time, and responds to one poll of each peer at a time."""
+
+    def __init__(self, node: int, parts: TradingParts, *, trader: Trader, plans: OwnPlans, wire: Wire) -> None:
+        self._node = node
+        self._state = parts.state
+        self._prices = parts.prices
+        self._agreement = parts.agreement
+        self._wait_s = WAIT_S * timer_scale(parts.settings)
+        self._trader = trader
+        self._plans = plans
+        self._wire = wire
+        self._poll: Poll | None = None
+        self._poll_id = time.time_ns()  # A response to a poll from before a restart must not count.
+        self._asked: list[int] = []
+        self._stances: dict[int, Stance] = {}
+        self._received = asyncio.Event()
+        self._responding_to: set[int] = set()
+
+    async def run(self, poll: Poll, leader: int) -> Outcome | None:
+        """Return the outcome, or None if too few peers have responded so far. Calling it again continues the poll."""
+        voters = self._state.membership.voters
+        asked = [peer for peer in voters if peer not in (self._node, leader)]
+        if (poll, asked) != (self._poll, self._asked):
+            self._poll = poll
+            self._poll_id += 1
+            self._asked = asked
+            self._stances = {}
+        stances = self._stances
+        silent = [peer for peer in asked if peer not in stances]
+        self._wire.broadcast(silent, _message(OpinionKind.POLL, self._poll_id, poll.own.step, poll))
+
+        def is_settled(count: int) -> bool:
+            return len(stances) >= count or outcome_of(stances.values(), len(voters)) is Outcome.OUTVOTED
+
+        if not await self._wait(lambda: is_settled(stances_needed(len(voters)))):
+            return None
+        await self._wait(lambda: is_settled(len(asked)))
+        self._poll = None
+        return outcome_of(stances.values(), len(voters))
+
+    async def _wait(self, is_done: Callable[[], bool]) -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._wait_s):
+                while not is_done():
+                    self._received.clear()
+                    await self._received.wait()
+        return is_done()
+
+    def receive_stance(self, sender: int, message: Application) -> None:
+        if message.request_id == self._poll_id and sender in self._asked:
+            self._stances[sender] = msgspec.msgpack.decode(message.body, type=Stance)
+            self._received.set()
+
+    async def respond(self, sender: int, message: Application) -> None:
+        """Send this node's stance. It plans the step if necessary, because a faulty leader may not have asked it."""
+        poll = msgspec.msgpack.decode(message.body, type=Poll)
+        if sender in self._responding_to or not self._may_respond(sender, poll):
+            return
+        self._responding_to.add(sender)
+        try:
+            with_leader = await self._plans.compare(poll.leaders)
+            with_poller = await self._plans.compare(poll.own)
+        finally:
+            self._responding_to.remove(sender)
+        if with_leader is not None and with_poller is not None:
+            stance = Stance(shares_leaders=with_leader.is_same, shares_pollers=with_poller.is_same)
+            self._wire.broadcast((sender,), _message(OpinionKind.STANCE, message.request_id, message.step, stance))
+
+    def _may_respond(self, sender: int, poll: Poll) -> bool:
+        state = self._state
+        step = poll.own.step
+        if self._agreement.leads() or sender not in state.membership.voters or poll.leaders.step != step:
+            return False
+        if not all(plan.is_well_formed(len(state.spec.instruments)) for plan in (poll.leaders, poll.own)):
+            return False
+        # The feed cannot go back, so a peer must not move it past a step that the leader may still propose.
+        may_advance = state.is_decided(step - 1) and self._prices.has_bars(step)
+        return self._trader.has_reached(step) or may_advance
+
+
+def _message(kind: OpinionKind, poll_id: int, step: int, body: Poll | Stance) -> Application:
+    return Application(Channel.OPINION, kind, poll_id, step, 0, b"", msgspec.msgpack.encode(body))

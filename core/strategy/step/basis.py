@@ -1,0 +1,88 @@
+"""A copy of everything in the replicated state that a step's plan depends on.
+
+The log moves on while a strategy computes. Nodes arrive at the same plan only if they start from the same entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.orders.rules import OrderGrid
+from core.model.rules import RULES_OF_REMAINDERS
+from core.model.toggles import Toggles
+from core.state.entries import OpenDecision
+from core.state.limits import Limits
+from core.state.machine import SwarmState
+from core.state.position_tracks import PositionTracks
+from core.strategy.step.books import Books, books_at
+from net.frozen import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Basis:
+    """The state after log entry `index`. The fields are those of `SwarmState` and its `Portfolio`."""
+
+    index: int
+    rules: int
+    is_live: bool
+    positions: NDArray[np.int64]
+    reserved_buy: NDArray[np.int64]
+    reserved_sell: NDArray[np.int64]
+    cash: int
+    entry_prices: list[float]
+    tracks: PositionTracks
+    decided_steps: list[int]
+    open_orders: tuple[OpenDecision, ...]
+    in_doubt: frozenset[str]
+    limits: Limits
+    grids: Sequence[OrderGrid]
+    toggles: Toggles
+    parameters: Mapping[str, float]
+    closing: tuple[int, ...]
+    """The instruments that `flatten` is closing."""
+
+    @classmethod
+    def of(cls, state: SwarmState) -> Basis:
+        portfolio = state.portfolio
+        return cls(
+            index=state.applied_index,
+            rules=state.rules,
+            is_live=state.spec.is_live,
+            positions=portfolio.positions.copy(),
+            reserved_buy=portfolio.reserved_buy.copy(),
+            reserved_sell=portfolio.reserved_sell.copy(),
+            cash=portfolio.cash,
+            entry_prices=portfolio.average_prices(),
+            tracks=state.tracks.copy(),
+            decided_steps=state.decided_step.tolist(),
+            open_orders=tuple(state.open_decisions.values()),
+            in_doubt=frozenset(state.generations.in_doubt),
+            limits=state.limits,
+            grids=state.venue_rules.grids,
+            toggles=state.toggles,
+            parameters=state.parameters,
+            closing=state.trading_change.closing if state.trading_change else (),
+        )
+
+    def average_prices(self) -> list[float]:
+        return self.entry_prices
+
+    def books(self, step: int, closes: list[int], missed: Mapping[int, list[int]]) -> Books:
+        """Return the account at the start of `step`, even if part of the step is already decided."""
+        # On a recording no order is sent until its whole step is decided, so none of these has a fill.
+        unsent = () if self.is_live else [each for each in self.open_orders if each.step == step]
+        books = books_at(step, closes, self, self.tracks, unsent)
+        if missed:
+            books = replace(books, missed=missed)
+        if self.rules < RULES_OF_REMAINDERS:
+            return books
+        remainders = books.tracks.remainders(books.held_lots, books.closes, self.grids)
+        return replace(books, remainders=tuple(remainders)) if remainders else books
+
+    def awaits_orders_before(self, step: int) -> bool:
+        """Return whether an order of an earlier step is still under way, as it is while the gateway has a backlog."""
+        return any(each.step < step and each.client_order_id not in self.in_doubt for each in self.open_orders)

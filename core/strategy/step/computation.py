@@ -1,0 +1,38 @@
+"""A strategy's result at one step, together with everything that it was computed from."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from core.strategy.ensemble import Said
+from core.strategy.inputs import StepPrices
+from core.strategy.step.basis import Basis
+from core.strategy.step.books import Books
+from net.frozen import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepInputs:
+    """What a user's strategy and the planner read at one step. Later steps and entries change none of it."""
+
+    basis: Basis
+    books: Books
+    prices: StepPrices
+    states: Sequence[str]
+    """Each instrument's `InstrumentState`; may be empty if all are trading."""
+
+    def looks_like(self, other: StepInputs) -> bool:
+        """Return whether a strategy cannot tell the two apart, so that one call serves both."""
+        return (
+            self.prices is other.prices
+            and self.books == other.books
+            and self.states == other.states
+            and self.basis.toggles == other.basis.toggles
+            and self.basis.parameters == other.basis.parameters
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Computation:
+    inputs: StepInputs
+    said: Said
