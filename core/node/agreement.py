@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 from core.market.live.quiet_period import QUIET
 from core.model.records import Fault
 from core.node.faults import FaultyWire
+from core.node.optimistic.step_order import batch_in
 from core.runtime.endpoints import timer_scale
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
@@ -26,7 +27,7 @@ from net.consensus.replica.core import Replica
 from net.consensus.replica.shell import Observer, ReplicaShell, Wire
 from net.consensus.settings import ConsensusSettings
 from net.identity import Identity, Roster
-from net.messages import Committed, EntryKind
+from net.messages import Committed, Entry, EntryKind
 from net.storage.log import DurableLog
 from net.transport.endpoint import Endpoint
 
@@ -195,6 +196,19 @@ class Agreement:
         """Return whether this node has proposed the payload, and still waits for its commit."""
         return payload in self.pending
 
+    @property
+    def has_entries_under_way(self) -> bool:
+        """Whether this leader may still see decisions or exits applied that a plan made now would not know of.
+
+        That is so until the first entry of its term or view is applied, and while a batch is uncommitted, even one
+        whose cycle has ended. The replica's observer wakes the leader's loop after each entry and each refusal.
+        """
+        if not self._replica.log.settled:
+            return True
+        # The shell applies entries in the call that commits them, so no task can see a committed, unapplied entry.
+        contents = self._replica.contents_under_way()
+        return any(kind is EntryKind.DATA and batch_in(payload) is not None for kind, payload in contents)
+
     def validate_again(self) -> None:
         """Make the replica check the blocks on which it has abstained."""
         self.shell.tick_soon()
@@ -231,6 +245,8 @@ class Gate(Protocol):
     def is_active(self) -> bool: ...
 
     def check(self, kind: EntryKind, payload: bytes) -> ContentVerdict: ...
+
+    def may_follow(self, entry: Entry, ancestors: Iterable[Entry]) -> bool | None: ...
 
     def may_be_forwarded(self, payload: bytes) -> bool: ...
 
@@ -278,6 +294,11 @@ def recover_replica(
         # because the limits are checked again when the entry is applied.
         return verdict is not ContentVerdict.REFUSE
 
+    def may_follow(entry: Entry, ancestors: Iterable[Entry]) -> bool | None:
+        if gate is None or faults.fault is Fault.OVERLIMIT:
+            return True
+        return gate.may_follow(entry, ancestors)
+
     def matters(payload: bytes) -> bool:
         return still_matters(state, payload) and (gate is None or gate.may_be_forwarded(payload))
 
@@ -301,6 +322,7 @@ def recover_replica(
         ),
         validate=validate,
         matters=matters,
+        may_follow=may_follow,
         critical=state.payload_is_critical,
         joining=node not in keys,
         authorities={entry.id: entry.public_key for entry in roster.of_role("operator")},

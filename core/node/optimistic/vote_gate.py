@@ -1,12 +1,13 @@
 """A voter's side of the single round in Byzantine mode: rules S1 to S4 of docs/internals/single-round.md.
 
 A batch without opinions changes prices, steps and exits as soon as it is committed. A node therefore votes for one only
-after it has judged the batch itself, and found nothing to dispute.
+after it has judged the batch itself, and found nothing to dispute. In one round or two, a batch must also fit the
+entries before it (`core.node.optimistic.step_order`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 
 import numpy as np
@@ -14,17 +15,18 @@ from numpy.typing import NDArray
 
 from core.model.proposals import PROPOSAL_DTYPE, Veto
 from core.model.records import Severity
-from core.model.rules import RULES_OF_BYZANTINE_SINGLE_ROUND
+from core.model.rules import RULES_OF_BYZANTINE_SINGLE_ROUND, RULES_OF_PLANS
 from core.node.followers import LogFollower
 from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.notices import Notices
-from core.state.entries import DecisionBatch, ExitBatch, PayloadError, decode
+from core.node.optimistic.step_order import Obstacle, StepOrder, batch_in
+from core.state.entries import Applied, DecisionBatch, ExitBatch
 from core.state.exits import PRICE_VETOES
 from core.state.machine import SwarmState
 from core.state.vote_check import ContentVerdict
 from net.consensus.epoch import Epoch
 from net.consensus.payload_batch import contents_of
-from net.messages import Application, EntryKind, Mode
+from net.messages import Application, Committed, Entry, EntryKind, Mode
 
 _RECORDED_DISPUTES: Final = frozenset({Veto.BAR_DIFFERS, Veto.CLOCK_SKEW})
 _LIVE_DISPUTES: Final = _RECORDED_DISPUTES | PRICE_VETOES
@@ -38,6 +40,10 @@ _REASONS: Final = {
 _NOT_JUDGED: Final = (
     "this node had not judged the proposals when the view ended; if this recurs, check its load and feed"
 )
+_CONFLICTS: Final = {
+    Obstacle.DUPLICATE: "refused a batch that decides an instrument a second time",
+    Obstacle.OUTDATED_PLAN: "refused a batch that was planned before another step, an exit or this node's snapshot",
+}
 
 
 def is_dispute(opinions: NDArray[np.void], *, is_live: bool) -> bool:
@@ -79,6 +85,8 @@ class VoteGate(LogFollower):
         self._opinions = opinions
         self._voter = voter
         self._notices = Notices(event)
+        self._order = StepOrder(state)
+        self._awaits_ancestor = False
         self._has_abstained = False
         self._unjudged_step: int | None = None
         """The step of a batch whose vote waits for this node's opinions. A short wait is normal."""
@@ -102,7 +110,7 @@ class VoteGate(LogFollower):
         return ContentVerdict.ACCEPT
 
     def _check_content(self, content: bytes) -> ContentVerdict:
-        batch = _batch_in(content)
+        batch = batch_in(content)
         if batch is None:
             return ContentVerdict.ACCEPT
         voter = self._voter()
@@ -110,11 +118,43 @@ class VoteGate(LogFollower):
             return ContentVerdict.ACCEPT if voter.is_pending(content) else ContentVerdict.REFUSE
         if batch.proposer != voter.leader:
             return ContentVerdict.REFUSE
+        if self._state.rules < voter.epoch.rules:
+            # The entry that raised the rules is committed but not applied, so a valid batch could look malformed.
+            self._awaits_ancestor = True
+            return ContentVerdict.WAIT
         if batch.opinions or isinstance(batch, ExitBatch) or self._vouches_for(batch):
             self._unjudged_step = None
             return ContentVerdict.ACCEPT
         self._abstain(batch)
         return ContentVerdict.WAIT
+
+    def may_follow(self, entry: Entry, ancestors: Iterable[Entry]) -> bool | None:
+        """Return whether a valid entry may follow its ancestors, newest first; None if that is not known yet."""
+        if self._voter().epoch.rules < RULES_OF_PLANS:
+            return True  # An honest leader of an earlier release may propose a duplicate.
+        found = self._order.find_obstacle(entry, ancestors)
+        if found is None:
+            return True
+        obstacle, step = found
+        if obstacle not in _CONFLICTS:
+            self._awaits_ancestor = True
+            return None
+        if not self._voter().leads():  # A leader's cycle reports its own refusal.
+            self._notices.report(Severity.WARNING, step, _CONFLICTS[obstacle])
+        return False
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        self._order.note_entry(entry.entry.index, applied)
+        self._retry_waiting_blocks()
+
+    def on_restore(self) -> None:
+        self._order.note_snapshot()
+        self._retry_waiting_blocks()
+
+    def _retry_waiting_blocks(self) -> None:
+        if self._awaits_ancestor:
+            self._awaits_ancestor = False
+            self._voter().validate_again()
 
     def _abstain(self, batch: DecisionBatch) -> None:
         self._has_abstained = True
@@ -152,7 +192,7 @@ class VoteGate(LogFollower):
 
     def may_be_forwarded(self, payload: bytes) -> bool:
         """Return whether a leader can be expected to propose this payload for another node."""
-        return not self.is_active or _batch_in(payload) is None
+        return not self.is_active or batch_in(payload) is None
 
     def admits(self, sender: int, message: Application) -> bool:
         """Return whether to handle a message on `Channel.OPINION`. A leader repeats a request that is dropped."""
@@ -173,11 +213,3 @@ class VoteGate(LogFollower):
         if self._has_abstained:
             self._has_abstained = False
             self._voter().validate_again()
-
-
-def _batch_in(payload: bytes) -> DecisionBatch | None:
-    try:
-        value = decode(payload)
-    except PayloadError:
-        return None  # `judge_entry` refuses it
-    return value if isinstance(value, DecisionBatch) else None

@@ -29,7 +29,7 @@ Submissions are committed at least once (`net.consensus.submissions`), so the st
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from random import Random
 from types import MappingProxyType
 
@@ -46,7 +46,8 @@ from net.consensus.replica.ordering import ReplicaOrdering
 from net.consensus.replica.recovery import Recovery
 from net.consensus.replica.snapshot_transfer import Laggards
 from net.consensus.settings import ConsensusSettings
-from net.consensus.submissions import Submissions
+from net.consensus.simplex.state import MayFollow, follows_anything
+from net.consensus.submissions import Content, Submissions
 from net.messages import (
     AppendEntries,
     AppendEntriesReply,
@@ -122,6 +123,7 @@ class Replica:
         authorities: Mapping[int, bytes] | None = None,
         joining: bool = False,
         matters: Callable[[bytes], bool] = everything_matters,
+        may_follow: MayFollow = follows_anything,
     ) -> None:
         """Create a replica with an empty log. `roster`, `mode` and `leader_hint` must be the same on every node.
 
@@ -134,6 +136,7 @@ class Replica:
         - `joining` means that this node is not in the roster and learns of its membership from the log.
         - `matters` returns whether a payload could still change the current state. A Byzantine leader does not lose its
           view for omitting one that cannot.
+        - `may_follow` checks an entry against its ancestors before a Byzantine proposal or vote (`MayFollow`).
 
         Raises `ValueError` if the roster lacks this node (unless `joining`) or has the wrong size for the mode.
         """
@@ -161,6 +164,7 @@ class Replica:
             incarnation,
             authorities or {},
             matters,
+            may_follow=may_follow,
         )
         self._recovery = Recovery(self.log)
         self._out: list[Effect] = []
@@ -194,6 +198,7 @@ class Replica:
         authorities: Mapping[int, bytes] | None = None,
         joining: bool = False,
         matters: Callable[[bytes], bool] = everything_matters,
+        may_follow: MayFollow = follows_anything,
     ) -> Replica:
         """Return a replica restored from `records` (`DurableLog.read_all`); `start` replays its committed entries.
 
@@ -212,6 +217,7 @@ class Replica:
             authorities=authorities,
             joining=joining,
             matters=matters,
+            may_follow=may_follow,
         )
         for data in records:
             replica._recovery.restore(decode_record(data))
@@ -309,6 +315,13 @@ class Replica:
     def pending(self) -> int:
         """Number of payloads that this node submitted and that are not committed yet."""
         return len(self._submissions)
+
+    def contents_under_way(self) -> Iterator[Content]:
+        """Yield this node's uncommitted submissions and, on a Raft leader, those that peers have forwarded."""
+        yield from self._submissions.all()
+        raft = self.log.raft
+        if raft is not None and raft.role == "leader":
+            yield from self._ordering.in_flight(raft)
 
     def status(self) -> ReplicaStatus:
         log, raft = self.log, self.log.raft

@@ -5,7 +5,7 @@ See `net.consensus.replica.core` for the invariants.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from random import Random
 
 from net.consensus.certificate import GENESIS_DIGEST, Verifier, unwrapped
@@ -22,6 +22,7 @@ from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.core import BftCore
 from net.consensus.simplex.fast_path import FastBftCore
 from net.consensus.simplex.route import VoteRoute
+from net.consensus.simplex.state import MayFollow, follows_anything
 from net.messages import ENDS_EPOCH, Certificate, Committed, Entry, EntryKind, Mode
 from net.storage.records import (
     CheckpointRecord,
@@ -69,6 +70,8 @@ class ReplicaLog:
         incarnation: bytes,
         authorities: Mapping[int, bytes],
         matters: Callable[[bytes], bool],
+        *,
+        may_follow: MayFollow = follows_anything,
     ) -> None:
         self.node = node
         self.incarnation = incarnation
@@ -79,6 +82,7 @@ class ReplicaLog:
         self._validate = validate
         self._critical = critical
         self._matters = matters
+        self._may_follow = may_follow
         self._first_authorities = dict(authorities)
         self.vouchers = dict(authorities)
         """Keys of the operators whose signed member lists are trusted. They may be newer than this node's log."""
@@ -187,6 +191,7 @@ class ReplicaLog:
                 # `matters` does not apply to witnesses: AUTO's log is blocked until one arrives, even for a stale
                 # payload.
                 *(() if witness else (self._matters,)),
+                may_follow=self._verdict_in_chain,
             )
             self.bft.set_broadcasting(self.route.broadcasts)
             if witness:
@@ -216,6 +221,12 @@ class ReplicaLog:
         if kind in ENDS_EPOCH:
             return self._epoch_after(kind, payload, self.running_epoch.base_index + 1, GENESIS_DIGEST) is not None
         return self._validate(kind, payload, self.running_epoch.membership, index)
+
+    def _verdict_in_chain(self, entry: Entry, ancestors: Iterator[Entry]) -> bool | None:
+        """Apply `MayFollow`, except where blocks are not the log's entries, or where a voter may not abstain."""
+        if self.mode is Mode.AUTO or self.running_epoch.fast_path:
+            return True
+        return self._may_follow(entry, ancestors)
 
     # -- deciding --------------------------------------------------------------------------------------------------
 

@@ -187,13 +187,18 @@ class ReplicaOrdering:
 
     def _not_in_flight(self, raft: RaftCore, contents: list[Content]) -> list[Content]:
         """Return the `contents` that are not already queued or in an uncommitted entry."""
+        flying = self.in_flight(raft)
+        return [each for each in contents if each not in flying]
+
+    def in_flight(self, raft: RaftCore) -> set[Content]:
+        """Return the contents that this Raft leader has queued, or holds in an uncommitted entry."""
         flying = set() if self._log.auto is None else self._log.auto.contents()
         for kind, payload in raft.undecided:
             if kind is EntryKind.WITNESSED:
                 with suppress(RecordError):
                     _, kind, payload = decode_witness(payload)
             flying.update(contents_of(kind, payload))
-        return [each for each in contents if each not in flying]
+        return flying
 
     def give_back(self) -> None:
         """Refuse all pending submissions, because this node has been removed and no peer accepts them."""

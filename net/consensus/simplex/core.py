@@ -67,7 +67,7 @@ from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.deciding import BftDeciding
 from net.consensus.simplex.proofs import Proofs
 from net.consensus.simplex.renewal import ViewRenewal
-from net.consensus.simplex.state import BftState
+from net.consensus.simplex.state import BftState, MayFollow, follows_anything
 from net.consensus.simplex.views import BftViews, for_fetch
 from net.consensus.simplex.votes import Slot
 from net.consensus.simplex.voting import BftVoting
@@ -108,12 +108,15 @@ class BftCore:
         validate: Callable[[EntryKind, bytes, int | None], bool | None],
         voting: bool = True,
         matters: Callable[[bytes], bool] = lambda payload: True,
+        *,
+        may_follow: MayFollow = follows_anything,
     ) -> None:
         """`voting` is False for a learner, and for a voter that lost its disk and has not been readmitted.
 
         `matters(payload)` returns whether the payload could still change the state, so that the leader must propose it.
         """
-        self.state = state = self.state_type(node, epoch, witness, verifier, settings, validate, voting)
+        state = self.state_type(node, epoch, witness, verifier, settings, validate, voting, may_follow=may_follow)
+        self.state = state
         self._settings = settings
         self._matters = matters
         # A submitter resends an uncommitted content once per progress timeout, so the delay must be shorter.
@@ -300,7 +303,7 @@ class BftCore:
             return []
         if self.state.has_abstained:
             self.state.has_abstained = False
-            self._voting.vote_where_possible(now)
+            self._voting.go_on(now)
         self._views.tick(now)
         self._renewal.check(now)
         if self._deciding.check_at is not None and now >= self._deciding.check_at:

@@ -6,7 +6,7 @@ All parts of the core share this state. Nothing here sends messages, signs or re
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from net.consensus.certificate import Verifier, entry_digest
@@ -35,6 +35,17 @@ SMALL_PAYLOAD_BYTES = 4_096
 """Blocks up to this size are exempt from `PROPOSED_BYTES_MAX`; only their number is limited."""
 _ORDERED = (EntryKind.DATA, EntryKind.BATCH, EntryKind.SWITCH, EntryKind.MEMBERSHIP)
 
+MayFollow = Callable[[Entry, Iterator[Entry]], bool | None]
+"""Checks a valid entry against its ancestors, which come newest first and end before the first one that is missing.
+
+Unless the result is True, a voter abstains and checks again at its next tick. A leader does the same after None, which
+means that it cannot tell yet, and drops the content after False. Neither the fast path nor AUTO mode uses this check.
+"""
+
+
+def follows_anything(entry: Entry, ancestors: Iterator[Entry]) -> bool:
+    return True
+
 
 class BftState:
     """A Byzantine replica's state above the last decided height: the blocks, the peers' votes and its own votes."""
@@ -51,6 +62,8 @@ class BftState:
         settings: ConsensusSettings,
         validate: Callable[[EntryKind, bytes, int | None], bool | None],
         voting: bool,
+        *,
+        may_follow: MayFollow = follows_anything,
     ) -> None:
         self.node = node
         self.nodes = epoch.membership.voters
@@ -87,12 +100,13 @@ class BftState:
         self.queue: deque[Content] = deque()
         """The contents that this node, as the leader, has yet to propose."""
         self.has_abstained = False
-        """Whether a vote is waiting for the application's verdict on its block."""
+        """Whether a vote or a proposal is waiting for the application's verdict on its block."""
         self.wanted: dict[Content, None] = {}
         """The contents that must be committed in time, or this node gives up the leader's view."""
         self._verifier = verifier
         self._settings = settings
         self._validate = validate
+        self._may_follow = may_follow
 
     @property
     def leader(self) -> int:
@@ -158,6 +172,26 @@ class BftState:
         if kind in (EntryKind.BATCH, EntryKind.MEMBERSHIP) and self.witness:
             return False
         return kind in _ORDERED and self._validate(kind, payload, None if self.witness else height)
+
+    def may_follow(self, entry: Entry, parent: bytes) -> bool | None:
+        """Return the application's verdict on `entry` as the child of the block `parent` (`MayFollow`)."""
+        return self._may_follow(entry, self.ancestors(entry.index - 1, parent))
+
+    def ancestors(self, height: int, digest: bytes) -> Iterator[Entry]:
+        """Yield the entry of block `digest` at `height`, and then its ancestors, as far as this node holds them."""
+        while height > self.committed_height:
+            block = self.blocks.get(digest)
+            if block is None or block.entry.index != height:
+                return
+            yield block.entry
+            digest = block.parent
+            height -= 1
+        if digest != self.committed_digest:
+            return
+        while height in self.recent:
+            proposal, _ = self.recent[height]
+            yield Entry(height, proposal.view, proposal.kind, proposal.payload)
+            height -= 1
 
     def start_parent(self) -> tuple[int, bytes] | None:
         """Return the height and digest that this view's first block must extend (R3), or None if not yet known."""

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import islice
 
 from net.consensus.certificate import Verifier, entry_digest, signed_bytes
+from net.consensus.effects import Refused
 from net.consensus.outbox import Outbox
 from net.consensus.payload_batch import BATCH_BYTES_MAX, PIPELINED_BATCH_BYTES, contents_of, pack
 from net.consensus.settings import ConsensusSettings
@@ -88,11 +90,33 @@ class BftVoting:
             parent = state.blocks.get(state.tip[1])
             if parent is not None and not state.witness and state.ends_epoch(parent.entry):
                 return
-            self._propose_block(*self._next_content(), now)
+            if not self._propose_next(*state.tip, now):
+                state.has_abstained = True
+                return
+
+    def _propose_next(self, height: int, parent: bytes, now: float) -> bool:
+        """Propose or drop the oldest queued contents. Return False if they must wait for the application's verdict."""
+        state = self._state
+        content = self._next_content()
+        verdict = state.may_follow(Entry(height + 1, state.view, *content), parent)
+        if verdict is False and content != state.queue[0]:
+            content = state.queue[0]  # Only the payload that is at fault may be dropped.
+            verdict = state.may_follow(Entry(height + 1, state.view, *content), parent)
+        if verdict is None:
+            return False
+        for _ in contents_of(*content):
+            state.queue.popleft()
+        if verdict:
+            self._propose_block(*content, now)
+            return True
+        # A content that was submitted again after a change of view has not failed if its first copy is under way.
+        uncommitted = islice(state.ancestors(height, parent), max(0, height - state.committed_height))
+        if not any(content in contents_of(each.kind, each.payload) for each in uncommitted):
+            self._out.add(Refused(*content))
+        return True
 
     def _next_content(self) -> Content:
-        """Remove the oldest payloads from the queue, and return them as the content of one block. When this log
-        certifies entries for AUTO mode, each block holds a single payload."""
+        """Return the oldest queued payloads as the content of one block; in AUTO mode, only a single payload."""
         state = self._state
         most = 1 if state.witness else self._settings.batch_payloads
         bytes_max = BATCH_BYTES_MAX
@@ -100,10 +124,7 @@ class BftVoting:
             most = _PIPELINED_PAYLOADS_MAX
             bytes_max = PIPELINED_BATCH_BYTES
         waiting = [state.queue[at] for at in range(min(most, len(state.queue)))]
-        content = pack(waiting, most, bytes_max)[0]
-        for _ in contents_of(*content):
-            state.queue.popleft()
-        return content
+        return pack(waiting, most, bytes_max)[0]
 
     def _propose_block(self, kind: EntryKind, payload: bytes, now: float) -> None:
         state = self._state
@@ -194,6 +215,9 @@ class BftVoting:
         if not is_valid:
             self._out.suspect(state.leader, f"proposed {block.entry.kind.name} content that this node refuses")
             self._views.nullify(now)
+            return
+        if not state.may_follow(block.entry, block.parent):
+            state.has_abstained = True
             return
         self._vote(slot, block, now)
 
