@@ -23,9 +23,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.gateway.sending.exit_offers import ExitOffers
+from core.gateway.sending.sent_steps import ALREADY_SENT, SentSteps
 from core.model.orders import TRANSFER, ExecutionReport, OrderRequest, TimeInForce, client_order_id
 from core.model.proposals import ProposalRow, Veto, tally, unpack_proposals
-from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
+from core.model.rules import RULES_OF_OWN_UNITS, RULES_OF_PLANS, UnknownRulesError, check_known
 from core.state.entries import DecisionBatch, ExitBatch, PayloadError, decode
 from core.state.handover import Handover
 from core.state.limits import Limits, MarkedArrays, assess_rows, is_reduction, marked, reduces_only
@@ -99,7 +100,11 @@ class OrderGuard:
         self.trading = TradingState.ACTIVE
         self.generation = 0
         """The number of the appointment under which this gateway is active; 0 before the first."""
+        self.appointment_index = 0
         self.decided = DecidedSteps()
+        self.sent = SentSteps()
+        self._withdrawable_steps: dict[int, int] = {}
+        """By instrument, the last step before this gateway's appointment, if its leader could still withdraw it."""
         self.exit_offers = ExitOffers()
         self._verified: dict[tuple[int, int], Committed] = {}
 
@@ -108,8 +113,12 @@ class OrderGuard:
         self.generation = handover.generation.number
         self._portfolio = handover.books()
         self._marks = np.array(handover.marks, np.int64)
+        self.appointment_index = handover.generation.index
+        may_withdraw = handover.mode != Mode.BFT and handover.rules >= RULES_OF_PLANS
+        self._withdrawable_steps = dict(enumerate(handover.decided_steps)) if may_withdraw else {}
         for instrument, step in enumerate(handover.decided_steps):
-            self.decided.take(instrument, (handover.generation.index, PAYLOADS_MAX), step)
+            final_step = step - 1 if may_withdraw else step
+            self.decided.take(instrument, (handover.generation.index, PAYLOADS_MAX), final_step)
 
     def set_members(
         self, membership: Membership, modes: Mapping[int, Mode], rules: Mapping[int, int] = MappingProxyType({})
@@ -249,7 +258,7 @@ class OrderGuard:
         return [wanted[position] for position in positions]
 
     def check(self, committed: Committed, requests: list[OrderRequest], part: int = 0) -> dict[str, str]:
-        """Check orders against the vetoes, the limits and the trading state.
+        """Check new orders against the vetoes, the limits, the trading state and the orders that were sent.
 
         Return {client order id: reason} for the orders that must not be sent. Raises GuardError if the state machine
         denied one of the orders, which no honest leader would request.
@@ -280,6 +289,15 @@ class OrderGuard:
             elif veto or limit:
                 source = "vetoed by the peers" if veto else "outside the gateway's limits"
                 denials[request.client_order_id] = f"{source}: {_veto_name(veto or limit)}"
+        return denials | self._duplicate_denials(committed, requests)
+
+    def _duplicate_denials(self, committed: Committed, requests: list[OrderRequest]) -> dict[str, str]:
+        """Return the denials of orders at whose step this gateway or its predecessor may have sent another."""
+        denials = self.sent.denials(requests)
+        if is_by_quorum(committed):  # Only a Raft leader is trusted to decide a step again because it was withdrawn.
+            for request in requests:
+                if request.step == self._withdrawable_steps.get(request.instrument):
+                    denials[request.client_order_id] = ALREADY_SENT
         return denials
 
     def _check_exits(self, committed: Committed, requests: list[OrderRequest], part: int) -> dict[str, str]:

@@ -219,7 +219,7 @@ class OrderDesk:
         self._gateway.refuse_in_flight(asked.in_flight)
         self._guard.verify(committed)
         batch = self._guard.decisions(committed, part)
-        refuse_other_generation(batch, self._guard.generation)
+        refuse_other_generation(batch, self._guard.generation, committed.entry.index > self._guard.appointment_index)
         requests = self._guard.requests_at(committed, asked.positions, part)
         if [request.client_order_id for request in requests] != names:
             raise GuardError("invalid order request: the client order ids are not those of the committed decisions")
@@ -278,9 +278,15 @@ class OrderDesk:
         authority = Authority(asked.epoch, asked.term, committed, payload, proven, decides_step)
         exits = self._guard.exits_among(sendable)
         sendable.sort(key=lambda request: request.client_order_id not in exits)
+
+        def on_journalled() -> None:
+            if not is_between_bars:
+                self._guard.sent.add(sendable)
+            self._advance_venue(batch.step)
+
         try:
             self._guard.reserve(sendable)
-            self._gateway.send(sendable, authority, asked.in_flight, lambda: self._advance_venue(batch.step))
+            self._gateway.send(sendable, authority, asked.in_flight, on_journalled)
         except Exception:
             self._guard.release(sendable)
             raise

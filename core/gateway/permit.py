@@ -14,7 +14,7 @@ from core.state.late_opinions import late_vetoes
 from net.consensus.certificate import Verifier
 
 
-def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
+def refuse_other_generation(batch: DecisionBatch, generation: int, is_after_appointment: bool) -> None:
     """Raise GuardError unless the decisions were made for this `generation`, the number of this gateway's appointment.
 
     This check alone keeps a gateway from sending an order again that an earlier gateway has sent.
@@ -24,6 +24,8 @@ def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
             f"only gateway generation {batch.generation} may send these orders, but this gateway is generation "
             f"{generation} (each activation of a gateway starts a new generation)"
         )
+    if not is_after_appointment:
+        raise GuardError(f"the swarm denied these orders: they precede the appointment of generation {generation}")
 
 
 def veto_denials(

@@ -118,7 +118,10 @@ class ActiveGateway:
                 guard.reported(report, 0 if order is None else order.request.step)
                 if order is not None:
                     self._parts.feed.restored(order)
+                    if order.state is not OrderState.DENIED:
+                        guard.sent.add([order.request])
             sequence = reports[-1].sequence
+        guard.sent.add(order.request for order in self.journal.open_orders())  # These may have no report yet.
         for instrument, index, step in self.gateway.decided_steps():
             # The journal does not record which payload of the entry held the decision. Record it after all of them, so
             # that no order of that entry counts as a duplicate.

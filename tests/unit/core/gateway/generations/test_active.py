@@ -22,14 +22,16 @@ from core.gateway.order_trace import OrderTrace
 from core.gateway.settings import GatewaySettings
 from core.model.messages import OrderKind, unpack
 from core.model.records import OrderState
-from core.model.toggles import Serialization
+from core.model.rules import RULES_OF_GENERATIONS
+from core.model.toggles import Consensus, Serialization
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import REPORT_DTYPE, ReportBatch, encode_reports
-from net.messages import CommittedEntries
+from core.state.signed_changes import TradingState
+from net.messages import Committed, CommittedEntries, Mode
 from net.wire.codec import encode
 from net.wire.kinds import CodecKind
 from tests.support.gateway.fake_connector import FakeConnector
-from tests.support.gateway.guard import byzantine, make_guard
+from tests.support.gateway.guard import at_step, byzantine, led, make_guard
 from tests.support.gateway.kill_switch import FakeWire
 from tests.support.state.generations import PRICE_TICKS, STANDBY_ID, Log, signer
 from tests.support.state.machine import SPEC, make_state
@@ -51,24 +53,37 @@ class Numbered(NoBalances):
 
 
 class Appointed:
-    """A newly appointed generation in `folder`."""
+    """A newly appointed generation in `folder`, or the only gateway under rules that have no generations."""
 
-    def __init__(self, log: Log, folder: Path) -> None:
+    def __init__(self, log: Log, folder: Path, mode: Mode = Mode.BFT) -> None:
         self.log, self.connector, self.wire = log, Numbered(), FakeWire()
         self.events: list[str] = []
-        handover, settings = log.appoint(), GatewaySettings(folder, synchronous="NORMAL")
+        settings = GatewaySettings(folder, synchronous="NORMAL")
+        self.guard = make_guard(mode)
         self.feed = feed = MonitorFeed(self.wire, SPEC)
         swarm = SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), self.wire, log.state, SimpleNamespace(operators={}))
-        parts = GatewayParts(settings, SPEC, swarm, make_guard(), feed, OrderTrace())
-        journal = open_journal(settings, handover, lambda severity, text: self.events.append(text))
+        parts = GatewayParts(settings, SPEC, swarm, self.guard, feed, OrderTrace())
+        if log.state.rules >= RULES_OF_GENERATIONS:
+            handover = log.appoint()
+            journal = open_journal(settings, handover, lambda severity, text: self.events.append(text))
+        else:
+            handover = None
+            journal = open_only_journal(settings)
         self.active = ActiveGateway(parts, self.connector, journal, handover, lambda state, reason: None)
         self.active.load_books()
 
     def execute(self, name: str) -> None:
         entry = self.log.state.open_decisions[name].committed.entry
-        proof = encode(CommittedEntries(1, 1, (byzantine(entry.payload, index=entry.index),)), CodecKind.CAPNP)
+        self.hand_over(byzantine(entry.payload, index=entry.index))
+
+    def hand_over(self, committed: Committed) -> OrderState | None:
+        """Request the entry's first order, and return its state; None if the request was refused."""
+        name = self.guard.requests_at(committed, [0])[0].client_order_id
+        proof = encode(CommittedEntries(1, 1, (committed,)), CodecKind.CAPNP)
         values = {"epoch": 1, "term": 4, "in_flight": 1, "part": 0, "positions": [0], "ids": [name], "proof": proof}
         self.active.desk.execute(0, values, 0)
+        order = self.active.gateway.order(name)
+        return None if order is None else order.state
 
     def hear(self, name: str, state: OrderState, trades: tuple[VenueTrade, ...]) -> None:
         lots = sum(trade.quantity_lots for trade in trades)
@@ -201,3 +216,81 @@ def test_under_older_rules_one_node_ahead_of_the_journal_is_refused_and_two_halt
     assert (check.refuses(0), check.refuses(1), check.must_halt(members)) == (False, True, False)
     check.hear(2, last_report=6, last_sequence=5)
     assert check.must_halt(members)
+
+
+def test_a_copy_that_comes_first_is_the_only_order_and_the_original_is_closed(tmp_path: Path) -> None:
+    async def work() -> None:
+        log = Log()
+        first = Appointed(log, tmp_path)
+        await first.active.gateway.start()
+        payload = log.decisions(0)
+        (original,) = log.apply(payload).accepted
+        log.apply(payload)
+        assert first.hand_over(byzantine(payload, index=3)) is OrderState.SUBMITTED
+        first.execute(original.client_order_id)
+        first.commit_reports()
+        assert not log.state.open_decisions
+        assert len(first.connector.placed) == 1
+        await first.active.gateway.stop()
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize(
+    ("appointed_under", "mode", "index", "expected"),
+    [
+        (Consensus.BFT, Mode.BFT, 3, None),
+        (Consensus.BFT, Mode.BFT, 5, None),
+        (Consensus.RAFT, Mode.BFT, 5, OrderState.DENIED),
+        (Consensus.RAFT, Mode.RAFT, 5, OrderState.SUBMITTED),
+    ],
+    ids=["before the appointment", "after it", "after a switch", "withdrawn"],
+)
+def test_only_a_raft_leader_may_have_a_step_of_the_previous_generation_decided_again(
+    tmp_path: Path, appointed_under: Consensus, mode: Mode, index: int, expected: OrderState | None
+) -> None:
+    async def work() -> None:
+        log = Log()
+        log.state.toggles = replace(log.state.toggles, consensus=appointed_under)
+        log.appoint()
+        again = log.decisions(0, generation=2)
+        log.apply(log.report(log.buy(0), OrderState.DENIED))
+        second = Appointed(log, tmp_path, mode=mode)
+        await second.active.gateway.start()
+        certify = byzantine if mode is Mode.BFT else led
+        assert second.hand_over(certify(again, index=index)) is expected
+        await second.active.gateway.stop()
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_without_generations_the_journal_tells_a_restarted_gateway_what_it_sent(
+    tmp_path: Path, has_ended: bool
+) -> None:
+    async def work() -> None:
+        for index, expected in ((6, OrderState.SUBMITTED), (5, OrderState.DENIED)):
+            gateway = Appointed(Log(rules=2), tmp_path)
+            await gateway.active.gateway.start()
+            assert gateway.hand_over(at_step(3, index)) is expected
+            for order in gateway.connector.placed if has_ended else ():
+                gateway.hear(order.client_order_id, OrderState.EXPIRED, ())
+            await gateway.active.gateway.stop()
+
+    asyncio.run(work())
+
+
+def test_in_raft_mode_a_step_gets_another_order_after_a_denial_but_not_after_one_was_sent(tmp_path: Path) -> None:
+    async def work() -> None:
+        log = Log()
+        gateway = Appointed(log, tmp_path, mode=Mode.RAFT)
+        await gateway.active.gateway.start()
+        payload = log.decisions(0)
+        gateway.guard.trading = TradingState.HALTED
+        assert gateway.hand_over(led(payload, index=2)) is OrderState.DENIED
+        gateway.guard.trading = TradingState.ACTIVE
+        assert gateway.hand_over(led(payload, index=3)) is OrderState.SUBMITTED
+        assert gateway.hand_over(led(payload, index=4)) is OrderState.DENIED
+        await gateway.active.gateway.stop()
+
+    asyncio.run(work())
