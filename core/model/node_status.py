@@ -292,6 +292,8 @@ class NodeStatus:
     """The indices of the instruments that `flatten` is closing. Release 0.4 does not report them."""
     verification: Verification | None = None
     """How the node checks the leader's orders; None from releases before 0.6."""
+    stray_fills: int | None = None
+    """Number of the session's fills that matched no open decision; None from releases before 0.6."""
 
     @property
     def duty(self) -> Duty | None:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from core.model.messages import Control
 from core.node.history import HISTORY_FOLDER, OrderHistoryWriter
+from core.node.stray_fills import StrayFills
 from core.state.machine import SwarmState
 from core.state.snapshot import adopt_proofs, proofs_of, restore_snapshot, take_snapshot
 from net.messages import Application, Channel
@@ -31,6 +32,7 @@ class NodeCheckpoint:
         self._durable = durable
         self.history = OrderHistoryWriter(file.with_name(HISTORY_FOLDER))
         """The permanent copy of the orders that a checkpoint drops from the log. Pass it every applied entry."""
+        self.strays = StrayFills(file.with_name("stray-fills"))
         self.entries_unproven = 0
         """Number of log entries with open orders whose commit certificate was lost in the last restore."""
 
@@ -42,6 +44,7 @@ class NodeCheckpoint:
                 f"checkpoint of entry {index} requested, but the state is at entry {self._state.applied_index}"
             )
         self.history.sync()
+        self.strays.save(durable=self._durable)
         replace_file(self._file, proofs_of(self._state), durable=self._durable)
         return take_snapshot(self._state)
 

@@ -96,6 +96,7 @@ class _LogApplier:
         order, index = self.state.switch_order, entry.entry.index
         applied = self.state.apply(entry, denied)
         self.checkpoints.history.applied(self.state, applied)
+        self.checkpoints.strays.add(index, len(applied.strays))
         for follower in self.followers:
             follower.on_entry(entry, applied, recovered)
         if applied.problem:
@@ -287,8 +288,9 @@ class ConsensusObserver:
         """Fail the waiters of a payload that the voters rejected, with the reason."""
         what = payload_kind(payload).name.lower()
         epoch = self._replica.epoch
-        reason = f"{what} refused by the voters of epoch {epoch}: outdated membership or invalid signature"
+        reason = f"{what} refused by the voters of epoch {epoch}: outdated plan or membership, or invalid signature"
         self._pending.refused(payload, reason)
+        self._leader.wake()
 
     def stop_leading(self) -> None:
         """Stop the leader's loop and fail its pending commits, which the next leader takes over."""

@@ -39,6 +39,7 @@ from core.node.operators import ControlClaims
 from core.node.plans.standing import Standing
 from core.node.prices import Prices
 from core.node.results import NodeResults
+from core.node.stray_fills import StrayFills
 from core.runtime.hosts.systemd import journal
 from core.runtime.kernel_compiling import KernelSwitch
 from core.runtime.masking import mask_text
@@ -198,6 +199,7 @@ class NodeReporter:
     resignation: ResignationPolicy | None = None
     backfill: HistoryBackfill | None = None
     standing: Standing | None = None
+    strays: StrayFills | None = None
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         spec, portfolio = self.state.spec, self.state.portfolio
@@ -220,7 +222,8 @@ class NodeReporter:
             trading=str(self.state.trading),
             trading_reason=self.state.trading_reason,
             limits=self.state.limits_in_money(),
-            fault=str(self.faults.fault),
+            fault=str(self.faults.fault.for_old_monitors),
+            exact_fault=str(self.faults.fault),
             in_control=self.claims.holder,
             results=None if self.results is None else self.results.row(),
             denials=tuple((Veto(veto).name.lower().replace("_", " "), n) for veto, n in self.denials.most_common()),
@@ -288,6 +291,7 @@ class NodeReporter:
             waiting_exits=self._waiting_exits(),
             closing=self.state.trading_change.closing if self.state.trading_change else (),
             verification=None if self.standing is None else self.standing.verification,
+            stray_fills=None if self.strays is None else self.strays.count,
         )
 
     def _strategies(self) -> tuple[StrategyStatus, ...]:
