@@ -21,6 +21,7 @@ from core.client.client import running_epoch
 from core.commands.hosts.admitting import admit
 from core.commands.swarm.members import begin_rules
 from core.model.rules import NEWEST_RULES
+from core.model.verification import Verification
 from core.node.optimistic.byzantine_round import RETRY_AFTER_S
 from core.report.node_book import replay_node
 from core.runtime.consoles import PlainConsole
@@ -215,6 +216,9 @@ async def upgrade_joined_hosts(
             def states() -> dict[str, str]:
                 return {gateway_name(each.id): each.state for each in client.snapshot().gateways}
 
+            def all_report(verification: Verification) -> bool:
+                return all(each.verification is verification for each in client.snapshot().nodes)
+
             # The active gateway is first, so that an old standby takes over, and is then replaced by a new one.
             first = await active_gateway()
             for name in sorted(hosts, key=lambda name: (name != first, name)):
@@ -230,10 +234,12 @@ async def upgrade_joined_hosts(
                 await orders_arrive(exchange, f"after {name} was upgraded")
 
             assert (await running_epoch(client)).rules == rules
+            assert all_report(Verification.OLD_RULES)
             await begin_rules(operator, PlainConsole(quiet=True))
             await orders_arrive(exchange, "under the new rules")
             upgraded = await running_epoch(client)
             assert upgraded.rules == NEWEST_RULES
+            await until(lambda: all_report(Verification.PLANS), PATIENCE_S, "nodes that verify each order")
             if awaits_single_round:
                 await single_round_is_logged(hosts["node-0"], folder / "log-copy")
 
@@ -256,7 +262,7 @@ def test_joined_hosts_of_release_0_3_are_upgraded_under_load(tmp_path: Path, rel
 
 @pytest.mark.timeout(900)
 def test_joined_hosts_of_the_last_release_are_upgraded_under_load(tmp_path: Path, last_release: Path) -> None:
-    asyncio.run(upgrade_joined_hosts(tmp_path, last_release, "optimised", rules=5))
+    asyncio.run(upgrade_joined_hosts(tmp_path, last_release, "optimised,m=bft", rules=5))
 
 
 @pytest.mark.timeout(900)
