@@ -54,7 +54,7 @@ class Topic(IntEnum):
     GATEWAY_LINK = 4
     """One byte: 1 while the node reaches the gateway."""
     FAILED_STRATEGIES = 5
-    """One byte: how many of the user's strategies did not load on the node, or have failed at every step."""
+    """One byte: how many of the user's strategies did not load on the node, or failed at their latest step."""
 
 
 class Liveness(NamedTuple):
@@ -203,7 +203,7 @@ class NodeGossip:
         self._gossip.publish(Topic.FAILED_STRATEGIES, bytes([min(count, 255)]))
 
     def failed_strategies(self, peer: int) -> int:
-        """Return how many strategies have never worked on `peer`; 0 if it does not report that, as in release 0.3."""
+        """Return how many strategies are failing on `peer`; 0 if it does not report that, as in release 0.3."""
         return int.from_bytes(self._gossip.value(peer, Topic.FAILED_STRATEGIES) or b"")
 
     def rules_known(self) -> dict[int, int]:

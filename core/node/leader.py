@@ -180,6 +180,11 @@ class LeaderLoop:
         return self._task is not None
 
     @property
+    def may_trade(self) -> bool:
+        """Whether this node would run cycles if it led, once the gateway has confirmed any condition."""
+        return self._reason_to_stop() is None and not (self.leads and self._resender.trouble)
+
+    @property
     def captions(self) -> tuple[str, ...]:
         """Conditions of the cycles that the settings do not show."""
         return self._slowdown.captions
@@ -195,6 +200,11 @@ class LeaderLoop:
             self._task.cancel()
             self._task = None
 
+    def restart(self, after_s: float) -> None:
+        """Cancel whatever the loop awaits, and begin again as a new leader would, unless `stop` comes first."""
+        self.stop()
+        self._task = essential(self._lead(after_s))
+
     def stand_down(self) -> None:
         """Fail the queued toggle changes, so that clients resend them to the new leader."""
         self._toggle_changes.fail_all()
@@ -204,8 +214,10 @@ class LeaderLoop:
 
     # The loop
 
-    async def _lead(self) -> None:
+    async def _lead(self, after_s: float = 0.0) -> None:
         """Call `run`, and again after each LeadershipLostError for as long as consensus names this node as leader."""
+        if after_s:
+            await asyncio.sleep(after_s)
         if self._orders.fills is not None:
             self._orders.fills.forget_failed_cycles()
         while True:
@@ -340,10 +352,10 @@ class LeaderLoop:
     async def _wait_for_step(self) -> int:
         """Do the work that is due until a cycle may start, and return that cycle's step."""
         try:
-            while self._coming is None or not self._coming.done():
+            while self._coming is None or not self._coming.done() or self._awaits_log():
                 if self._must_reconcile and self.venue is VenueState.CONNECTED:
                     await self._reconcile()
-                if self._coming is not None and self._is_interrupted():
+                if self._coming is not None and (self._is_interrupted() or self._awaits_log()):
                     self._forget_coming_step()
                 self._woken.clear()
                 if await self._toggle_changes.apply():
@@ -370,6 +382,8 @@ class LeaderLoop:
             return rest
         if self._must_reconcile:
             return Rest(Awaited.GATEWAY, f"{Duty.RECONCILING} orders")
+        if self._awaits_log():
+            return Rest(Awaited.LOG, f"{Duty.RECONCILING} orders")
         if self._coming is not None:
             return Rest(Awaited.BAR, f"{Duty.LEADING}, live")
         if self._slow_pace.must_wait():
@@ -378,14 +392,23 @@ class LeaderLoop:
             return Rest(Awaited.MONITOR, unattended.ACTIVITY)
         return None
 
-    def _reason_to_rest(self) -> Rest | None:
-        """Return why trading has stopped, whatever the schedule."""
+    def _awaits_log(self) -> bool:
+        return self._agreement.has_entries_under_way
+
+    def _reason_to_stop(self) -> Rest | None:
+        """Return a reason not to trade that the followers know too."""
         if 0 < self.cycles_max <= self._state.cycles_done:
             return Rest(Awaited.PERMISSION, done(self.cycles_max))
         if self._state.trading is TradingState.HALTED:
             return Rest(Awaited.PERMISSION, f"halted: {self._state.trading_reason}")
         if self.venue is not VenueState.CONNECTED:
             return Rest(Awaited.GATEWAY, f"{PAUSED}: {outage_cause(self.venue)}")
+        return None
+
+    def _reason_to_rest(self) -> Rest | None:
+        """Return why trading has stopped, whatever the schedule."""
+        if rest := self._reason_to_stop():
+            return rest
         if trouble := self._resender.trouble:
             return Rest(Awaited.GATEWAY, f"{PAUSED}: the gateway is not accepting orders: {trouble}")
         if self._condition is not None and not self._condition.is_confirmed:
@@ -405,7 +428,7 @@ class LeaderLoop:
         if self._condition is not None and self.venue is VenueState.CONNECTED:
             self._condition.request()
         await self._commit_reports(awaited)
-        if self._prices.is_live and awaited is not Awaited.GATEWAY:
+        if self._prices.is_live and awaited not in (Awaited.GATEWAY, Awaited.LOG):
             await self._send_exits()
         while self._has_time_for_checkpoint():
             await self._agreement.commit(filler_payload(self._state))
@@ -428,6 +451,8 @@ class LeaderLoop:
         match awaited:
             case Awaited.GATEWAY:
                 return CHECK_INTERVAL_S
+            case Awaited.LOG:
+                return REPORTS_INTERVAL_S
             case Awaited.MONITOR:
                 return unattended.CHECK_INTERVAL_S
             case Awaited.PACE:
@@ -565,3 +590,6 @@ class Leader(LeaderLoop):
 
     def _would_delay_reports(self) -> bool:
         return False  # The caller's cycle may have only the released methods.
+
+    def _awaits_log(self) -> bool:
+        return isinstance(self._agreement, Agreement) and super()._awaits_log()

@@ -267,6 +267,14 @@ class LivePrices(Prices):
             if not self._feed.problem and self._late.record_skipped(step):
                 self._event(Severity.WARNING, LATE_BARS_WARNING)
 
+    def due_step(self) -> int | None:
+        """Return the newest closed step, if this node has its bars and the log has not decided it."""
+        step = self._feed.newest_closed()
+        if step < 0 or self._state.is_decided(step):
+            return None
+        has_bars = self.has_bars(step) if self._has_states else self._feed.has(step)
+        return step if has_bars else None
+
     async def _without_own_bars(self, step: int) -> bool:
         """Request the bars of `step` from the peers, and adopt those on which f + 1 agree.
 
@@ -283,7 +291,13 @@ class LivePrices(Prices):
                 return True
             if self._is_outage(step) and self._own_causes(step) != self._agreed.causes:
                 return True
-            return await self._until_settled(step, closing_ms)
+            # A peer responds only once it has the bars, which the exchange may publish late.
+            pause_ms = min(self._market.step_ms // 4, LATE_MS_MAX)
+            while self._feed.now_ms() < closing_ms and not self._feed.is_far_ahead(step):
+                self._wire.broadcast(self._peers(), message)
+                if await self._until_settled(step, min(self._feed.now_ms() + pause_ms, closing_ms)):
+                    return True
+            return False
         finally:
             self._asked_about = -1
 

@@ -32,7 +32,7 @@ from core.node.gossip import NodeGossip
 from core.node.judge import Judge
 from core.node.leader import LeaderLoop
 from core.node.leadership.condition_check import ConditionCheck
-from core.node.leadership.resignation import ResignationPolicy, resignation_checks
+from core.node.leadership.resignation import ResignationPolicy, resign_overdue, resignation_checks
 from core.node.leadership.trading_parts import TradingParts, needs_lockstep
 from core.node.leadership.unattended import Slowdown
 from core.node.live_prices import LivePrices
@@ -74,6 +74,9 @@ from core.node.results import NodeResults
 from core.node.rounds.sampler import RoundSampler
 from core.node.rounds.sources import SampledAgreement
 from core.node.telemetry import NodeReporter, NodeTelemetry
+from core.node.watch.obstacles import ObstacleFinder
+from core.node.watch.step_watch import StepWatch
+from core.node.watch.steps import Workload
 from core.node.watch.watcher import LeaderWatch
 from core.runtime.endpoints import listen_address
 from core.runtime.hosts.health import HEALTH
@@ -352,6 +355,11 @@ class Node(FormerNodeMethods):
             self._replica,
             gateways=self._gateways,
             own_budget=self._single_round.veto_budget,
+            steps=StepWatch(self._parts, Workload(self._settings, self._trader)),
+            obstacles=ObstacleFinder(self._node, self._state, loop=self._leader, is_connected=self._endpoint.connected),
+            resign=lambda: resign_overdue(
+                self._resignation, self._parts, leader=self._leader, gossip=self._gossip, event=self._event
+            ),
             event=self._event,
         )
         self._observer = NodeObserver(
@@ -415,6 +423,7 @@ class Node(FormerNodeMethods):
             backfill=self._backfill,
             standing=self._plans.standing,
             denials=self._observer.denials,
+            strays=self._checkpoint.strays,
             results=self._results,
             prices=self._prices,
         )

@@ -224,6 +224,9 @@ class SimulatedNode:
 
     # Stand-ins for `Agreement`
 
+    has_entries_under_way = False
+    """The simulated leader never waits for them, so that the gateway also meets a former leader's late commits."""
+
     def leads(self) -> bool:
         return self._leader_id == self._node
 

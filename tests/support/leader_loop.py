@@ -27,7 +27,7 @@ def leader_loop(
         settings=settings,
         state=state,
         orders=orders or Mock(take_reports=lambda since: None),
-        agreement=agreement or Mock(place=lambda: (1, 1)),
+        agreement=agreement or Mock(place=lambda: (1, 1), has_entries_under_way=False),
         prices=prices or Prices(state),
         single_round=None,
     )

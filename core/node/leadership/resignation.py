@@ -1,12 +1,15 @@
 """Decides when a leader that cannot do its job hands over to another node. Times are monotonic seconds.
 
-A leader resigns in three cases:
+A leader resigns in four cases:
 
+- In Raft or auto mode, it has not decided a step in time (`core.node.watch`).
 - It cannot reach the gateway, and f + 1 other voters can. When the gateway is down for everybody, nobody resigns.
-- A strategy did not load or has failed at every step, and f + 1 other voters have fewer such strategies.
+- A strategy did not load or failed at its latest step, and f + 1 other voters have fewer such strategies.
 - Cycle after cycle, the other nodes veto all its orders for a reason that another leader may not share, such as its
   clock. Each node gets one turn. If all of them are vetoed, the last one stays, and the next round of turns begins
   only after `FIRST_ROUND_S`, then after twice that time, and so on.
+
+`core.node.plans.leading` also resigns, when the other nodes agree on another plan.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from core.node.agreement import Agreement
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
+from core.node.leader import LeaderLoop
 from core.node.leadership.trading_parts import TradingParts
 from core.state.entries import Applied, DecisionBatch, ExitBatch
 from core.state.machine import SwarmState
@@ -189,7 +193,7 @@ class ResignationPolicy(LogFollower):
     ) -> Resignation | None:
         """Return a resignation if one is due because other nodes run more of the user's strategies.
 
-        `faults` has the error of each strategy that has never worked here, and is empty unless this node leads.
+        `faults` has the error of each strategy that is failing here, and is empty unless this node leads.
         `failed` has the number of such strategies for each live peer that reaches the gateway.
         """
         able = [voter for voter in voters if failed.get(voter, len(faults)) < len(faults)]
@@ -202,12 +206,41 @@ class ResignationPolicy(LogFollower):
         untried = [voter for voter in able if voter not in self._tried]
         return self._resign(untried or able, f"its strategy fails, unlike on {len(able)} nodes: {faults[0]}", now_s)
 
+    def overdue(self, now_s: float, voters: Sequence[int], connected: Collection[int]) -> Resignation | None:
+        """Return the resignation for an overdue step, unless none of the `connected` peers could take over."""
+        able = [voter for voter in voters if voter != self._node and voter in connected]
+        if not able:
+            return None
+        # Each node prefers the next one, so that two sick nodes do not keep handing over to each other.
+        able.sort(key=lambda voter: (voter < self._node, voter))
+        return self._resign(able, "it has not decided a step in time; check this node and its host", now_s)
+
     def _resign(self, candidates: Sequence[int], reason: str, now_s: float) -> Resignation:
         """Choose a successor. A transfer of leadership can fail, so each attempt picks the next candidate."""
         successor = candidates[self._attempts % len(candidates)]
         self._attempts += 1
         self._again_s = now_s + PATIENCE_S
         return Resignation(successor, reason)
+
+
+class StrategyFailures:
+    """Derives from the strategies' counters which of them are failing now."""
+
+    def __init__(self) -> None:
+        self._before: dict[int, StrategyStatus] = {}
+        self._faults: dict[int, str] = {}
+
+    def update(self, strategies: Sequence[StrategyStatus]) -> list[str]:
+        """Return the error of each strategy that did not load, or whose latest calls all failed."""
+        for index, status in enumerate(strategies):
+            before = self._before.get(index)
+            if before is not None and before.steps == status.steps:
+                continue
+            earlier_successes = 0 if before is None else before.steps - before.silent
+            has_worked = status.steps - status.silent > earlier_successes
+            self._faults[index] = "" if has_worked else status.fault
+            self._before[index] = status
+        return [fault for fault in self._faults.values() if fault]
 
 
 def resignation_checks(
@@ -260,14 +293,33 @@ async def resign_without_strategy(
     strategies: Callable[[], Sequence[StrategyStatus]],
     event: Callable[[Severity, str], None],
 ) -> None:
-    """Gossip how many strategies have never worked here, and resign when `policy` requires. Runs on every node."""
+    """Gossip how many strategies are failing here, and resign when `policy` requires. Runs on every node.
+
+    Where the nodes compare their plans, this replaces the leader even before its failure would change an order.
+    """
+    failures = StrategyFailures()
     while True:
-        faults = [each.fault for each in strategies() if each.fault and each.silent == each.steps]
+        faults = failures.update(strategies())
         gossip.publish_failed_strategies(len(faults))
         own = faults if agreement.leads() else []
         failed = {peer: gossip.failed_strategies(peer) for peer in gossip.peers_with_gateway_link()} if own else {}
         _hand_over(policy.check_strategies(time.monotonic(), own, state.membership.voters, failed), agreement, event)
         await QUIET.sleep(CHECK_INTERVAL_S)
+
+
+def resign_overdue(
+    policy: ResignationPolicy,
+    parts: TradingParts,
+    *,
+    leader: LeaderLoop,
+    gossip: NodeGossip,
+    event: Callable[[Severity, str], None],
+) -> None:
+    """End the leader's cycle, so that it sends nothing more, and hand over if another node can lead."""
+    due = policy.overdue(time.monotonic(), parts.state.membership.voters, gossip.peers_with_gateway_link())
+    if due is not None:
+        leader.restart(after_s=PATIENCE_S)  # The transfer can fail.
+        _hand_over(due, parts.agreement, event)
 
 
 def _hand_over(due: Resignation | None, agreement: Agreement, event: Callable[[Severity, str], None]) -> None:

@@ -13,6 +13,8 @@ class Awaited(Enum):
     """The end of a halt, a higher limit of cycles, or the gateway's confirmation of a condition."""
     GATEWAY = auto()
     """A gateway and a venue that can take orders. The orders are then reconciled."""
+    LOG = auto()
+    """The entries that are already under way. A plan that ignored them could decide a step twice."""
     PACE = auto()
     MONITOR = auto()
     """A monitor, or the end of an unattended demonstration's pause."""

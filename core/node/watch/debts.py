@@ -23,6 +23,8 @@ CALM_CHECKS: Final = 3_600
 class Lapse(Enum):
     """The reasons to replace a leader. The values are shown to the user."""
 
+    STEPS = "it does not decide each step in time"
+    WASTE = "its orders run out of time, or are vetoed for the way in which it proposes them"
     ORDERS = "it does not give committed orders and their opinions to the gateway in time"
     REPORTS = "it does not commit the gateway's reports in time, so exposure stays reserved"
     EXITS = "it does not send an exit that is due"
@@ -30,7 +32,7 @@ class Lapse(Enum):
     VETOES = "it keeps reserving exposure for orders that the other nodes veto"
 
 
-class _Account:
+class Account:
     """The current leader's debts of one kind."""
 
     def __init__(self) -> None:
@@ -72,6 +74,9 @@ class _Account:
         if len(self._replaced) > faults:  # One of them was honest, so the grace is too short.
             self._stretch *= 2
             self._replaced.clear()
+        self.clear()
+
+    def clear(self) -> None:
         self.ages = {}
         self._lateness = 0.0
 
@@ -80,10 +85,10 @@ class LeaderDebts:
     """One follower's record of what the leader owes. Each `grace` is the number of checks that a debt may last."""
 
     def __init__(self) -> None:
-        self._orders = _Account()
-        self._reports = _Account()
-        self._exits = _Account()
-        self._appointment = _Account()
+        self._orders = Account()
+        self._reports = Account()
+        self._exits = Account()
+        self._appointment = Account()
         self._accounts = (self._orders, self._reports, self._exits, self._appointment)
         self._awaited_reports: list[int] = []
         """The gateway's last report number at each audit, while the log lacks that report."""

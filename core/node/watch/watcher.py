@@ -1,8 +1,10 @@
-"""Checks a Byzantine leader against the log and the gateway, and gives up its view if it withholds its work."""
+"""Checks the leader against the market, the log and the gateway, and ends its leadership if it withholds its work.
+
+In Byzantine mode the followers check everything. In Raft and auto mode only steps are owed, and the leader resigns.
+"""
 
 from __future__ import annotations
 
-import asyncio
 import math
 from collections.abc import Callable
 from itertools import islice, takewhile
@@ -16,10 +18,14 @@ from core.node.gateways.links import GatewayLinks
 from core.node.leadership.trading_parts import TradingParts
 from core.node.optimistic.veto_budget import VetoBudget
 from core.node.watch.debts import Lapse, LeaderDebts
+from core.node.watch.obstacles import ObstacleFinder, Obstacles
+from core.node.watch.step_watch import StepWatch
+from core.node.watch.waste import WastedOrders
 from core.runtime.endpoints import timer_scale
 from core.runtime.settings import Settings
+from core.state.deadlines import deadlines_of
 from core.state.entries import Applied
-from core.state.order_messages import AUDITED_MAX, Audit
+from core.state.order_messages import AUDITED_MAX, Audit, AuditResult
 from net.consensus.membership import byzantine_faults
 from net.consensus.replica.core import Replica
 from net.messages import Committed
@@ -47,7 +53,7 @@ def grace_checks(settings: Settings, toggles: Toggles, instruments: int) -> int:
 
 
 class LeaderWatch(LogFollower):
-    """Performs the I/O for `LeaderDebts` and `VetoBudget`. It sleeps outside Byzantine mode."""
+    """Performs the I/O for `LeaderDebts`, `StepWatch`, `WastedOrders` and `VetoBudget`."""
 
     def __init__(
         self,
@@ -56,6 +62,9 @@ class LeaderWatch(LogFollower):
         *,
         gateways: GatewayLinks,
         own_budget: VetoBudget,
+        steps: StepWatch,
+        obstacles: ObstacleFinder,
+        resign: Callable[[], None],
         event: Callable[[Severity, str], None],
     ) -> None:
         """`own_budget` is the budget that this node keeps to while it leads."""
@@ -66,10 +75,20 @@ class LeaderWatch(LogFollower):
         self._replica = replica
         self._gateways = gateways
         self._event = event
-        self._became_byzantine = asyncio.Event()
+        self._prices = parts.prices
+        self._orders = parts.orders
+        self._steps = steps
+        self._obstacles = obstacles
+        self._resign = resign
+        self._interval_s = CHECK_INTERVAL_S * timer_scale(parts.settings)
         self._leader: int | None = None
         """The watched leader. A renewal of the view keeps the leader, and so its record."""
+        self._first_view = (0, 0)
+        """The epoch and view in which that leader took office. Earlier entries are a predecessor's."""
+        self._was_byzantine = False
         self._debts = LeaderDebts()
+        deadlines = deadlines_of(parts.settings, len(parts.state.spec.instruments))
+        self._waste = WastedOrders(parts.state, deadlines.lifetime_ms)
         self._vetoes = VetoBudget()
         self._reported: set[Lapse] = set()
         self._ignores_vetoes = False
@@ -77,68 +96,108 @@ class LeaderWatch(LogFollower):
         self._checked_index = 0
         """The last applied entry at the previous check."""
         self._audits_to_skip = 0
+        self._expects_audit = False
+        self._busy_checks = 0
+        """The number of consecutive checks at which the gateway was silent, not ready or waiting for the venue."""
 
     @property
     def _is_byzantine(self) -> bool:
         return self._state.toggles.consensus is Consensus.BFT
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
-        if recovered or not self._is_byzantine:
+        if recovered:
             return
-        self._became_byzantine.set()
         self._follow_leader()
-        self._audits_to_skip = 0
         self._has_traded |= bool(applied.accepted)
+        self._steps.follow_log()
+        if not self._is_byzantine:
+            return
+        self._audits_to_skip = 0
+        if self._prices.is_live and (entry.epoch, entry.entry.term) >= self._first_view:
+            self._waste.applied(applied, self._prices.now_ms())
         cycles_done = self._state.cycles_done
         self._ignores_vetoes |= self._vetoes.applied(applied, cycles_done)
         self._own_budget.applied(applied, cycles_done)
 
     def on_restore(self) -> None:
-        self._became_byzantine.set()
+        self._steps.start_over()
         self._vetoes = VetoBudget()
         self._audits_to_skip = 0
 
     async def run(self) -> None:
-        interval_s = CHECK_INTERVAL_S * timer_scale(self._settings)
+        self._steps.start_over()
         while True:
-            if not self._is_byzantine:
-                self._became_byzantine.clear()
-                await self._became_byzantine.wait()
-            await QUIET.sleep(interval_s)
+            await QUIET.sleep(self._interval_s)
             self._follow_leader()
-            if self._leader is not None and not self._agreement.leads():
-                self._check()
+            obstacles = self._obstacles.check(self._leader, self._interval_s)
+            if self._leader is None:
+                continue
+            if not self._is_byzantine:
+                self._check_trusted_leader(obstacles)
+            elif not self._agreement.leads():
+                self._check(obstacles)
+            self._has_traded = False
+
+    @property
+    def _faults(self) -> int:
+        return byzantine_faults(len(self._state.membership.voters))
+
+    @property
+    def _grace(self) -> int:
+        return grace_checks(self._settings, self._state.toggles, len(self._state.spec.instruments))
 
     def _follow_leader(self) -> None:
-        leader = self._replica.leader if self._is_byzantine else None
-        if leader == self._leader:
+        leader = self._replica.leader
+        if leader == self._leader and self._is_byzantine == self._was_byzantine:
             return
         if self._leader is not None:
-            self._debts.replaced(self._leader, byzantine_faults(len(self._state.membership.voters)))
+            for record in (self._debts, self._steps.debt, self._waste):
+                record.replaced(self._leader, self._faults)
         self._leader = leader
+        self._first_view = self._agreement.place()
+        self._was_byzantine = self._is_byzantine
         self._vetoes = VetoBudget()
         self._ignores_vetoes = False
         self._reported.clear()
 
-    def _check(self) -> None:
-        state = self._state
-        grace = grace_checks(self._settings, state.toggles, len(state.spec.instruments))
+    def _check_trusted_leader(self, obstacles: Obstacles) -> None:
+        """Resign if this node leads and is overdue. Followers count too, to learn when the grace is too short."""
+        leads = self._agreement.leads()
+        has_open_orders = bool(self._orders.open_orders if leads else self._state.open_decisions)
+        is_overdue = self._steps.check(self._grace, obstacles, awaits_venue=has_open_orders and not self._has_traded)
+        if is_overdue and leads:
+            self._steps.debt.cancel()  # If this node stays leader, its next attempt gets the whole grace.
+            self._resign()
+
+    def _check(self, obstacles: Obstacles) -> None:
+        grace = self._grace
+        result = self._gateways.take_audit()
+        is_busy = self._expects_audit if result is None else bool(result.working) or not result.is_ready
+        self._busy_checks = self._busy_checks + 1 if is_busy else 0
         lapse = self._debts.begin_check(
             has_traded=self._has_traded, awaits_appointment=self._gateways.awaits_appointment(), grace=GRACE_CHECKS
         )
-        lapse = self._audit(grace) or lapse
+        lapse = self._audit(result, grace) or lapse
+        if self._steps.check(grace, obstacles, awaits_venue=is_busy and not self._has_traded):
+            lapse = lapse or Lapse.STEPS
+        if self._waste.check(self._prices.now_ms(), self._lost_s(obstacles)):
+            lapse = lapse or Lapse.WASTE
         if self._ignores_vetoes:
             lapse = Lapse.VETOES
         self._ignores_vetoes = False
-        self._has_traded = False
-        self._checked_index = state.applied_index
+        self._checked_index = self._state.applied_index
         if lapse is not None:
             self._give_up_view(lapse)
 
-    def _audit(self, grace: int) -> Lapse | None:
+    def _lost_s(self, obstacles: Obstacles) -> float:
+        """Return the time that any leader would have lost since the previous check."""
+        is_venue_slow = self._busy_checks > 1  # One audit can meet an order at a fast venue too.
+        return self._interval_s if obstacles.is_interrupted or is_venue_slow else obstacles.stalled_s
+
+    def _audit(self, result: AuditResult | None, grace: int) -> Lapse | None:
         """Count the response to the previous check's audit, and request the next one if anything is outstanding."""
         state = self._state
-        result = self._gateways.take_audit()
+        self._expects_audit = False
         in_doubt = state.generations.in_doubt
         blocked = set(in_doubt.values())
         exits = [each.instrument for each in state.due_exits() if each.instrument not in blocked]
@@ -149,7 +208,7 @@ class LeaderWatch(LogFollower):
         lapse = None
         if result is not None:
             lapse = self._debts.audited(result, last_report=state.last_report, exits=exits, grace=grace)
-            if self._debts.is_clear and state.applied_index == self._checked_index:
+            if self._debts.is_clear and state.applied_index == self._checked_index and not self._busy_checks:
                 self._audits_to_skip = SKIPPED_AUDITS
         if not names and not exits:
             self._debts.settled()
@@ -158,6 +217,7 @@ class LeaderWatch(LogFollower):
         else:
             sendable = (name for name in names if name not in in_doubt)
             self._gateways.request_audit(Audit(list(islice(sendable, AUDITED_MAX))))
+            self._expects_audit = True
         return lapse
 
     def _give_up_view(self, lapse: Lapse) -> None:

@@ -49,10 +49,35 @@ def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) 
 
     settings, orders = Settings(checkpoint_interval_entries=64), Mock(take_reports=lambda since: None)
     prices = Mock(next_step=AsyncMock(return_value=7))
-    leader = leader_loop(settings, log.state, orders=orders, agreement=Mock(commit=commit), prices=prices)
+    agreement = Mock(commit=commit, has_entries_under_way=False)
+    leader = leader_loop(settings, log.state, orders=orders, agreement=agreement, prices=prices)
     leader.venue = VenueState.CONNECTED
     assert asyncio.run(leader._wait_for_step()) == 7
     assert log.state.applied_index == reached
+
+
+@pytest.mark.parametrize("is_live", [False, True])
+def test_the_step_is_chosen_after_the_entries_under_way(is_live: bool) -> None:
+    """On the live market, the view is renewed just as the bar arrives."""
+    agreement = Mock(has_entries_under_way=not is_live)
+    undecided = [7, 8]
+
+    async def next_step() -> int:
+        agreement.has_entries_under_way = 7 in undecided
+        return undecided[0]
+
+    async def main() -> None:
+        prices = Mock(is_live=is_live, next_step=next_step)
+        leader = leader_loop(Settings(), Log().state, agreement=agreement, prices=prices)
+        leader.venue = VenueState.CONNECTED
+        waiting = asyncio.create_task(leader._wait_for_step())
+        await asyncio.sleep(2.5)
+        undecided.remove(7)
+        agreement.has_entries_under_way = False
+        leader.wake()
+        assert await asyncio.wait_for(waiting, 0.01) == 8
+
+    run_virtually(main())
 
 
 @pytest.mark.parametrize("venue", [VenueState.CONNECTED, VenueState.DOWN])

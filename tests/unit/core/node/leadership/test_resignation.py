@@ -11,7 +11,7 @@ import pytest
 
 from core.model.node_status import StrategyStatus
 from core.model.proposals import Side, Veto
-from core.node.leadership.resignation import FIRST_ROUND_S, ResignationPolicy, resign_without_strategy
+from core.node.leadership.resignation import FIRST_ROUND_S, ResignationPolicy, StrategyFailures, resign_without_strategy
 from core.state.entries import Applied, DecisionBatch, sum_of
 from core.state.signed_changes import TradingState
 from net.messages import Mode
@@ -100,7 +100,7 @@ def test_a_leader_resigns_if_f_plus_one_voters_run_more_strategies(failed: tuple
     ("steps", "silent", "fault", "failed"),
     [(0, 0, "no module", 1), (9, 9, "no file", 1), (9, 8, "slow", 0), (0, 0, "", 0)],
 )
-def test_a_node_gossips_and_resigns_only_for_a_strategy_that_never_worked(
+def test_a_node_gossips_and_resigns_for_a_strategy_that_has_not_worked(
     monkeypatch: pytest.MonkeyPatch, steps: int, silent: int, fault: str, failed: int
 ) -> None:
     monkeypatch.setattr("core.node.leadership.resignation.PATIENCE_S", 0.0)
@@ -118,6 +118,19 @@ def test_a_node_gossips_and_resigns_only_for_a_strategy_that_never_worked(
     asyncio.run(check_once())
     gossip.publish_failed_strategies.assert_called_once_with(failed)
     assert agreement.shell.resign.call_args_list == [call(2)] * failed
+
+
+def test_a_strategy_is_failing_from_a_failed_call_until_a_successful_one() -> None:
+    failures = StrategyFailures()
+    counters = [(5, 0), (6, 1), (6, 1), (7, 1), (7, 1)]
+    found = [failures.update([StrategyStatus("Own", "", steps, silent, "no file", 0)]) for steps, silent in counters]
+    assert found == [[], ["no file"], ["no file"], [], []]
+
+
+def test_an_overdue_leader_tries_the_following_nodes_in_turn() -> None:
+    policy = ResignationPolicy(1)
+    assert policy.overdue(0.0, VOTERS, connected=()) is None
+    assert [policy.overdue(0.0, VOTERS, connected={0, 3}).successor for _ in range(2)] == [3, 0]
 
 
 def test_denied_cycles_are_reported_until_an_order_is_accepted() -> None:

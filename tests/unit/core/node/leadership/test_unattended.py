@@ -34,7 +34,7 @@ class Demonstration:
             settings=Settings(),
             state=self.state,
             orders=Mock(take_reports=lambda since: None),
-            agreement=Mock(),
+            agreement=Mock(has_entries_under_way=False),
             prices=Prices(self.state),
             single_round=None,
         )
