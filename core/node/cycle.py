@@ -160,6 +160,8 @@ class CycleRunner:
         The strategy sees the fills of all earlier steps, and all orders of this step are sent together.
         """
         start = self._begin(step, toggles)
+        if self._plans is not None:
+            self._plans.announce_matching(step, self._analysis_s.get(toggles.dtw_kernel, math.inf))
         await self._analyse_market(step, toggles)  # needs no fills, so it runs before the wait
         await self._wait_for_fills(step, settlement)
         if self._plans is not None:

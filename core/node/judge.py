@@ -52,9 +52,9 @@ class Judge:
         elif message.kind in _REQUESTS and plans.is_on:
             index, request = unwrapped(message) if message.kind == OpinionKind.REQUEST_AFTER else (0, message)
             self._deliver_request(plans, sender, index, request, claim=None)
-        elif message.kind == OpinionKind.PLANNING:
+        elif message.kind in (OpinionKind.PLANNING, OpinionKind.MATCHING):
             if plans.follows(sender) and not self.prices.is_live:
-                self.spawn(self._prepare(plans, message.step, index=message.request_id))
+                self.spawn(self._prepare(plans, message))
         elif message.kind == OpinionKind.POLL:
             self.spawn(plans.polling.respond(sender, message))
         elif message.kind == OpinionKind.STANCE:
@@ -75,11 +75,17 @@ class Judge:
         plan = None if claim is None else plans.plan_behind(sender, request.step, claim)
         self.spawn(self._compare_first(plans, sender, request, index=index, claim=claim, plan=plan))
 
-    async def _prepare(self, plans: PlanCheck, step: int, index: int) -> None:
-        if await self.progress.reached(index, ASK_AGAIN_S) and not self.prices.is_too_far(step):
-            start_ns = time.perf_counter_ns()
+    async def _prepare(self, plans: PlanCheck, announcement: Application) -> None:
+        step = announcement.step
+        index = announcement.request_id
+        if not (await self.progress.reached(index, ASK_AGAIN_S) and plans.is_next(step)):
+            return
+        start_ns = time.perf_counter_ns()
+        if announcement.kind == OpinionKind.MATCHING:
+            await self.trader.match_ahead(step)
+        else:
             await plans.prepare(step, index)
-            self.trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
+        self.trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
 
     async def _compare_first(
         self,

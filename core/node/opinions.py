@@ -70,6 +70,8 @@ class OpinionKind(IntEnum):
     STANCE = 14
     PLANNING = 15
     """The leader is starting a slow strategy on a recording, from the log entry in `request_id`."""
+    MATCHING = 16
+    """Like PLANNING, but for slow pattern matching, which does not wait for the previous step's fills."""
 
 
 class OtherBarsError(RuntimeError):

@@ -184,7 +184,8 @@ class Market:
         self.time: np.datetime64 = np.datetime64(time_ns, "ns")
         """Time at which the current step ended, in UTC."""
         self.patterns: Forecast = Forecast._make(map(_locked, patterns)) if patterns else _no_forecast(n)
-        """Forecast from pattern matching. All 0 unless `needs` contains `"patterns"` and this node is the leader."""
+        """Forecast from pattern matching. All 0 unless `needs` contains `"patterns"`, and on followers that
+        check only limits."""
         self.news: NDArray[np.float64] = _zeros(n) if news is None else _locked(news)
         """News sentiment, float64[n] from -1 to +1. All 0 unless `needs` contains `"news"` and this node leads."""
         self.states: tuple[str, ...] = tuple(states) or ("trading",) * n

@@ -142,6 +142,8 @@ class Trader:
             event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
         self._prices: StepPrices | None = None
         self._forecast: PatternForecast | None = None
+        self._matched: tuple[StepPrices, DtwKernel] | None = None
+        """What a follower made `_forecast` from."""
         self._scores: NDArray[np.float64] = np.zeros(len(symbols))
         self._trajectories: Trajectories | None = None
         self._combined: Combined | None = None
@@ -185,6 +187,11 @@ class Trader:
         """PLANS if the nodes compare their plans in this session; otherwise the reason why they cannot."""
         found = self._ensemble.verification
         return Verification.OLD_RULES if found is Verification.PLANS and self._state.rules < RULES_OF_PLANS else found
+
+    @property
+    def matched_patterns(self) -> int:
+        """The number of patterns that each instrument is matched against at a step."""
+        return self._matcher.pattern_count if self._ensemble.needs("patterns") else 0
 
     @property
     def is_loaded(self) -> bool:
@@ -348,6 +355,7 @@ class Trader:
         if not self._ensemble.needs("patterns"):
             return
         start_ns = perf_counter_ns()
+        self._matched = None
         closes = self._feed.windows(self._settings.window_steps)
         self._forecast = await self._matcher.forecast(closes, kernel, tracer)
         tracer.timed("pattern_matching_dtw", start_ns)
@@ -575,6 +583,20 @@ class Trader:
 
     # What a follower does.
 
+    async def match_ahead(self, step: int) -> None:
+        """Match the patterns that `compute` will need at `step`, while the leader does."""
+        async with self._asking:
+            if self._reach(step) == step:
+                await self._match_once(self._state.toggles.dtw_kernel)
+
+    async def _match_once(self, kernel: DtwKernel) -> None:
+        """Match the patterns with the leader's kernel. Another one may round differently, and choose others."""
+        prices = self._prepare()
+        is_matched = self._matched is not None and self._matched[0] is prices and self._matched[1] is kernel
+        if self.matched_patterns and not is_matched:
+            await self.match_patterns(kernel, CycleTracer())
+            self._matched = (prices, kernel)
+
     async def compute(
         self, step: int, basis: Basis, *, states: Sequence[str] | None, missed: Mapping[int, list[int]]
     ) -> Computation | None:
@@ -585,12 +607,9 @@ class Trader:
         async with self._asking:
             if self._reach(step) != step:
                 return None
-            is_matched = self._computed is not None and self._computed.inputs.prices is self._prepare()
-            if not is_matched and self._ensemble.needs("patterns"):
-                # All kernels find the same neighbours, and the toggle is there to measure the leader's.
-                await self.match_patterns(DtwKernel.AUTO, CycleTracer())
-                if self.step != step:
-                    return None
+            await self._match_once(basis.toggles.dtw_kernel)
+            if self.step != step:
+                return None
             self._inputs = StepInputs(
                 basis=basis,
                 books=basis.books(step, self.marks.tolist(), missed),

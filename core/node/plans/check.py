@@ -14,7 +14,7 @@ from core.market.spec import MarketSpec
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow
 from core.model.records import Severity
 from core.model.toggles import Consensus
-from core.model.verification import Verification
+from core.model.verification import Verification, refusal_prefix
 from core.node.faults import Wire
 from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import bars_in, bars_of
@@ -66,6 +66,10 @@ class PlanCheck:
 
     def follows(self, node: int) -> bool:
         return self._agreement.leader == node
+
+    def is_next(self, step: int) -> bool:
+        """Return whether `step` is the first undecided step of a recording."""
+        return step == self._state.cycles_done
 
     async def prepare(self, step: int, index: int) -> None:
         """Compute a step from log entry `index` while the leader does. This node must have the step's bars."""
@@ -145,7 +149,7 @@ class PlanCheck:
         if self._agreement.leader == leader and self._opposed_place != self._agreement.place():
             self._opposed_place = self._agreement.place()
             difference = describe_difference(plan.proposals, own.proposals, self._state.spec)
-            self._event(Severity.WARNING, f"step {plan.step}: refusing the plan of node {leader}: {difference}")
+            self._event(Severity.WARNING, refusal_prefix(plan.step, leader) + difference)
             if self._state.toggles.consensus is Consensus.BFT:
                 self._agreement.shell.give_up_view()
         return Refusal(Objection.OTHER_PLAN)

@@ -26,6 +26,7 @@ from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import history_checksum
 from core.node.plans.standing import Standing
 from core.state.entries import DecisionBatch, Withdrawal, encode_withdrawal
+from core.strategy.guarded import QUICK_S
 from core.strategy.trader import Trader
 from net.messages import Application, Channel
 
@@ -69,13 +70,20 @@ class LeaderPlans:
 
     def announce(self, step: int) -> None:
         """Let the followers compute a recording's step while this node does. A quick step is not worth the message."""
-        if not self._trader.takes_time:
-            return
+        if self._trader.takes_time:
+            self._announce(OpinionKind.PLANNING, step)
+
+    def announce_matching(self, step: int, expected_s: float) -> None:
+        """Let the followers match a recording's patterns while this node does, if they need them and it takes long."""
+        if self.is_on and self._trader.matched_patterns and expected_s > QUICK_S:
+            self._announce(OpinionKind.MATCHING, step)
+
+    def _announce(self, kind: OpinionKind, step: int) -> None:
         if self._parts.single_round is not None:
             self._parts.single_round.pause()  # The followers need the commit index now.
         peers = [peer for peer in self._state.membership.voters if peer != self._node]
         index = self._state.applied_index
-        self._wire.broadcast(peers, Application(Channel.OPINION, OpinionKind.PLANNING, index, step, 0, b"", b""))
+        self._wire.broadcast(peers, Application(Channel.OPINION, kind, index, step, 0, b"", b""))
         self._wire.flush()
 
     def may_hold_entries(self, step: int) -> bool:

@@ -18,7 +18,8 @@ RELATIVE_TOLERANCE: Final = 1e-5
 """About a hundred times the precision of float32, in which most models compute."""
 SIGNAL_TOLERANCE: Final = 1e-6
 """An absolute tolerance for signals and sizes. A small one is often the difference of two large numbers."""
-_FRACTIONS: Final = ("votes", "sizes")
+WEIGHT_TOLERANCE: Final = 0.25e-6
+"""The absolute tolerance for `Weights`. If a larger difference were logged, it would start another rebalance."""
 _EXITS: Final = ("stop_loss", "take_profit", "trailing_stop")
 
 
@@ -27,6 +28,15 @@ def _arrays(said: Said) -> dict[str, NDArray[np.float64]]:
     if said.options is not None:
         named |= {name: getattr(said.options, name) for name in _EXITS}
     return {name: values for name, values in named.items() if values is not None}
+
+
+def _tolerances(name: str, said: Said) -> tuple[float, float]:
+    """Return the relative and the absolute tolerance for one of the `_arrays`."""
+    if name not in ("votes", "sizes"):
+        return RELATIVE_TOLERANCE, 0.0
+    if said.options is None or said.options.rebalancing is None:
+        return RELATIVE_TOLERANCE, SIGNAL_TOLERANCE
+    return 0.0, WEIGHT_TOLERANCE if name == "sizes" else 0.0
 
 
 def numbers_of(said: Said) -> bytes:
@@ -42,8 +52,8 @@ def with_numbers(own: Said, numbers: bytes) -> Said | None:
     adopted = {}
     for (name, values), row in zip(arrays.items(), table, strict=True):
         other = row.reshape(values.shape)
-        absolute = SIGNAL_TOLERANCE if name in _FRACTIONS else 0.0
-        if not np.allclose(other, values, rtol=RELATIVE_TOLERANCE, atol=absolute, equal_nan=True):
+        relative, absolute = _tolerances(name, own)
+        if not np.allclose(other, values, rtol=relative, atol=absolute, equal_nan=True):
             return None
         if not np.array_equal(np.sign(other), np.sign(values), equal_nan=True):
             return None

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.instrument_state import Cause
+from core.model.orders.weights import REBALANCE_REASONS
 from core.model.proposals import STOP_REASONS
 from core.node.orders.backlog import hold_entries
 from core.node.plans.bases import RecentBases
@@ -138,8 +139,9 @@ class OwnPlans:
 
 
 def _only_resizes(own: Plan, rounded: Plan) -> bool:
-    """Return whether another node's last digits neither add an order, nor add or remove a stop."""
+    """Return whether another node's last digits neither add an order or a rebalance, nor add or remove a stop."""
     adds_order = any(side not in (0, own_side) for own_side, side in zip(own.sides, rounded.sides, strict=True))
     reasons = zip(own.reasons, rounded.reasons, strict=True)
     changes_stop = any((own_reason in STOP_REASONS) != (reason in STOP_REASONS) for own_reason, reason in reasons)
-    return not (adds_order or changes_stop)
+    adds_rebalance = REBALANCE_REASONS.isdisjoint(own.reasons) and not REBALANCE_REASONS.isdisjoint(rounded.reasons)
+    return not (adds_order or adds_rebalance or changes_stop)

@@ -24,7 +24,10 @@ class Standing:
         self._latest[difference] = (step, time.monotonic())
 
     @property
-    def verification(self) -> Verification:
+    def verification(self) -> Verification | None:
+        """How this node checks the leader's orders; None while its strategy, which decides that, is not loaded."""
+        if not self._trader.is_loaded:
+            return None
         for difference in (Verification.DIVERGENT, Verification.OUTVOTED):
             if difference in self._latest:
                 step, noted_s = self._latest[difference]

@@ -61,6 +61,10 @@ class PatternMatcher:
         self.on_gpu = gpu and self._try_gpu()
         """Whether the batch kernel runs on a CUDA device."""
 
+    @property
+    def pattern_count(self) -> int:
+        return len(self._patterns)
+
     def _try_gpu(self) -> bool:
         """Return whether there is a CUDA device. Compile the kernel for it now, so that no cycle waits for that."""
         from kernels.gpu import available, library_distances_gpu

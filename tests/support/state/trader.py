@@ -5,10 +5,13 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+import numpy as np
+
 from core.market.load import load_market
 from core.model.rules import NEWEST_RULES
 from core.model.toggles import BASELINE
 from core.runtime.settings import Settings
+from core.state.generations import Generations
 from core.state.limits import limits_for_equity
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
@@ -34,6 +37,10 @@ def state_of(instruments: int) -> Any:
         trading_change=None,
         tracks=PositionTracks(instruments),
         open_decisions={},
+        spec=DATA.spec,
+        applied_index=0,
+        decided_step=np.full(instruments, -1),
+        generations=Generations({}),
         venue_rules=VenueRules(DATA.spec),
     )
 

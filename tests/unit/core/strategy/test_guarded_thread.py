@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,15 @@ def test_compiling_does_not_count_towards_the_time_limit(tmp_path: Path) -> None
     body = "def signals(self, market):\n    return [rising(market.closes)] * 3\n"
     strategy, signals = run_strategy(write_strategy(tmp_path, body, COMPILED + HEAD), limit_s=1.0)
     assert (signals, strategy.status.fault) == ([[1.0] * 3], "")
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize(("call_s", "is_stopped"), [(2, False), (5, True)])
+def test_waiting_for_a_cpu_does_not_count_up_to_a_bound(call_s, is_stopped, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("core.strategy.guarded.run_queue_s", lambda thread: 0.9 * time.monotonic())
+    body = f"def signals(self, market):\n    time.sleep({call_s})\n    return [1.0] * 3\n"
+    strategy, _ = run_strategy(write_strategy(tmp_path, body, "import time\n" + HEAD), limit_s=1.0)
+    assert ("took more than 1 s" in strategy.status.fault) is is_stopped
 
 
 def test_an_import_at_a_later_step_is_not_interrupted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

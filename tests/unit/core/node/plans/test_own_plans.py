@@ -1,0 +1,107 @@
+"""A follower accepts the plan of a leader with the same strategy, and no other."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
+from core.node.plans.bases import RecentBases
+from core.node.plans.messages import StepPlan
+from core.node.plans.numbers import numbers_of
+from core.node.plans.own_plans import OwnPlans
+from core.node.prices import RecordedPrices
+from core.state.signed_changes import TradingState
+from tests.support.state.desk import Desk
+
+HOLD = "Targets(ones, sizes={}, rebalance=False, stop_loss={})"
+
+
+class Pair:
+    """A leader and a follower that have applied the same decisions, except those of the last close."""
+
+    def __init__(self, folder, leaders: str, followers: str, closes) -> None:
+        desks = []
+        for name, answer in (("leader", leaders), ("follower", followers)):
+            (folder / name).mkdir()
+            desks.append(Desk(folder / name, answer, closes))
+        self.leader, self.follower = desks
+        self.step = len(closes) - 1
+        for step in range(self.step):
+            rows = self.follower.propose(step)
+            for desk in desks:
+                desk.decide(rows)
+                desk.fill()
+        state = self.follower.state
+        self._prices = RecordedPrices(state, self.follower.trader, has_strategy=True)
+        bases = RecentBases(state, self._prices, is_needed=lambda: True)
+        self._plans = OwnPlans(state, self.follower.trader, self._prices, bases)
+
+    def plan(self) -> StepPlan:
+        return StepPlan(
+            step=self.step,
+            index=self.leader.state.applied_index,
+            rows=self.leader.propose(self.step).tobytes(),
+            bars=self._prices.all_bars(self.step).tobytes(),
+            missed=(),
+            numbers=numbers_of(self.leader.trader.computation.said),
+            history_checksum=0,
+        )
+
+    def accepts(self, plan: StepPlan) -> bool:
+        comparison = asyncio.run(self._plans.compare(plan))
+        return comparison is not None and comparison.is_same
+
+
+def test_every_field_is_compared_with_one_call_of_the_strategy(tmp_path):
+    pair = Pair(tmp_path, "ones", "ones", [[100, 50]])
+    plan = pair.plan()
+    changes = [{"step": 1}, {"index": 1}, {"missed": (9, 9, 9, 9)}, {"holds_entries": True}]
+    for field, table, dtype in (("rows", plan.proposals, PROPOSAL_DTYPE), ("bars", plan.bar_rows, BAR_DTYPE)):
+        for name in dtype.names:
+            changed = table.copy()
+            changed[name][0] += 1
+            changes.append({field: changed.tobytes()})
+    assert [each for each in changes if pair.accepts(replace(plan, **each))] == []
+    assert pair.accepts(plan)
+    assert pair.follower.trader.strategies[0].steps == 1
+
+
+def test_a_step_is_planned_from_the_named_entry_although_the_log_has_moved_on(tmp_path):
+    answer = "Targets(ones, sizes=0.1 * market.cash / market.equity)"
+    pair = Pair(tmp_path, answer, answer, [[100, 50]])
+    plan = pair.plan()
+    pair.follower.decide(plan.proposals[:1])
+    pair.follower.fill()
+    assert pair.accepts(plan)
+
+
+@pytest.mark.parametrize(
+    ("leaders", "followers", "closes", "is_accepted"),
+    [
+        pytest.param(HOLD.format(0.0999999, 0.05), HOLD.format(0.1, 0.05), [100], True, id="a lot less"),
+        pytest.param(HOLD.format(0.0999, 0.05), HOLD.format(0.1, 0.05), [100], False, id="another size"),
+        pytest.param(HOLD.format(0.1, 0.0500001), HOLD.format(0.1, 0.05), [100, 95], False, id="no stop"),
+        pytest.param(HOLD.format(0.1, 0.05), HOLD.format(0.1, 0.0500001), [100, 95], False, id="a stop"),
+        pytest.param("Weights(0.2000015 * ones)", "Weights(0.2 * ones)", [100, 90], False, id="a rebalance"),
+        pytest.param("Weights(0.0500004 * ones)", "Weights(0.0500006 * ones)", [100], True, id="a weight"),
+        pytest.param("1e-9 * ones", "0 * ones", [100], False, id="a sign"),
+        pytest.param("1 / 0", "ones", [100], False, id="a failure"),
+    ],
+)
+def test_last_digits_may_resize_an_order_but_decide_none(leaders, followers, closes, is_accepted, tmp_path):
+    pair = Pair(tmp_path, leaders, followers, closes)
+    plan = pair.plan()
+    assert pair.accepts(plan) is is_accepted
+    assert plan.rows != pair.follower.propose(pair.step).tobytes()
+
+
+def test_a_reversal_may_be_cut_to_its_closing_part(tmp_path):
+    answer = "Targets(ones * (-1) ** market.step, sizes=0.05, rebalance=False)"
+    pair = Pair(tmp_path, answer, answer, [100, 100])
+    pair.leader.state.trading = TradingState.REDUCING
+    plan = pair.plan()
+    assert plan.proposals["quantity"].tolist() == [500]
+    assert pair.accepts(plan)
