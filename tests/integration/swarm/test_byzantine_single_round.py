@@ -15,6 +15,7 @@ from core.model.records import CycleRecord
 from core.node.cycle import CycleRunner
 from core.node.optimistic.byzantine_round import QUICK_CYCLES
 from core.node.optimistic.vote_gate import VoteGate
+from core.node.plans.check import PlanCheck
 from core.report.node_book import NodeBook, replay_node
 from core.report.verify import verify
 from core.runtime.session import Session
@@ -150,6 +151,17 @@ def delay_method(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, delay_
     monkeypatch.setattr(owner, name, delayed)
 
 
+def delay_followers(monkeypatch: pytest.MonkeyPatch, delay_s: Callable[[int], float]) -> None:
+    """Make each follower's comparison of the plans take longer, by a time that depends on the step."""
+    check = PlanCheck.check
+
+    async def delayed(plans: PlanCheck, sender: int, request: Any, *others: Any) -> Any:
+        await asyncio.sleep(delay_s(request.step))
+        return await check(plans, sender, request, *others)
+
+    monkeypatch.setattr(PlanCheck, "check", delayed)
+
+
 def terms_of(swarm: VirtualSwarm) -> set[int]:
     return {each.term for each in swarm.client.cycles}
 
@@ -215,7 +227,7 @@ def test_a_leader_that_proposes_as_the_next_bar_closes_stays(tmp_path: Path, mon
 
 def test_a_leader_keeps_two_rounds_until_an_overload_is_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     judging_s = {5: 0.6, 7: 1.5}
-    delay_method(monkeypatch, Trader, "foresee", lambda trader, step: judging_s.get(step, 0.0))
+    delay_followers(monkeypatch, lambda step: judging_s.get(step, 0.0))
     flags = {"strategy": resizing_strategy(tmp_path), "toggles": ONE_ROUND, "link": "delay=20ms"}
 
     async def run() -> VirtualSwarm:
@@ -231,7 +243,7 @@ def test_a_leader_keeps_two_rounds_until_an_overload_is_over(tmp_path: Path, mon
 
 
 def test_both_sides_report_a_single_round_that_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    delay_method(monkeypatch, Trader, "foresee", lambda trader, step: 1.5 if step == 3 else 0.0)
+    delay_followers(monkeypatch, lambda step: 1.5 if step == 3 else 0.0)
 
     async def run() -> None:
         async with virtual_swarm(tmp_path, strategy=resizing_strategy(tmp_path), toggles=ONE_ROUND, cycles=5) as swarm:
