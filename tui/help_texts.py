@@ -134,8 +134,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " both sides of the selected row or of the last experiment, and compare each function's cost per decision",
             "profile"),
         Key("f", "inject a fault",
-            "inject a fault into a node: kill, pause, isolate or slow it, or make it lie; figures are labelled with"
-            " the fault", "inject_fault"),
+            "inject a fault into a node: kill, pause, isolate or slow it, or make it lie or invent a trade; figures"
+            " are labelled with the fault", "inject_fault"),
         Key("i", "inject condition",
             "inject distance between the nodes, packet loss or a slow exchange into the whole swarm, to see when each"
             " toggle pays. Each condition has its own statistics. Refused with an outside venue", "inject_condition"),
@@ -300,6 +300,10 @@ SCREENS: Final[dict[str, Rows]] = {
          "must check each decision, such as 4 of 5 nodes. The second line names the nodes that are not counted. "
          "“Reliably” means that others may be voting too: a node that lies, is catching up, or is hidden only from "
          "this monitor."),
+        ("Verified orders", "The last line above the diagram says whether the nodes verify each order against their "
+         "own run of the strategy, or check only its limits. If they refuse the leader's plan, that round replaces "
+         "the vote for 30 s: the followers compare their plans with each other, and then refuse. To see it, trade a "
+         "strategy of your own, and press f, the leader's number and i."),
         ("Vote", "The diagram shows one measured vote, from the leader's request for opinions to the commit. Each "
          "node has a lane, and time runs to the right. The solid, numbered lines are the message delays: the chain "
          "of messages that the leader waited for. • is the arrival of another message, » one beyond the scale, and × "

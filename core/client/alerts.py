@@ -1,23 +1,27 @@
-"""Alerts that need immediate attention. Each clears when its cause ends, except those about proven misbehaviour."""
+"""Alerts that need immediate attention. Each clears when its cause ends, except those about past misbehaviour."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from statistics import median_high
 
+from core.analysis.captions import CaptionKind
 from core.analysis.drift import Look
 from core.client.hangs.words import hang_text, short_hang_text
+from core.client.order_checks import DIVERGENCE, order_checks
 from core.client.slowdowns import slowdown_headline
+from core.client.witnesses import Witnesses
 from core.market.live.exchange_clock import skew_text
 from core.model.hangs import Hang, HangState
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import (
     InstrumentStatus,
     MarketStatus,
+    NodeStatus,
     RuleNotice,
     WaitingExit,
     strategy_differences,
@@ -26,8 +30,9 @@ from core.model.node_status import (
 )
 from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
-from core.model.records import Severity, SwarmSnapshot, VenueState
+from core.model.records import CAPTIONS, Fault, Severity, SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
+from core.model.verification import Verification, refused_leader
 from core.runtime.disk_trouble import FullDisk
 from core.runtime.plain_text import age, plain
 from core.state.signed_changes import FOLDER_LOST, TradingState
@@ -40,6 +45,9 @@ _CLOCK_SKEW = "clock skew"
 _IN_DOUBT = "orders in doubt"
 _FULL_DISK = "full disk"
 _STATE_OF_NODE = "state of node "
+_PLANS_DIFFER = "plans differ"
+_PLAN_OF_NODE = "plan of node "
+_STRAY_FILLS = "fills without a decision"
 STALE_AFTER_S = 3.0
 UNHEARD_S = 10.0
 """How long the leader may receive no gossip from a node before an alert is raised: twenty gossip rounds."""
@@ -54,12 +62,16 @@ _KINDS_WITH_REMEDY = (
     _IN_DOUBT,
     _FULL_DISK,
     _STATE_OF_NODE,
+    _PLANS_DIFFER,
+    _PLAN_OF_NODE,
+    _STRAY_FILLS,
 )
 ALL_HALTED = "all instruments halted"
 _BANNED = 418
 _SILENCE_MS = 2_000
 """A price stream counts as silent if it has sent nothing for one step plus this long."""
 _NAMED_MAX = 10
+_REFUSAL_SHOWN_NS = 30_000_000_000
 
 
 class Topic(StrEnum):
@@ -187,8 +199,11 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
     faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
+    found += _plans(snapshot)
     found += _hangs(each for each in snapshot.hangs if each.cycle is not None)
-    found += _accusations(snapshot)  # these are permanent, so they come after the current problems
+    # These two are permanent, so they come after the current problems.
+    found += _stray_fills(snapshot)
+    found += _accusations(snapshot)
     if snapshot.venue is VenueState.RECONCILING:
         found.append(
             Alert(Severity.WARNING, "venue is back: comparing orders with its book; trading resumes when they agree")
@@ -256,6 +271,61 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
     return found
 
 
+def _plans(snapshot: SwarmSnapshot) -> list[Alert]:
+    """Return an alert if the nodes cannot reproduce each other's plans, or else one for each node that differs."""
+    if order_checks(snapshot).cause is Verification.DIVERGENT:
+        remedy = "look for unseeded randomness, state kept between calls, or files that differ between hosts"
+        return [Alert(Severity.ERROR, f"{DIVERGENCE}, so only limits are checked: {remedy}", _PLANS_DIFFER)]
+    found = []
+    refused = _refused_leaders(snapshot)
+    for node in snapshot.nodes:
+        differs = node.reachable and node.verification in (Verification.OUTVOTED, Verification.DIVERGENT)
+        if (differs or node.node in refused) and not _is_difference_explained(node, snapshot):
+            remedy = "check the strategy's files and packages on its host"
+            if has_fault(node.node, snapshot, Fault.INVENTING, Fault.OVERLIMIT):
+                remedy = "end its injected fault"
+            text = f"node {node.node}'s plan differed from the other nodes': {remedy}"
+            found.append(Alert(Severity.WARNING, text, f"{_PLAN_OF_NODE}{node.node}"))
+    return found
+
+
+def _refused_leaders(snapshot: SwarmSnapshot) -> set[int]:
+    """Return the nodes whose plan f + 1 others have recently refused. A faulty leader would not report that itself."""
+    since_ns = snapshot.taken_ns - _REFUSAL_SHOWN_NS
+    recent = (each for each in snapshot.events if each.time_ns > since_ns and each.severity is Severity.WARNING)
+    refusals = {(refused_leader(each.text), each.source) for each in recent}
+    counts = Counter(leader for leader, _ in refusals if leader is not None)
+    return {leader for leader, count in counts.items() if count >= Witnesses.of(snapshot).enough}
+
+
+def _is_difference_explained(node: NodeStatus, snapshot: SwarmSnapshot) -> bool:
+    """Return whether another alert names this node for its prices or its strategy's code.
+
+    The alert about a failing strategy is no explanation: it names no node, and the failure may be long past.
+    """
+    if node.market is not None and node.market.problem:
+        return True
+    digests = {each.node: tuple(one.digest for one in each.strategies) for each in snapshot.nodes if each.strategies}
+    return node.node in digests and digests[node.node] != Counter(digests.values()).most_common(1)[0][0]
+
+
+def has_fault(node: int, snapshot: SwarmSnapshot, *faults: Fault) -> bool:
+    """Return whether one of `faults` is injected into `node`. Snapshots and recordings hold faults only as captions."""
+    return any(f"{CaptionKind.FAULT.value}node {node} {CAPTIONS[fault]}" in snapshot.captions for fault in faults)
+
+
+def _stray_fills(snapshot: SwarmSnapshot) -> list[Alert]:
+    """Return an alert for the fills without a decision that f + 1 voters report."""
+    witnesses = Witnesses.of(snapshot)
+    counts = sorted(each.stray_fills for each in witnesses.statuses if each.stray_fills)
+    if len(counts) < witnesses.enough:
+        return []
+    count = counts[-witnesses.enough]
+    what = "1 fill matches" if count == 1 else f"{count:,} fills match"
+    text = f"{what} no decision, so the account may differ from the swarm's positions: run `tradetui verify`"
+    return [Alert(Severity.ERROR, text, _STRAY_FILLS)]
+
+
 def waiting_exits(snapshot: SwarmSnapshot) -> tuple[WaitingExit, ...]:
     return next((node.waiting_exits for node in snapshot.nodes if node.node == snapshot.leader), ())
 
@@ -268,10 +338,24 @@ def has_started(snapshot: SwarmSnapshot) -> bool:
 
 
 def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
-    """Return the live market's status as seen by the leader, or else by another node; None on a recording."""
+    """Return the live market's status as seen by the leader, or else by another node; None on a recording.
+
+    Only `is_overdue` is not that node's own, because a leader cannot be asked whether it is late.
+    """
     told = [node for node in snapshot.nodes if node.market is not None]
     told.sort(key=lambda node: (node.node != snapshot.leader, not node.reachable))
-    return told[0].market if told else None
+    market = told[0].market if told else None
+    if market is not None and market.is_overdue != _is_overdue(snapshot):
+        return replace(market, is_overdue=not market.is_overdue)
+    return market
+
+
+def _is_overdue(snapshot: SwarmSnapshot) -> bool:
+    """Return whether f + 1 voters report an undecided bar or, if fewer are reachable, all of those do."""
+    witnesses = Witnesses.of(snapshot)
+    nodes = witnesses.reachable
+    reports = sum(each.market is not None and each.market.is_overdue for each in nodes)
+    return reports > 0 and reports >= min(witnesses.enough, len(nodes))
 
 
 def next_bar_s(snapshot: SwarmSnapshot, now_ns: int) -> float | None:

@@ -6,10 +6,9 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from core.analysis.captions import CaptionKind
-from core.client.alerts import UNHEARD_S, accused, voters
+from core.client.alerts import UNHEARD_S, accused, has_fault, voters
 from core.client.pushes import LAG_ENTRIES_MAX
-from core.model.records import CAPTIONS, Fault, SwarmSnapshot
+from core.model.records import Fault, SwarmSnapshot
 from net.consensus.membership import byzantine_quorum
 from net.messages import Mode
 
@@ -85,22 +84,17 @@ def _standing(node: int, snapshot: SwarmSnapshot, mode: Mode) -> Standing:
         return Standing.HIDDEN if _is_heard_by_peers(node, snapshot) else Standing.UNREACHABLE
     if status.replica is None or status.replica.role in ("learner", "removed"):
         return Standing.NOT_READY
-    if _has_fault(node, snapshot, Fault.CUT, Fault.SILENT, Fault.PAUSED) or _is_lost_to_leader(node, snapshot):
+    if has_fault(node, snapshot, Fault.CUT, Fault.SILENT, Fault.PAUSED) or _is_lost_to_leader(node, snapshot):
         return Standing.UNHEARD
     if status.abstains:
         return Standing.ABSTAINING if mode is Mode.BFT else Standing.RAFT_ONLY
     if node in accused(snapshot):
         return Standing.ACCUSED
-    if _has_fault(node, snapshot, Fault.LYING):
+    if has_fault(node, snapshot, Fault.LYING):
         return Standing.LYING
     if (status.lag_entries or 0) > LAG_ENTRIES_MAX:
         return Standing.BEHIND
     return Standing.VOTING
-
-
-def _has_fault(node: int, snapshot: SwarmSnapshot, *faults: Fault) -> bool:
-    """Return whether one of `faults` is injected into `node`. Snapshots and recordings hold faults only as captions."""
-    return any(f"{CaptionKind.FAULT.value}node {node} {CAPTIONS[fault]}" in snapshot.captions for fault in faults)
 
 
 def _is_heard_by_peers(node: int, snapshot: SwarmSnapshot) -> bool:

@@ -43,6 +43,7 @@ from core.model.records import (
 from core.model.toggles import parse_toggles
 from core.model.traced_cycles import TracedCycle
 from core.model.trade_changes import BY_GATEWAY, UNFILLED, TradeChanges
+from core.model.verification import refused_leader
 from core.runtime.masking import mask_text
 from core.runtime.settings import Settings
 
@@ -207,7 +208,8 @@ class SwarmNews:
     def _add_events(self, sender: int, events: tuple[EventRow, ...]) -> None:
         if events:
             known = set(self._events)  # a new subscription repeats the events that were in flight
-            self.add_events(event for event in events if event not in known)
+            attributed = (_attribute_refusal(event, sender) for event in events)
+            self.add_events(event for event in attributed if event not in known)
             self._heard_event_ns[sender] = events[-1].time_ns
 
     def wanted_of(self, peer: int) -> dict[str, int]:
@@ -318,9 +320,9 @@ class SwarmNews:
         return self._dump[1]
 
     def _fault_captions(self, reachable: list[NodeReport]) -> tuple[str, ...]:
-        told = {report.status.node: Fault(report.fault) for report in reachable if report.fault != Fault.NONE}
-        faults = told | self.faults
-        return tuple(f"fault: node {node} {CAPTIONS[fault]}" for node, fault in sorted(faults.items()))
+        reported = {report.status.node: report.exact_fault or report.fault for report in reachable}
+        faults = sorted((reported | self.faults).items())
+        return tuple(f"fault: node {node} {_describe_fault(fault)}" for node, fault in faults if fault != Fault.NONE)
 
     def _unheard(self, members: frozenset[int], now: float) -> tuple[NodeStatus, ...]:
         """Return a "no contact" status for each member that has never reported, after a grace period."""
@@ -338,6 +340,18 @@ class SwarmNews:
         if report.status.reachable == reachable:
             return report
         return replace(report, status=replace(report.status, reachable=reachable))
+
+
+def _attribute_refusal(event: EventRow, sender: int) -> EventRow:
+    """Name the true sender of a refusal. An alert counts their sources, so no node may speak for another."""
+    return event if refused_leader(event.text) is None else replace(event, source=f"node {sender}")
+
+
+def _describe_fault(fault: str) -> str:
+    try:
+        return CAPTIONS[Fault(fault)]
+    except ValueError:
+        return "has a fault that this release does not know"
 
 
 def _members(newest: NodeReport | None) -> frozenset[int]:

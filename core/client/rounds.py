@@ -15,7 +15,7 @@ from core.client.slow_cycles import DRIFT, MemberClock
 from core.model.messages import Control
 from core.runtime.session import GATEWAY_ID
 from core.tracing.rounds.assembly import ClockOffset, assemble
-from core.tracing.rounds.evidence import Header, RoundsRequest, RoundsResponse, Sample, SampleId
+from core.tracing.rounds.evidence import BatchId, Header, RefusalId, RoundsRequest, RoundsResponse, Sample, SampleId
 from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Procedure, Round
 
 TIMEOUT_S: Final = 1.5
@@ -59,7 +59,7 @@ class RoundReader:
             headers = [each for node, found in responses.items() for each in found.headers if each.id.leader == node]
             self._settled = {each.id: self._settled[each.id] for each in headers if each.id in self._settled}
             headers.sort(key=self._started_ns, reverse=True)
-            trading = [each for each in headers if each.batch is not None]
+            trading = [each for each in headers if isinstance(each.id, BatchId)]
             last = self._last
             latest = _newer(await self._first_ready(trading), last.latest, responses)
             previous = None
@@ -74,10 +74,15 @@ class RoundReader:
                 previous = previous or next((each for each in known if Procedure.of(each.toggles) != procedure), None)
             election = await self._first_ready(each for each in headers if each.batch is None)
             election = _newer(election, last.election, responses)
+            refused = await self._first_ready(each for each in headers if isinstance(each.id, RefusalId))
+            if refused is None or not refused.is_refused:  # One faulty follower can refuse any plan.
+                refused = last.refused
             absence = Absence.NOT_YET if responses else Absence.UNREACHABLE
             if LaneState.UNKNOWN in self._absent.values():
                 absence = Absence.UNKNOWN
-            self._last = MeasuredRounds(latest=latest, previous=previous, election=election, absence=absence, veto=veto)
+            self._last = MeasuredRounds(
+                latest=latest, previous=previous, election=election, absence=absence, veto=veto, refused=refused
+            )
             return self._last
 
     def _started_ns(self, header: Header) -> int:
@@ -128,7 +133,8 @@ class RoundReader:
 
     async def _ask_all(self, sample: SampleId | None) -> dict[int, RoundsResponse]:
         nodes = sorted(peer for peer in self._news.connected if peer < GATEWAY_ID and peer not in self._absent)
-        responses = await asyncio.gather(*(self._ask(node, RoundsRequest(sample)) for node in nodes))
+        request = RoundsRequest(sample, knows_plans=True)
+        responses = await asyncio.gather(*(self._ask(node, request) for node in nodes))
         return {node: each for node, each in zip(nodes, responses, strict=True) if each is not None}
 
     async def _ask(self, node: int, request: RoundsRequest) -> RoundsResponse | None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum
 from typing import Final, NamedTuple
 
-from core.client.alerts import STALE_AFTER_S, has_failed, has_started, voters
+from core.client.alerts import STALE_AFTER_S, has_failed, has_started, market_of, voters
 from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.phase import RunState
 from core.model.records import SwarmSnapshot, VenueState
@@ -113,7 +113,7 @@ def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> Verdict | None:
     if _linked_voters(leader, voting) < needed:  # Raft commits with fewer nodes than a decision needs opinions
         reason = f"no quorum: {needed} of {len(voting)} voting nodes must check each decision"
         return Verdict(Activity.NO_QUORUM, reason)
-    return _pause(snapshot, leader) or _price_trouble(leader, nodes) or _cycle_trouble(leader, observed)
+    return _pause(snapshot, leader) or _price_trouble(snapshot, nodes) or _cycle_trouble(leader, observed)
 
 
 def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> Verdict | None:
@@ -126,8 +126,8 @@ def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> Verdict | None:
     return None
 
 
-def _price_trouble(leader: NodeStatus, nodes: Sequence[NodeStatus]) -> Verdict | None:
-    market = leader.market
+def _price_trouble(snapshot: SwarmSnapshot, nodes: Sequence[NodeStatus]) -> Verdict | None:
+    market = market_of(snapshot)
     if market is None:
         return None
     if market.is_all_out:

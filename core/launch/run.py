@@ -20,6 +20,7 @@ from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, next_bar_s, worst_skew
 from core.client.hangs.words import hang_summary, hang_text
+from core.client.order_checks import UNKNOWN_CHECKS, order_checks
 from core.formats import format_amount
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
@@ -172,6 +173,20 @@ class ClockNotices:
         return [warning or "the clock agrees with the exchange's again"]
 
 
+class CheckNotices:
+    """Reports whether the nodes verify each order, as soon as that is known and whenever it changes."""
+
+    def __init__(self) -> None:
+        self._reported = UNKNOWN_CHECKS
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        checks = order_checks(snapshot)
+        if checks in (UNKNOWN_CHECKS, self._reported):
+            return []
+        self._reported = checks
+        return [checks.text]
+
+
 class ProcessErrors:
     """Reports the errors in the session's event log, such as a node that died. Each is reported once."""
 
@@ -289,6 +304,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         reported: set[str] = set()
         trouble = MarketTrouble()
         waits = WaitNotices()
+        checks = CheckNotices()
         errors = ProcessErrors(swarm.session)
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
@@ -296,6 +312,8 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
             if disk != (disk := FullDisk.in_phase(client.phase)):
                 text = "disk space is available again" if disk is None else disk.message
                 progress.console.print(text, style="yellow", markup=False)
+            for text in checks.lines(snapshot):
+                progress.console.print(text, markup=False, highlight=False)
             for text in clock.lines(snapshot):
                 progress.console.print(text, style="yellow")
             for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
@@ -314,6 +332,8 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         progress.update(task, completed=cycles)
     await asyncio.gather(_settle(client), tracer.finish())
     snapshot = client.snapshot()
+    for text in checks.lines(snapshot):  # A short run can end before the followers have reported.
+        remarks(console).print(text, markup=False, highlight=False)
     records = snapshot.cycles[:cycles]
     # The records carry this machine's Unix time.
     return RunOutcome(snapshot, records, max(0.0, records[0].started_ns / 1e9 - began_s))

@@ -190,7 +190,7 @@ class NodeReport:
     """The `core.state.signed_changes.TradingState` in this node's replicated state."""
     trading_reason: str = ""
     fault: str = "none"
-    """The fault injected into this node (`core.model.records.Fault`)."""
+    """The fault injected into this node, as `core.model.records.Fault.for_old_monitors` names it."""
     in_control: InControl | None = None
     limits: dict[str, float] = field(default_factory=dict)
     """This node's `core.state.limits.Limits` by name, in the quote currency; `_bps` limits in basis points."""
@@ -206,6 +206,8 @@ class NodeReport:
     condition: Condition = Condition.NONE
     hangs: tuple[Hang, ...] = ()
     """The latest overdue cycles that this node has led."""
+    exact_fault: str = ""
+    """The injected `Fault`, which may be one of a later release; empty from nodes that send only `fault`."""
 
 
 @dataclass(frozen=True, slots=True)

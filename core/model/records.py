@@ -404,6 +404,13 @@ class Fault(StrEnum):
     """Live markets only: every bar arrives two steps late."""
     WRONG_PRICES = "wrong prices"
     """Live markets only: the node receives prices that are 1 % too high."""
+    INVENTING = "inventing"
+    """While leading, the node adds a small order to each step, which is within the limits but not the strategy's."""
+
+    @property
+    def for_old_monitors(self) -> Fault:
+        """The nearest fault that monitors of release 0.2 know. They fail on any other value."""
+        return Fault.LYING if self is Fault.INVENTING else self
 
 
 CAPTIONS: Final[dict[Fault, str]] = {
@@ -417,5 +424,6 @@ CAPTIONS: Final[dict[Fault, str]] = {
     Fault.NO_PRICES: "gets no prices",
     Fault.LATE_PRICES: "gets its prices late",
     Fault.WRONG_PRICES: "gets wrong prices",
+    Fault.INVENTING: "invents a trade when it leads",
 }
 """The wording of each fault in a caption, as in `fault: node 2 is cut off`."""

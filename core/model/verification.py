@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from enum import StrEnum
 from typing import Final
 
@@ -29,8 +30,19 @@ class Verification(StrEnum):
 
 _EXEMPTIONS: Final = {
     Verification.BUILT_IN: "the built-in agents trade",
-    Verification.MEMORY: "each node weights several agents or strategies by its own memory",
+    Verification.MEMORY: "each node weights several agents by its own memory",
     Verification.NEWS: "the strategy reads news",
     Verification.BOOKS: "the strategy reads order books",
     Verification.OLD_RULES: "the session has older rules; run `tradetui members rules`",
 }
+
+
+def refusal_prefix(step: int, leader: int) -> str:
+    """Return the start of a follower's event about a refused plan. Monitors search stored events for it."""
+    return f"step {step}: refusing the plan of node {leader}: "
+
+
+def refused_leader(event_text: str) -> int | None:
+    """Return the leader that an event with a `refusal_prefix` names; None for any other event."""
+    found = re.match(r"step \d+: refusing the plan of node (\d{1,9}): ", event_text)
+    return int(found[1]) if found else None

@@ -11,15 +11,21 @@ from typing import Final, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import Side, Veto
 from core.model.records import SLOW_MS, Fault
 from core.runtime.session import Session
 from core.runtime.settings import Settings
-from core.state.limits import Limits
+from core.state.limits import Limits, check
+from core.state.machine import SwarmState
 from net.consensus.certificate import signed_bytes
 from net.messages import ConsensusMessage, Message, Phase, Propose, Vote
 
 EQUIVOCATION_INTERVAL_S: Final = 1.0
+INVENTED_SIZE_BPS: Final = 100
+"""Size of an invented order, in basis points of the largest order, unless the venue's minimum is higher."""
+INVENTED_OFFSET_BPS: Final = 20
+"""How far an invented order's limit price is beyond the close, so that the order crosses the spread."""
 
 
 class Wire(Protocol):
@@ -153,3 +159,48 @@ def beyond_limits(proposals: NDArray[np.void], limits: Limits) -> NDArray[np.voi
     changed["side"][0] = Side.BUY
     changed["quantity"][0] = 2 * limits.order_notional_max // price + 1
     return changed
+
+
+def invented_trade(proposals: NDArray[np.void], closes: list[int], state: SwarmState) -> NDArray[np.void]:
+    """Return a step's proposals with one row changed into a small order that the limits and the venue's rules allow.
+
+    `closes` are in ticks, by instrument. The proposals are unchanged if no such order exists. A hold is changed before
+    an order, so that the strategy's exits remain. The row keeps its target, so the lie does not outlive the fault.
+    """
+    marks = np.array(closes, np.int64)
+    vetoes_before = check(proposals, state.portfolio, marks, state.limits)
+    # Start at another row at each step, because the caller drops the orders of an instrument that has no prices.
+    rows = np.roll(np.arange(len(proposals)), -int(proposals["step"].max(initial=0))).tolist()
+    for row in sorted(rows, key=lambda row: bool(proposals["side"][row])):
+        instrument = int(proposals["instrument"][row])
+        for side in (Side.BUY, Side.SELL):
+            order = _small_order(instrument, side, close=closes[instrument], state=state)
+            if order is None or side == proposals["side"][row]:
+                continue
+            changed = proposals.copy()
+            changed["side"][row] = side
+            changed["quantity"][row], changed["limit_price"][row] = order
+            vetoes = check(changed, state.portfolio, marks, state.limits)
+            if not vetoes[row] and not vetoes[vetoes_before == 0].any():
+                return changed
+    return proposals
+
+
+def _small_order(instrument: int, side: Side, *, close: int, state: SwarmState) -> tuple[int, int] | None:
+    """Return the lots and the limit price in ticks of an invented order; None if the venue would not accept one."""
+    grids = state.venue_rules.grids
+    grid = grids[instrument] if grids else OrderGrid(state.spec.order_lots[instrument])
+    offset = max(1, close * min(INVENTED_OFFSET_BPS, state.limits.price_band_bps) // 10_000)
+    price = side * _round_up(side * close + offset, grid.price_ticks)
+    if grid.is_stopped or close <= 0 or price <= 0:
+        return None
+    value = max(state.limits.order_notional_max * INVENTED_SIZE_BPS // 10_000, grid.value_min_quanta, 1)
+    lots = _round_up(max(_round_up(value, price) // price, grid.lots_min), grid.order_lots)
+    is_spot_purchase = side is Side.BUY and not state.limits.short_max_bps
+    if is_spot_purchase and lots * price >= state.portfolio.cash:
+        return None
+    return lots, price
+
+
+def _round_up(value: int, multiple: int) -> int:
+    return -(-value // multiple) * multiple

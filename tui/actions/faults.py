@@ -7,6 +7,7 @@ from functools import partial
 from textual import work
 
 from core.analysis.captions import CaptionKind
+from core.client.order_checks import order_checks
 from core.model.records import Fault
 from tui.actions.condition import choose_condition
 from tui.dialogs.fault import KILL, FaultDialog, Ordered
@@ -25,7 +26,8 @@ class FaultActions(MonitorBase):
         faults = CaptionKind.FAULT.among(snapshot.captions)
         live = any(node.market is not None for node in snapshot.nodes)
         gateway = next((each for each in snapshot.gateways if each.state == "active"), None)
-        dialog = FaultDialog([node.node for node in snapshot.nodes], snapshot.leader, faults, live, gateway)
+        nodes = [node.node for node in snapshot.nodes]
+        dialog = FaultDialog(nodes, snapshot.leader, faults, live=live, gateway=gateway, checks=order_checks(snapshot))
         self.push_screen(dialog, self._order_fault)
 
     def action_condition(self) -> None:

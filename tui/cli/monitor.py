@@ -365,7 +365,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session
     from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
-    from tui.cli.running import Ending, new_app, run_app
+    from tui.cli.running import Ending, announce_checks, new_app, run_app
     from tui.dialogs.other_swarm import OtherSwarmDialog
     from tui.dialogs.quit import stop_warning
     from tui.keys import keys_file
@@ -407,8 +407,9 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
 
     watching = [] if opening.watched is None else [opening.watched.follow(lambda: app.exit(True), refuse)]
     claiming = [] if client.read_only else [client.take_control_if_free()]
+    announcing = [announce_checks(app)] if opening.owns_swarm else []
     try:
-        ending = await run_app(app, *watching, *claiming)
+        ending = await run_app(app, *watching, *claiming, *announcing)
         if ending is Ending.LEAVE and isinstance(place, Session) and not client.read_only:
             Attendance(place).waive()
     finally:

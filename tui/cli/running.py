@@ -10,12 +10,15 @@ from collections.abc import Coroutine
 from enum import Enum, auto
 from typing import Any, Final
 
+from core.client.order_checks import UNKNOWN_CHECKS, order_checks
 from core.client.source import CycleSource
 from core.launch.loading.phase import finish_loading
 from core.runtime.session import sessions_root
 from tui.app import FRAME_S, MonitorApp
+from tui.messages import Noted
 from tui.textual_mends import leave_terminal
 
+REPORTS_POLL_S = 0.2
 TERMINAL_CHECK_INTERVAL_S: Final = 0.5
 _STDIN: Final = 0
 _STDOUT: Final = 1
@@ -61,6 +64,14 @@ async def run_app(app: MonitorApp, *background: Coroutine[Any, Any, object]) -> 
     if app.return_code:
         raise MonitorCrashError("the monitor crashed; the traceback above shows where")
     return Ending.CLOSED
+
+
+async def announce_checks(app: MonitorApp) -> None:
+    """Say in the last line whether the nodes verify each order, as soon as they have reported it."""
+    while not app.is_running or (checks := order_checks(app.source.snapshot())) == UNKNOWN_CHECKS:
+        await asyncio.sleep(REPORTS_POLL_S)
+    fitting = (text for text in checks.wordings if len(text) < app.size.width)
+    app.post_message(Noted(next(fitting, checks.wordings[-1])))
 
 
 def _close(app: MonitorApp) -> None:

@@ -11,7 +11,9 @@ from textual.binding import Binding, BindingType
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
+from core.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks
 from core.model.records import SLOW_MS, Fault, GatewayRow
+from core.model.verification import Verification
 from core.runtime.session import GATEWAY_ID
 from tui.widgets.panel import titled_box
 
@@ -25,6 +27,7 @@ FAULTS: dict[str, tuple[str, str]] = {
     "e": (Fault.EQUIVOCATING, "equivocate: vote both ways, in Byzantine rounds only"),
     "l": (Fault.LYING, "lie: sign the opposite of its own verdict"),
     "o": (Fault.OVERLIMIT, "propose orders outside the limits while it leads"),
+    "i": (Fault.INVENTING, "invent a small trade at every step while it leads"),
     "r": (Fault.NONE, "restore: end the fault"),
 }
 """The fault (or `kill`) and its description, by key."""
@@ -48,6 +51,18 @@ class Ordered(NamedTuple):
         return f"Do this to node {self.node}? {effect[0].upper()}{effect[1:]}."
 
 
+def _fate_of_invented_trade(checks: OrderChecks) -> str:
+    if checks.checked is Checked.UNKNOWN:
+        return "it may be sent: too few nodes report what they check"
+    if checks.cause is Verification.BUILT_IN:
+        return "it is sent: the built-in agents' orders are not verified"
+    if checks.checked is Checked.LIMITS:
+        return "it is sent: the nodes check only its limits"
+    if checks.trusts_leader:
+        return "the others refuse it, and the leader resigns"
+    return "the others refuse it, and replace the leader"
+
+
 class FaultDialog(ModalScreen[Ordered | None]):
     """Chooses a node and a fault. Dismissed with the choice, or None if cancelled."""
 
@@ -65,10 +80,13 @@ class FaultDialog(ModalScreen[Ordered | None]):
         faults: Sequence[str],
         live: bool = False,
         gateway: GatewayRow | None = None,
+        *,
+        checks: OrderChecks = UNKNOWN_CHECKS,
     ) -> None:
         """`faults` are the active faults' captions, `live` means a live market, and `gateway` is the active gateway."""
         super().__init__()
         self._gateway = gateway
+        self._checks = checks
         self._choices = LIVE_FAULTS | FAULTS if live else FAULTS
         self._members = tuple(nodes)
         self._leader = leader
@@ -87,11 +105,12 @@ class FaultDialog(ModalScreen[Ordered | None]):
             page.append(f" {node} ", "reverse")
             page.append(" leads   " if node == self._leader else "   ", "bold" if chosen else "")
         page.append("\n\n")
-        for key, (_, words) in self._choices.items():
+        for key, (fault, words) in self._choices.items():
             page.append(f" {key} ", "reverse" if self._node is not None else "dim")
             page.append(f"  {words}\n", "" if self._node is not None else "dim")
+            if fault is Fault.INVENTING:
+                page.append(f"     ({_fate_of_invented_trade(self._checks)})\n", "dim")
         if self._gateway is not None:
-            page.append("\n")
             page.append(" g ", "reverse")
             page.append(f"  kill the active gateway ({self._gateway.name})\n")
         page.append("\n")

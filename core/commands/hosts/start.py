@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import time
 from typing import TYPE_CHECKING
 
@@ -13,8 +14,10 @@ from core.commands.arguments import Commands, add_live_flag, add_trust_flag
 from core.commands.hosts.permit import add_permit_flag, take_permit
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.model.phase import RunState
+from core.model.verification import Verification
 from core.runtime.consoles import remarks
 from core.runtime.errors import SessionError
+from core.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
     from core.launch.start import StartedSwarm
@@ -22,6 +25,8 @@ if TYPE_CHECKING:
     from core.runtime.settings import Settings
 
 POLL_S = 0.1
+CHECKS_WAIT_S = 4.0
+"""How long to wait for the nodes to report what they check. The other hosts may not have been started yet."""
 
 
 def add_start_command(commands: Commands) -> None:
@@ -82,6 +87,9 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
     if failure:
         return 1
+    if any(name.startswith("node") for name in processes):
+        checks = asyncio.run(_describe_checks(session, settings))
+        remarks(console).print(checks, highlight=False, markup=False, soft_wrap=True)
     if changed := changed_strategy_notice(session):
         remarks(console).print(changed, style="yellow", highlight=False, markup=False, soft_wrap=True)
     if logout_kills_processes():
@@ -94,6 +102,25 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
         if text:
             console.print(text, highlight=False, markup=False, soft_wrap=True)
     return 0
+
+
+async def _describe_checks(session: Session, settings: Settings) -> str:
+    """Say whether the nodes verify each order. For a user's strategy, only the nodes that have loaded it can tell."""
+    from core.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks, order_checks
+
+    if not settings.strategy:
+        return OrderChecks(Checked.LIMITS, Verification.BUILT_IN).text
+    from core.client.link import SwarmLink
+
+    with contextlib.suppress(SessionError):  # This host may have no key with which to watch the swarm.
+        link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
+        await link.connect()
+        try:
+            if await wait_until(lambda: order_checks(link.snapshot()) != UNKNOWN_CHECKS, CHECKS_WAIT_S, POLL_S):
+                return order_checks(link.snapshot()).text
+        finally:
+            await link.close()
+    return "this host cannot tell yet whether the nodes verify each order or only its limits; see `tradetui status`"
 
 
 def _refuse_second_copies(session: Session) -> None:

@@ -67,6 +67,8 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
         console.print(Text(plain(f"{each['symbol']} is {each['state']}: {each['reason']}"), "yellow"))
     for text in document["waiting_exits"]:
         console.print(Text(plain(text), "yellow"))
+    if document["members"]:
+        console.print(Text(document["verification"]["text"]))
     if (document["next_bar_s"] or 0) >= 1:
         console.print(Text(f"the next bar closes in {age(document['next_bar_s'])}"))
     if document["condition"] is not None:
@@ -84,6 +86,7 @@ async def read_status(session: Session) -> dict[str, Any]:
     """Query every member and return the status as a JSON document. Raises SessionError if this host has no key."""
     from core.client.alerts import instruments_out, next_bar_s, waiting_exits
     from core.client.link import SwarmLink, UnreachableError
+    from core.client.order_checks import UNKNOWN_CHECKS, order_checks
     from core.client.remote.contacts import Contact, contact_members
     from core.client.remote.status import UNKNOWN, member_status
     from core.client.trading_verdict import TradingStatus, trading_verdict
@@ -96,7 +99,7 @@ async def read_status(session: Session) -> dict[str, Any]:
     }
     document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
     document |= {"instruments": [], "books": asdict(BooksCheck()), "condition": None}
-    document |= {"next_bar_s": None, "waiting_exits": []}
+    document |= {"next_bar_s": None, "waiting_exits": [], "verification": UNKNOWN_CHECKS.as_dict()}
     if session.running() is None and not session.is_remote():
         return document
     link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -126,6 +129,7 @@ async def read_status(session: Session) -> dict[str, Any]:
         if role_of(entry) in ("operator", "observer"):
             document[f"{entry.role}s"].append(entry.name)
     document["instruments"] = [each.as_dict() for each in instruments_out(snapshot)]
+    document["verification"] = order_checks(snapshot).as_dict()
     document["books"] = asdict(snapshot.books)
     members = [asdict(member_status(each, snapshot)) for each in contacts]
     return document | {"state": state, "reason": reason, "members": members}

@@ -12,10 +12,11 @@ from typing import Final
 import msgspec
 
 from core.model.proposals import OPINION_DTYPE
-from core.node.opinions import OpinionKind
-from core.state.entries import Applied, DecisionBatch
+from core.node.opinions import OpinionKind, claim_in
+from core.node.plans.messages import Objection, Refusal
+from core.state.entries import Applied, DecisionBatch, Withdrawal
 from core.tracing.rounds.evidence import VETOES_MAX, CommitRow, ElectionId, Label, LeaderRow, MessageRow, Row, WorkRow
-from core.tracing.rounds.model import MessageKind
+from core.tracing.rounds.model import PLAN_KINDS, MessageKind
 from net.consensus.effects import Commit, Effect, LeaderChanged, Send
 from net.messages import (
     AppendEntries,
@@ -34,7 +35,17 @@ from net.messages import (
     Vote,
 )
 
-CHECK_REQUESTS: Final = frozenset({OpinionKind.REQUEST.value, OpinionKind.REQUEST_AFTER.value})
+CHECK_REQUESTS: Final = frozenset(
+    {OpinionKind.REQUEST.value, OpinionKind.REQUEST_AFTER.value, OpinionKind.PLANNED_REQUEST.value}
+)
+_CHECK_KINDS: Final = {
+    **dict.fromkeys(CHECK_REQUESTS, MessageKind.CHECK_REQUEST),
+    OpinionKind.ANSWER.value: MessageKind.OPINION,
+    OpinionKind.POLL.value: MessageKind.POLL,
+    OpinionKind.STANCE.value: MessageKind.STANCE,
+    OpinionKind.REFUSAL.value: MessageKind.PLAN_REFUSAL,
+}
+"""The other `OpinionKind`s, such as PLANNING, are sent before or after a round."""
 RAFT_TYPES: Final[frozenset[type]] = frozenset(
     {AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply, TimeoutNow}
 )
@@ -185,11 +196,37 @@ def label_of(message: Message) -> Label | None:
         label = _raft_label(message) if type(message) in RAFT_TYPES else _byzantine_label(message)
         # A faulty peer may send the largest term or index, whose successor cannot be encoded.
         return label if label is not None and label.last <= _LABEL_MAX else None
-    if message.kind in CHECK_REQUESTS:
-        return Label(MessageKind.CHECK_REQUEST, message.request_id, message.request_id, tag=message.step)
-    if message.kind == OpinionKind.ANSWER:
-        return Label(MessageKind.OPINION, message.request_id, message.request_id, tag=message.step)
-    return None
+    kind = _CHECK_KINDS.get(message.kind)
+    return None if kind is None else Label(kind, message.request_id, message.request_id, tag=message.step)
+
+
+def is_about_plans(event: Event) -> bool:
+    """Return whether an event is a message of one of the `PLAN_KINDS`."""
+    label = label_of(event.message) if isinstance(event, Sent | Received) else None
+    return label is not None and label.kind in PLAN_KINDS
+
+
+def withdraws(event: Event, step: int) -> bool:
+    if not isinstance(event, EntryApplied):
+        return False
+    payloads = (part.payload for _, part in event.applied.parts if not part.problem)
+    return any(isinstance(each, Withdrawal) and each.step == step for each in payloads)
+
+
+def is_recall(request: Application) -> bool:
+    """Return whether one of the `CHECK_REQUESTS` only asks for earlier opinions, and so begins no round."""
+    try:
+        return request.kind == OpinionKind.PLANNED_REQUEST and claim_in(request)[1].kind == OpinionKind.RECALL
+    except msgspec.MsgspecError:
+        return False
+
+
+def names_other_plan(refusal: Application) -> bool:
+    """Return whether a REFUSAL disputes the plan itself. After one about prices, the leader just tries again."""
+    try:
+        return msgspec.msgpack.decode(refusal.body, type=Refusal).objection is Objection.OTHER_PLAN
+    except msgspec.MsgspecError:
+        return False
 
 
 def _raft_label(message: Message) -> Label | None:

@@ -3,7 +3,7 @@
 All nodes must sample the same round without a message for that purpose. A request for opinions carries the leader's
 time, so each node samples the first request of each of the leader's seconds. If that has no order, the first with an
 order replaces it. A sample is a fixed number of events around that request. An election is sampled when it ends.
-Samples would miss a rare veto, so the latest one is kept separately.
+So is a round whose plan is refused. Samples would miss a rare veto, so the latest one is kept separately.
 
 On a fast swarm, recording pauses between the end of one sample and the next second, which saves most of its cost.
 """
@@ -22,7 +22,7 @@ import numpy as np
 from core.model.messages import Control, application
 from core.model.proposals import PROPOSAL_DTYPE
 from core.node.followers import LogFollower
-from core.node.opinions import asked_ns
+from core.node.opinions import OpinionKind, asked_ns
 from core.node.rounds.events import (
     CHECK_REQUESTS,
     VOTING_TYPES,
@@ -32,10 +32,14 @@ from core.node.rounds.events import (
     Received,
     Sent,
     held_bytes,
+    is_about_plans,
+    is_recall,
     is_routine,
     label_of,
+    names_other_plan,
     rows_of,
     vetoes_in,
+    withdraws,
 )
 from core.state.entries import Applied
 from core.state.machine import SwarmState
@@ -44,6 +48,7 @@ from core.tracing.rounds.evidence import (
     BatchId,
     ElectionId,
     Header,
+    RefusalId,
     RoundsRequest,
     RoundsResponse,
     Sample,
@@ -68,6 +73,9 @@ PAUSE_MARGIN_NS: Final = 100_000_000
 """A pause ends this long before the next second, so that it misses no log entry that overtakes its request."""
 _SECOND_NS: Final = 1_000_000_000
 _OPINION: Final = Channel.OPINION
+_PLANNED_REQUEST: Final = OpinionKind.PLANNED_REQUEST.value
+_REFUSAL: Final = OpinionKind.REFUSAL.value
+_DISPUTES: Final = frozenset({OpinionKind.POLL.value, OpinionKind.STANCE.value, _REFUSAL})
 
 
 def is_voting(message: Message) -> bool:
@@ -142,9 +150,10 @@ class RoundSampler(LogFollower):
         elif message.kind in CHECK_REQUESTS:
             can_skip = asked_ns(message) // _SECOND_NS == self._paused_second
         else:
-            can_skip = True
+            can_skip = message.kind not in _DISPUTES
         if can_skip and time.perf_counter_ns() < self._paused_until_ns:
-            return False
+            # Any plan may be refused, and that sample must begin with the request.
+            return type(message) is Application and message.kind == _PLANNED_REQUEST
         self.is_paused = False
         return True
 
@@ -175,6 +184,8 @@ class RoundSampler(LogFollower):
         self.add(event)
         if type(event.message) is Application:
             self._sample_if_due(self._node, event.message)
+            if event.message.kind == _REFUSAL and event.peers:
+                self._sample_refusal(event.peers[0], event.message)
 
     def received(self, peer: int, message: Message) -> None:
         if self.wants(message):
@@ -182,6 +193,8 @@ class RoundSampler(LogFollower):
             self.add(Received(time.perf_counter_ns(), peer, message))
             if type(message) is Application:
                 self._sample_if_due(peer, message)
+                if message.kind == _REFUSAL:
+                    self._sample_refusal(self._node, message)
         if type(message) is Application and message.channel is _OPINION:
             codes = vetoes_in(message).lstrip(b"\0")
             if codes:
@@ -207,7 +220,23 @@ class RoundSampler(LogFollower):
             self.add(Elected(time.perf_counter_ns(), election))
             self._begin(election, None, list(self._recent))
 
+    def _sample_refusal(self, leader: int, refusal: Application) -> None:
+        """Sample a refused round from its request on, if that is still among the recent events."""
+        sample_id = RefusalId(leader, refusal.step)
+        if sample_id in self._captures or not names_other_plan(refusal):
+            return
+        wanted = (_PLANNED_REQUEST, refusal.request_id, refusal.step)
+        events = list(self._recent)
+        for position, event in enumerate(events):
+            request = event.message if isinstance(event, Sent | Received) else None
+            if isinstance(request, Application) and (request.kind, request.request_id, request.step) == wanted:
+                if (batch := _batch_in(request)) is not None:
+                    self._begin(sample_id, batch, events[max(0, position - EVENTS_BEFORE_REQUEST) :])
+                return
+
     def _sample_if_due(self, leader: int, message: Application) -> None:
+        if self.is_paused:
+            return
         request = (message.request_id, leader, message.step)
         if message.kind not in CHECK_REQUESTS or request in self._requests:
             return
@@ -222,11 +251,13 @@ class RoundSampler(LogFollower):
         if batch is None:
             return
         sample_id = BatchId(leader, unix_s, has_orders=batch.orders > 0)
-        if capture is None and sample_id not in self._captures:
+        if (capture is None and sample_id in self._captures) or is_recall(message):
+            return
+        if capture is None:
             self._captures.pop(BatchId(leader, unix_s, has_orders=False), None)
             self._begin(sample_id, batch, list(self._recent)[-EVENTS_BEFORE_REQUEST:])
             self._unanswered = self._captures[sample_id]
-        elif capture is not None and batch.orders:
+        elif batch.orders:
             # The sample covers all batches that begin together. Show the last, which in auto mode is the critical one.
             capture.header = msgspec.structs.replace(capture.header, batch=batch)
 
@@ -271,16 +302,17 @@ class RoundSampler(LogFollower):
         self._open = [each for each in self._captures.values() if each.full_at_ns is None]
 
     def _drop_old_samples(self) -> None:
-        """Keep the last election, and the last trading rounds of each procedure. Strays displace only each other."""
-        room: dict[Procedure | None, int] = {Procedure.of(self._state.toggles): SAMPLES_KEPT, None: 1}
+        """Keep the last election and refusal, and each procedure's last rounds. Strays displace only each other."""
+        room: dict[Procedure | type, int] = {ElectionId: 1, RefusalId: 1}
+        room[Procedure.of(self._state.toggles)] = SAMPLES_KEPT
         strays = [each for each in self._captures.values() if each.is_stray]
         for capture in strays[:-1]:
             del self._captures[capture.header.id]
         for capture in reversed([each for each in self._captures.values() if not each.is_stray]):
             header = capture.header
-            procedure = None if header.batch is None else Procedure.of(header.toggles)
-            room[procedure] = room.get(procedure, SAMPLES_KEPT_OF_OTHER_PROCEDURE) - 1
-            if room[procedure] < 0:
+            group = Procedure.of(header.toggles) if isinstance(header.id, BatchId) else type(header.id)
+            room[group] = room.get(group, SAMPLES_KEPT_OF_OTHER_PROCEDURE) - 1
+            if room[group] < 0:
                 del self._captures[header.id]
 
     # Reading
@@ -290,23 +322,27 @@ class RoundSampler(LogFollower):
         body: dict[str, object]
         try:
             wanted = msgspec.msgpack.decode(request.body, type=RoundsRequest)
-            body = {"rounds": msgspec.msgpack.encode(self._look_up(wanted.sample))}
+            body = {"rounds": msgspec.msgpack.encode(self._look_up(wanted))}
         except (msgspec.MsgspecError, OverflowError) as error:
             body = {"text": f"refused: {error}", "refused": True}
         return application(Channel.CONTROL, Control.REPLY, body, request_id=request.request_id)
 
-    def _look_up(self, sample_id: SampleId | None) -> RoundsResponse:
+    def _look_up(self, wanted: RoundsRequest) -> RoundsResponse:
         now_ns = time.perf_counter_ns()
-        if sample_id is None:
+        if wanted.sample is None:
             own = (each.header for each in self._captures.values() if each.header.id.leader == self._node)
-            return RoundsResponse(now_ns, headers=tuple(own), veto=self._veto)
-        capture = self._captures.get(sample_id)
+            headers = tuple(each for each in own if wanted.knows_plans or not isinstance(each.id, RefusalId))
+            return RoundsResponse(now_ns, headers=headers, veto=self._veto)
+        capture = self._captures.get(wanted.sample)
         if capture is None:
             return RoundsResponse(now_ns)
+        events = [each for each in capture.events if wanted.knows_plans or not is_about_plans(each)]
+        batch = capture.header.batch
         sample = Sample(
-            rows=rows_of(capture.events),
+            rows=rows_of(events),
             until_ns=capture.full_at_ns or now_ns,
             is_full=capture.full_at_ns is not None,
             has_fault=capture.has_fault,
+            has_withdrawal=batch is not None and any(withdraws(each, batch.step) for each in events),
         )
         return RoundsResponse(now_ns, sample=sample)

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from core.model.proposals import Veto, veto_quorum
-from core.tracing.rounds.causal_chain import CausalChain
+from core.tracing.rounds.causal_chain import CausalChain, deciding_refusal
 from core.tracing.rounds.evidence import CommitRow, ElectionId, Header, LeaderRow, Sample, WorkRow
 from core.tracing.rounds.model import Lane, LaneState, MessageKind, Quorum, Round, RoundMessage, RoundWork, WorkKind
 from core.tracing.rounds.purposes import purposes_of
-from core.tracing.rounds.transfers import CHECK_KINDS, End, Transfer, ends_on, of_batch, of_election, pair
+from core.tracing.rounds.transfers import CHECK_KINDS, End, Transfer, ends_on, of_batch, of_check, of_election, pair
 
 LOST_AFTER_NS: Final = 1_000_000_000
 MESSAGES_MAX: Final = 5_000
@@ -82,6 +82,9 @@ class _Assembly:
         self._transfers = self._select()
         if len(self._transfers) > MESSAGES_MAX:
             raise ValueError(f"the round has more than {MESSAGES_MAX:,} messages")
+        self._refusal = deciding_refusal(header, self._transfers)
+        if self._refusal is not None:
+            self._outcomes = {}  # An entry that Raft has committed meanwhile decides nothing.
         self._purposes = purposes_of(self._transfers)
         self._offsets = {node: self._narrow(node, offsets[node]) for node in self._samples}
         starters = list(self._samples) if header.batch is None else [self._leader]
@@ -100,6 +103,9 @@ class _Assembly:
             return of_election(transfers, header.id, mode=header.toggles.consensus, ended_ns=ended_ns)
         if header.batch is None:
             raise ValueError("the sample of a trading round names no batch")
+        checks = of_check(transfers, self._leader, header.batch)
+        if deciding_refusal(header, checks) is not None:
+            return checks
         outcome = self._outcomes.get(self._leader)
         commit = outcome.row if outcome is not None and isinstance(outcome.row, CommitRow) else None
         return of_batch(transfers, self._leader, batch=header.batch, commit=commit)
@@ -162,10 +168,14 @@ class _Assembly:
             orders=0 if batch is None else batch.orders,
             vetoed=len(denied),
             is_cut=length_ns is None and self._samples[self._leader].is_full,
+            is_refused=self._refusal is not None,
+            is_withdrawn=self._refusal is not None and self._samples[self._leader].has_withdrawal,
         )
 
     def _ending(self, cause: Transfer | None, opinion: Transfer | None) -> tuple[int | None, Transfer | None]:
         """Return the round's length and the message that ended it: the outcome's `cause`, or the deciding `opinion`."""
+        if self._refusal is not None:
+            return self._time_ns(self._leader, self._refusal.received), self._refusal
         outcome = self._outcomes.get(self._leader)
         if outcome is None:
             return None, None
@@ -232,8 +242,17 @@ class _Assembly:
                 belongs = batch is not None and row.request_id == batch.request_id
             if belongs:
                 start_ns = self._since_start_ns(node, row.start_ns)
-                work.append(RoundWork(row.kind, start_ns, self._since_start_ns(node, row.end_ns)))
+                work.append(RoundWork(row.kind, start_ns, self._since_start_ns(node, self._end_ns(node, row))))
         return tuple(work)
+
+    def _end_ns(self, node: int, work: WorkRow) -> int:
+        """Return when a node's work ended, on its clock. Once a check has sent a poll, it only waits."""
+        if work.kind is not WorkKind.CHECK:
+            return work.end_ns
+        polls = (end.row for end, each in ends_on(node, self._transfers) if each.label.kind is MessageKind.POLL)
+        return next(
+            (row.at_ns for row in polls if row.is_sent and work.start_ns <= row.at_ns < work.end_ns), work.end_ns
+        )
 
     @staticmethod
     def _needs_sync(end: End, transfer: Transfer) -> bool:

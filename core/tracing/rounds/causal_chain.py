@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from core.model.proposals import veto_quorum
 from core.tracing.rounds.evidence import Header
 from core.tracing.rounds.model import ELECTION_KINDS, MessageKind
 from core.tracing.rounds.transfers import CHECK_KINDS, Transfer, ends_on
@@ -17,6 +18,28 @@ _COUNTED_KINDS: Final = (
     *(MessageKind.ACKNOWLEDGEMENT, MessageKind.VOTE, MessageKind.FINAL_VOTE),
     *(MessageKind.PRE_VOTE, MessageKind.BALLOT),
 )
+
+
+def _cause_in_check(transfer: Transfer, received: Sequence[Transfer]) -> Transfer | None:
+    """Return which of the messages that a follower had `received` led to its poll, stance, opinion or refusal."""
+    if transfer.label.kind is MessageKind.STANCE:
+        polls = (each for each in received if each.label.kind is MessageKind.POLL)
+        return next((each for each in polls if each.sender == transfer.receiver), None)
+    stances = [each for each in received if each.label.kind is MessageKind.STANCE]
+    if stances and transfer.label.kind is not MessageKind.POLL:
+        return stances[-1]
+    return next((each for each in received if each.label.kind is MessageKind.CHECK_REQUEST), None)
+
+
+def deciding_refusal(header: Header, transfers: Sequence[Transfer]) -> Transfer | None:
+    """Return the message with which f + 1 voters had refused the leader's plan; None if fewer did."""
+    refusers = set()
+    for _, each in ends_on(header.id.leader, transfers):
+        if each.label.kind is MessageKind.PLAN_REFUSAL and each.sender in header.voters:
+            refusers.add(each.sender)
+            if len(refusers) == veto_quorum(len(header.voters)):
+                return each
+    return None
 
 
 class CausalChain:
@@ -77,8 +100,8 @@ class CausalChain:
         if transfer.sent is None or label.kind is MessageKind.CHECK_REQUEST:
             return None
         receipts = self._receipts(transfer.sender)
-        if label.kind is MessageKind.OPINION:
-            return next((each for each in receipts.values() if each.label.kind is MessageKind.CHECK_REQUEST), None)
+        if label.kind in CHECK_KINDS:
+            return _cause_in_check(transfer, [each for at, each in receipts.items() if at < transfer.sent.position])
         reported = transfer.sent.row.cause
         if reported is not None and reported in receipts:
             return receipts[reported]

@@ -30,7 +30,14 @@ class ElectionId(msgspec.Struct, frozen=True, tag="election"):
     term: int
 
 
-SampleId = BatchId | ElectionId
+class RefusalId(msgspec.Struct, frozen=True, tag="refusal"):
+    """Identifies the sample of the first round of a step in which a follower refused the leader's plan."""
+
+    leader: int
+    step: int
+
+
+SampleId = BatchId | ElectionId | RefusalId
 
 
 class Batch(msgspec.Struct, frozen=True):
@@ -119,11 +126,15 @@ class Sample(msgspec.Struct, frozen=True):
     is_full: bool
     has_fault: bool = False
     """Whether the node had an injected fault when the sample began."""
+    has_withdrawal: bool = False
+    """Whether the node applied a `Withdrawal` of the sampled step."""
 
 
 class RoundsRequest(msgspec.Struct, frozen=True):
     sample: SampleId | None = None
     """The sample to return; None asks for the headers of the rounds that the node led or won."""
+    knows_plans: bool = False
+    """Whether the client can decode `RefusalId` and `PLAN_KINDS`, unlike those of releases before 0.6."""
 
 
 class RoundsResponse(msgspec.Struct, frozen=True):

@@ -39,8 +39,15 @@ class MessageKind(StrEnum):
     """A Raft leader asks its successor to campaign."""
     GIVE_UP = "give up"
     """A Byzantine vote to replace the leader, or the certificate of such votes."""
+    POLL = "poll"
+    """A follower whose plan differs from the leader's asks the other followers which of the two they computed."""
+    STANCE = "stance"
+    """The response to a poll."""
+    PLAN_REFUSAL = "plan refusal"
+    """A follower gives no opinion, because the proposals are not its own plan."""
 
 
+PLAN_KINDS: Final = (MessageKind.POLL, MessageKind.STANCE, MessageKind.PLAN_REFUSAL)
 ELECTION_KINDS: Final = (
     *(MessageKind.PRE_VOTE_REQUEST, MessageKind.PRE_VOTE, MessageKind.BALLOT_REQUEST, MessageKind.BALLOT),
     *(MessageKind.REFUSAL, MessageKind.HANDOVER, MessageKind.GIVE_UP),
@@ -166,6 +173,10 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
     """How many proposals had enough vetoes to be denied."""
     is_cut: bool = False
     """Whether the leader's sample was full before the round ended, so that its outcome is unknown."""
+    is_refused: bool = False
+    """Whether f + 1 nodes refused the plan. The round then ends with that refusal, and lacks the log's messages."""
+    is_withdrawn: bool = False
+    """Whether Raft had already committed the refused batch, and the leader was seen to withdraw it."""
 
     @property
     def mode(self) -> Consensus:
@@ -204,3 +215,5 @@ class MeasuredRounds(msgspec.Struct, frozen=True):
     """Why `latest` is None; meaningless otherwise."""
     veto: LatestVeto | None = None
     """The latest veto that the leader of `latest` has received."""
+    refused: Round | None = None
+    """The last round in which the followers agreed on another plan than the leader's."""

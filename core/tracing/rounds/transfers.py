@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 
 from core.model.toggles import Consensus
 from core.tracing.rounds.evidence import Batch, CommitRow, ElectionId, Label, MessageRow, Sample
-from core.tracing.rounds.model import ELECTION_KINDS, MessageKind
+from core.tracing.rounds.model import ELECTION_KINDS, PLAN_KINDS, MessageKind
 
-CHECK_KINDS: Final = (MessageKind.CHECK_REQUEST, MessageKind.OPINION)
+CHECK_KINDS: Final = (MessageKind.CHECK_REQUEST, MessageKind.OPINION, *PLAN_KINDS)
 _REPLY_KINDS: Final = (MessageKind.ACKNOWLEDGEMENT, MessageKind.REFUSAL)
 ELECTION_NS_MAX: Final = 3_000_000_000
 """A node that is cut off asks for the same term again and again. Attempts older than this are left out."""
@@ -85,8 +85,8 @@ def of_election(
     ]
 
 
-def of_batch(transfers: Sequence[Transfer], leader: int, batch: Batch, commit: CommitRow | None) -> list[Transfer]:
-    """Select the messages about a batch and its log entry. Raises LookupError if the leader did not send the batch."""
+def of_check(transfers: Sequence[Transfer], leader: int, batch: Batch) -> list[Transfer]:
+    """Select a batch's requests for opinions, their responses, and the polls that followers held in between."""
     checks = [
         each
         for each in transfers
@@ -94,6 +94,24 @@ def of_batch(transfers: Sequence[Transfer], leader: int, batch: Batch, commit: C
         and (each.label.first, each.label.tag) == (batch.request_id, batch.step)
         and leader in (each.sender, each.receiver)
     ]
+    of_step = [each for each in transfers if each.label.tag == batch.step]
+    polls = [each for each in of_step if each.label.kind is MessageKind.POLL and _is_during_check(each, checks)]
+    poll_ids = {(each.sender, each.label.first) for each in polls}
+    stances = (each for each in of_step if each.label.kind is MessageKind.STANCE)
+    return checks + polls + [each for each in stances if (each.receiver, each.label.first) in poll_ids]
+
+
+def _is_during_check(poll: Transfer, checks: Sequence[Transfer]) -> bool:
+    """Return whether a poll's sender had received the request, and had not yet responded."""
+    if poll.sent is None:
+        return False
+    earlier = [end for end, _ in ends_on(poll.sender, checks) if end.position < poll.sent.position]
+    return bool(earlier) and not any(end.row.is_sent for end in earlier)
+
+
+def of_batch(transfers: Sequence[Transfer], leader: int, batch: Batch, commit: CommitRow | None) -> list[Transfer]:
+    """Select the messages about a batch and its log entry. Raises LookupError if the leader did not send the batch."""
+    checks = of_check(transfers, leader, batch)
     request, _ = ends_on(leader, checks)[0]
     later = [end.row for end, _ in ends_on(leader, transfers) if end.row.is_sent and end.position > request.position]
     if commit is None:

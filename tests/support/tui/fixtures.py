@@ -37,6 +37,7 @@ from core.model.records import (
 from core.model.spans import INDEX, NAMES, ORIGINAL_SPANS, PARENT, ROOT
 from core.model.toggles import BASELINE, FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.model.trade_changes import ChangeCount
+from core.model.verification import Verification
 from core.state.signed_changes import TradingState
 from core.tracing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
 from core.tracing.rounds.model import MeasuredRounds
@@ -288,6 +289,7 @@ class FakeSession:
             node, 4100 + node, node not in self.unreachable, 3325 + self.cycle, 1, activity, status, links, "strict",
             accusations=self.accusations.get(node, ()), disagreements=self.disagreements.get(node, ()),
             turned_away=self.turned_away.get(node, ()),
+            verification=Verification.BUILT_IN,
             leader_log=LogEnd(self.committed, self.committed),
             news=tuple(PeerNews(peer, 0.4, 3325 + self.cycle, self.committed, 7) for peer in range(4) if peer != node),
         )  # fmt: skip

@@ -42,6 +42,7 @@ from tui.pages.details import open_details
 from tui.screens import KEY_OF_SCREEN
 
 SIZE = (120, 40)
+EXAMPLE = Path(__file__).parents[3] / "docs/examples/moving_averages.py"
 FRAME_S, SPEED, CARD_S = 1.0, 2, 8
 REQUEST_S = 3.0
 """Time for a screen to receive the data that it requests when it opens."""
@@ -194,6 +195,17 @@ async def take_measurements(album: Album) -> None:
             await album.visit("compare", app, pilot)
 
 
+async def take_refusal(album: Album) -> None:
+    """Make the leader of an example strategy invent a trade, and take screen 3 once it has been replaced."""
+    async with monitored("refusal", strategy=str(EXAMPLE), toggles="b,s", pace="4/s") as (app, pilot):
+        await pilot.press(KEY_OF_SCREEN["swarm"])
+        await asyncio.sleep(5)
+        await pilot.press("f", str(app.shown().snapshot.leader), "i")
+        await asyncio.sleep(REQUEST_S)
+        await until_shown(lambda: "✓ elected" in screen_text(app), "the next leader")
+        album.take("refusal", app, ("plan of node",))
+
+
 async def take_live(album: Album) -> None:
     """Take the monitor after a minute of a live market, which a local exchange plays from recorded trades."""
     async with (
@@ -211,6 +223,7 @@ SCENES: dict[tuple[str, ...], Callable[[Album], Coroutine[None, None, None]]] = 
     ("signals", "orders", "profile"): take_trading,
     ("cycle",): take_cycle,
     ("flame", "compare"): take_measurements,
+    ("refusal",): take_refusal,
     ("live",): take_live,
     ("tour",): take_tour,
 }

@@ -20,7 +20,12 @@ _WORK: Final = {WorkKind.CHECK: ("█", "consensus"), WorkKind.SYNC: ("▒", "or
 """The fill and the style of each kind of work."""
 _DOTTED_LANES_MAX: Final = 5
 """With more lanes, only the numbered messages have lines, because the others would hide them."""
-_NAMES: Final = {MessageKind.GIVE_UP: "vote to replace the leader"}
+_NAMES: Final = {
+    MessageKind.GIVE_UP: "vote to replace the leader",
+    MessageKind.POLL: "compare plans",
+    MessageKind.STANCE: "reply",
+    MessageKind.PLAN_REFUSAL: "refusal",
+}
 _SHORT_NAMES: Final = {
     MessageKind.GIVE_UP: "replace leader",
     MessageKind.CHECK_REQUEST: "request",
@@ -30,6 +35,9 @@ _SHORT_NAMES: Final = {
     MessageKind.COMMIT_NOTICE: "notice",
     MessageKind.PRE_VOTE_REQUEST: "ask",
     MessageKind.BALLOT_REQUEST: "ask",
+    MessageKind.POLL: "compare",
+    MessageKind.STANCE: "reply",
+    MessageKind.PLAN_REFUSAL: "refusal",
 }
 
 
@@ -63,6 +71,12 @@ def _length_ns(vote: Round) -> int:
     if vote.length_ns is not None:
         return vote.length_ns
     return max((each.received_ns or each.sent_ns or 0 for each in vote.messages), default=0)
+
+
+def _outcome(vote: Round) -> Part:
+    if vote.is_refused:
+        return Part("× refused", "error")
+    return Part("✓ elected" if vote.is_election else "✓ committed", "good")
 
 
 class Diagram:
@@ -192,7 +206,7 @@ class Diagram:
         marks = [(each.receiver, each.received_ns, Part(str(at), "tab")) for at, each in enumerate(self._path, 1)]
         marks += [(quorum.node, quorum.at_ns, Part("◆", "strong")) for quorum in vote.quorums]
         marks += [(lane.node, lane.committed_ns, Part("✓", "good")) for lane in self._own if lane.node != vote.leader]
-        marks.append((vote.leader, vote.length_ns, Part("✓ elected" if vote.is_election else "✓ committed", "good")))
+        marks.append((vote.leader, vote.length_ns, _outcome(vote)))
         for node, at_ns, mark in sorted(marks, key=lambda each: each[1] or 0):
             point = self._point(node, at_ns)
             if point is None:

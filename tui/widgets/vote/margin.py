@@ -1,4 +1,4 @@
-"""The headline of screen 3: how many nodes vote, how many are needed, and how many more can fail."""
+"""The headline of screen 3: how many nodes vote, how many more can fail, and what they check."""
 
 from __future__ import annotations
 
@@ -6,12 +6,16 @@ from collections.abc import Sequence
 
 from core.client.alerts import STALE_AFTER_S
 from core.client.margin import Margin, Standing, margin_of
+from core.client.order_checks import Checked, OrderChecks, order_checks
 from core.model.phase import RunState
 from net.consensus.membership import byzantine_faults, majority
 from net.messages import Mode
 from tui.figures import age
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, first_fitting
+
+_FULL_ROWS = 3
+"""With fewer rows, what the nodes check takes the place of what the mode tolerates."""
 
 
 class MarginPanel(Panel):
@@ -36,13 +40,22 @@ class MarginPanel(Panel):
             election = "" if margin.nodes(Standing.HIDDEN) else "The nodes are electing one. "  # a hidden node may lead
             exceptions.insert(0, Part(f"No leader is known. {election}", "warning"))
         rules = [(*exceptions, Part(rule, "muted")) for rule in _rules(margin)]
-        return [_answer(margin), first_fitting(width, *rules, tuple(exceptions))]
+        checks = _checks(order_checks(snapshot))
+        if height < _FULL_ROWS:
+            combined = [(*exceptions, *row) for row in checks]
+            return [_answer(margin), first_fitting(width, *combined, tuple(exceptions))]
+        return [_answer(margin), first_fitting(width, *rules, tuple(exceptions)), first_fitting(width, *checks)]
 
 
 def node_names(nodes: Sequence[int]) -> str:
     """Return `node 2` or `nodes 1, 2`."""
     noun = "node" if len(nodes) == 1 else "nodes"
     return f"{noun} {', '.join(map(str, nodes))}"
+
+
+def _checks(checks: OrderChecks) -> list[Row]:
+    style = "good" if checks.checked is Checked.ORDERS else "plain"
+    return [(Part(f"{text[0].upper()}{text[1:]}.", style),) for text in checks.wordings]
 
 
 def _unknown(reason: str) -> list[Row]:

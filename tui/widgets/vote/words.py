@@ -6,11 +6,14 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from statistics import median_low
+from textwrap import shorten
 from typing import Final
 
 from core.model.proposals import Veto
+from core.model.records import EventRow
 from core.model.toggles import Consensus
-from core.runtime.plain_text import duration
+from core.model.verification import refusal_prefix
+from core.runtime.plain_text import duration, plain
 from core.tracing.rounds.model import Lane, LaneState, LatestVeto, MessageKind, Purpose, Round
 from tui.figures import age
 from tui.widgets.panel import Part, Row, first_fitting
@@ -20,6 +23,7 @@ SLOW_NS: Final = 10_000_000
 """A node is called slow if each of its replies leaves or arrives this much later than the median node's."""
 SLOW_SHARE: Final = 0.1
 """The lag must also be this share of the round, because healthy nodes spread further on a busy machine."""
+_REASON_CHARACTERS_MAX: Final = 160
 _MODE_NAMES: Final = {Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft", Consensus.AUTO: "Auto mode"}
 _VETO_NAMES: Final = {veto.value: veto.name.lower().replace("_", " ") for veto in Veto}
 _VETO_NAMES[Veto.MEMORY.value] = "bad precedents"  # as on the signals screen
@@ -35,11 +39,13 @@ def title(vote: Round, now_ns: int, width: int) -> Row:
     name = _MODE_NAMES[vote.mode]
     if vote.is_election:
         name = f"Election of node {vote.leader}"
+    elif vote.is_refused:
+        name = f"Refused plan of node {vote.leader}"
     delays = "delays unknown" if vote.delays is None else _counted(vote.delays, "message delay")
     label = Part(f" {name} ", "consensus-label")
     counts = Part(f" {delays}, {_message_count(vote)}", "strong")
     head = (label, counts)
-    if vote.toggles.optimistic_execution and not vote.is_election:
+    if vote.toggles.optimistic_execution and not (vote.is_election or vote.is_refused):
         head = (Part(f" {name}, optimistic ", "consensus-label"), counts)
     if vote.length_ns is not None:
         length = Part(duration(vote.length_ns / 1e6), "strong")
@@ -103,6 +109,8 @@ def troubles(vote: Round, lane: Lane) -> list[Part]:
     late_ns = _lateness_ns(vote, lane.node)
     if late_ns >= max(SLOW_NS, SLOW_SHARE * (vote.length_ns or 0)) and not vote.is_election:
         notes.append(Part(f" slow: +{duration(late_ns / 1e6)}", "warning"))
+    if lane.node in _refusers(vote):
+        notes.append(Part(" refused", "warning"))
     if lane.vetoes:
         notes.append(Part(f" vetoed {lane.vetoes:,}", "warning"))
     return notes
@@ -190,10 +198,39 @@ def _method(vote: Round) -> str:
     return "one phase of signed votes" if _is_signed(vote) else "one phase of acknowledgements"
 
 
+def _refusers(vote: Round) -> list[int]:
+    return sorted({each.sender for each in vote.messages if each.kind is MessageKind.PLAN_REFUSAL})
+
+
+def refusal(vote: Round, election: Round | None, events: Sequence[EventRow]) -> Row:
+    """Explain a refused round, and the `election` that followed. Only the followers' `events` name the trade."""
+    refusers = _refusers(vote)
+    answer = f"{node_names(refusers).capitalize()} refused the plan of node {vote.leader}"
+    prefix = refusal_prefix(vote.step or 0, vote.leader)
+    sources = {f"node {node}" for node in refusers}
+    event = next((each for each in events if each.source in sources and each.text.startswith(prefix)), None)
+    sequel = ""
+    if event is not None:
+        reason = plain(event.text.removeprefix(prefix))
+        sequel = f"{event.source.capitalize()} reports: “{shorten(reason, _REASON_CHARACTERS_MAX, placeholder='…')}”. "
+    if vote.is_withdrawn:
+        sequel += "Raft had committed the plan, so the leader withdrew it. "
+    if election is not None and vote.mode is Consensus.BFT:
+        sequel += f"The nodes replaced the leader with node {election.leader}."
+    elif election is not None:
+        has_resigned = any(each.kind is MessageKind.HANDOVER for each in election.messages)
+        if has_resigned:
+            sequel += f"Node {vote.leader} resigned; a malicious leader would not. "
+        sequel += f"Node {election.leader} took over."
+    return Part(f"{answer}. ", "strong"), Part(sequel)
+
+
 def explanation(vote: Round, mode_key: str) -> Row:
     """Explain a round that is shown alone. `mode_key` switches the mode, and is empty if the user cannot."""
     if vote.is_election:
         return (Part(f"Node {vote.leader} was elected leader. Any wait before the election is not shown."),)
+    if vote.is_refused:
+        return refusal(vote, None, ())
     if vote.is_cut:
         return (Part("The sample was full before this vote ended, so its outcome is unknown.", "warning"),)
     if vote.length_ns is None:
@@ -212,6 +249,8 @@ def _other_change(previous: Round, latest: Round) -> str:
     """Name what differs between two rounds besides the mode or, within one mode, `o`; empty if nothing does."""
     if _has_fault(previous) or _has_fault(latest):
         return "A fault was injected"
+    if previous.is_refused or latest.is_refused:
+        return "A plan was refused"
     if previous.condition is not latest.condition:
         return f"The condition changed too, from {previous.condition} to {latest.condition}"
     if previous.mode is latest.mode:

@@ -43,6 +43,7 @@ def headline(snapshot, later_ns=0):
             {"accusations": dict.fromkeys((0, 2), (Accusation(1, "two votes", True, 1),))},
             "may stop it. Node 1: caught lying",
         ),
+        ({}, "The nodes check only the limits of each order: the built-in agents trade."),
         ({"leader": None}, "No leader is known. The nodes are electing one."),
     ],
 )

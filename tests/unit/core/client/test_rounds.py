@@ -17,11 +17,12 @@ from core.client.rounds import RoundReader
 from core.model.messages import Control, application, unpack
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
 from core.node.opinions import OpinionKind
+from core.node.plans.messages import Objection, Refusal
 from core.node.rounds.events import Sent
 from core.node.rounds.sampler import EVENTS_PER_VOTER, FOLLOWER_STEPS, SAMPLE_BYTES_MAX, SAMPLES_KEPT, RoundSampler
 from core.tracing.rounds.assembly import MESSAGES_MAX
-from core.tracing.rounds.evidence import RoundsResponse
-from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Purpose
+from core.tracing.rounds.evidence import BatchId, RoundsResponse
+from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, MessageKind, Purpose
 from net.messages import (
     AppendEntries,
     Application,
@@ -306,3 +307,29 @@ def test_a_veto_is_noticed_during_a_pause(paused: RoundSampler) -> None:
     paused.received(2, replace(OPINION, records=opinions.tobytes()))
     body = unpack(paused.response(application(Channel.CONTROL, Control.ROUNDS, {"sample": None})).body)
     assert msgspec.msgpack.decode(body["rounds"], type=RoundsResponse).veto.node == 2
+
+
+def refuse_plan(hosts: Hosts, refusers: tuple[int, ...]) -> None:
+    plain = request()
+    planned = Application(Channel.OPINION, OpinionKind.PLANNED_REQUEST, 1, 7, 0, plain.records, bytes(8) + plain.body)
+    body = msgspec.msgpack.encode(Refusal(Objection.OTHER_PLAN))
+    for node in refusers:
+        hosts.send(0, node, planned)
+        hosts.send(node, 0, Application(Channel.OPINION, OpinionKind.REFUSAL, 1, 7, 0, b"", body))
+
+
+@pytest.mark.parametrize(("refusers", "is_shown"), [((1, 1), False), ((1, 2), True)])
+def test_a_plan_is_shown_as_refused_only_if_two_of_four_nodes_refuse(hosts: Hosts, refusers, is_shown) -> None:
+    refuse_plan(hosts, refusers)
+    assert (hosts.read_an_hour_later().refused is not None) == is_shown
+
+
+def test_an_earlier_monitor_gets_no_refusal_that_it_cannot_decode(hosts: Hosts) -> None:
+    def ask(sample) -> RoundsResponse:
+        reply = asyncio.run(hosts.ask(0, Control.ROUNDS, {"sample": msgspec.to_builtins(sample)}, 1.0))
+        return msgspec.msgpack.decode(reply["rounds"], type=RoundsResponse)
+
+    refuse_plan(hosts, (1, 2))
+    (header,) = ask(None).headers
+    assert isinstance(header.id, BatchId)
+    assert {row.label.kind for row in ask(header.id).sample.rows} == {MessageKind.CHECK_REQUEST}

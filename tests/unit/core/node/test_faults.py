@@ -1,12 +1,21 @@
-"""Nodes that give false opinions: one in four cannot change a decision, but two can."""
+"""Injected faults: false opinions, which change a decision only from two nodes in four, and invented trades."""
 
 from __future__ import annotations
 
-import numpy as np
+import json
+from dataclasses import replace
+from types import SimpleNamespace
 
+import numpy as np
+import pytest
+
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Side, Veto, tally
 from core.model.records import CAPTIONS, Fault
-from core.node.faults import contrary
+from core.node.faults import contrary, invented_trade
+from core.runtime.session import Session
+from core.state.limits import limits_for_equity
+from core.state.portfolio import Portfolio
 
 
 def judged(vetoes: list[Veto]) -> tuple[np.ndarray, np.ndarray]:
@@ -37,3 +46,29 @@ def test_one_liar_of_four_denies_nothing_and_saves_nothing() -> None:
 
 def test_every_fault_has_a_caption() -> None:
     assert CAPTIONS.keys() == set(Fault) - {Fault.NONE}
+
+
+@pytest.mark.parametrize(
+    ("cash", "held", "expected"),
+    [(10**7, 0, (Side.BUY, 50, 1_005)), (1, 100, (Side.SELL, 60, 995)), (1, 0, (Side.HOLD, 0, 0))],
+)
+def test_an_invented_trade_suits_the_venue_and_a_spot_account(cash, held, expected) -> None:
+    portfolio = Portfolio(2, cash)
+    portfolio.positions[0] = held
+    grids = [OrderGrid(order_lots=10, price_ticks=5, value_min_quanta=50_000), OrderGrid(1, is_stopped=True)]
+    limits = replace(limits_for_equity(10**7), short_max_bps=0)
+    state = SimpleNamespace(portfolio=portfolio, limits=limits, venue_rules=SimpleNamespace(grids=grids))
+    holds, _ = judged([Veto.NONE, Veto.NONE])
+    holds["side"] = Side.HOLD
+    changed = invented_trade(holds, [1_000, 1_000], state)
+    assert changed[["side", "quantity", "limit_price"]].tolist() == [expected, (Side.HOLD, 0, 0)]
+    assert not holds["side"].any()
+
+
+def test_an_earlier_release_can_read_and_clear_the_stored_fault(tmp_path) -> None:
+    session = Session(tmp_path)
+    session.set_fault(1, Fault.INVENTING)
+    assert session.read_faults() == {1: Fault.INVENTING}
+    assert json.loads(session.faults_file.read_bytes()) == {"1": "lying"}
+    session.faults_file.write_bytes(b'{"2": "slow"}')
+    assert session.read_faults() == {2: Fault.SLOW}
