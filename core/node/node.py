@@ -358,7 +358,11 @@ class Node(FormerNodeMethods):
             steps=StepWatch(self._parts, Workload(self._settings, self._trader)),
             obstacles=ObstacleFinder(self._node, self._state, loop=self._leader, is_connected=self._endpoint.connected),
             resign=lambda: resign_overdue(
-                self._resignation, self._parts, leader=self._leader, gossip=self._gossip, event=self._event
+                self._resignation,
+                self._parts,
+                restart_loop=self._leader.restart,
+                gossip=self._gossip,
+                event=self._event,
             ),
             event=self._event,
         )

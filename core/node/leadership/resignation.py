@@ -29,7 +29,6 @@ from core.node.agreement import Agreement
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
-from core.node.leader import LeaderLoop
 from core.node.leadership.trading_parts import TradingParts
 from core.state.entries import Applied, DecisionBatch, ExitBatch
 from core.state.machine import SwarmState
@@ -311,14 +310,14 @@ def resign_overdue(
     policy: ResignationPolicy,
     parts: TradingParts,
     *,
-    leader: LeaderLoop,
+    restart_loop: Callable[[float], None],
     gossip: NodeGossip,
     event: Callable[[Severity, str], None],
 ) -> None:
     """End the leader's cycle, so that it sends nothing more, and hand over if another node can lead."""
     due = policy.overdue(time.monotonic(), parts.state.membership.voters, gossip.peers_with_gateway_link())
     if due is not None:
-        leader.restart(after_s=PATIENCE_S)  # The transfer can fail.
+        restart_loop(PATIENCE_S)  # The transfer can fail.
         _hand_over(due, parts.agreement, event)
 
 

@@ -13,6 +13,7 @@ from core.model.records import VenueState
 from core.node.agreement import LeadershipLostError
 from core.node.execution import GatewayAwayError
 from core.node.leadership.reports import ReportCommitter
+from core.node.leadership.resignation import PATIENCE_S, ResignationPolicy, resign_overdue
 from core.runtime.settings import Settings
 from core.state.entries import REPORT_DTYPE, ReportBatch, decode
 from core.state.signed_changes import TradingState
@@ -76,6 +77,33 @@ def test_the_step_is_chosen_after_the_entries_under_way(is_live: bool) -> None:
         agreement.has_entries_under_way = False
         leader.wake()
         assert await asyncio.wait_for(waiting, 0.01) == 8
+
+    run_virtually(main())
+
+
+def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_handover_fails() -> None:
+    sent = []
+
+    async def trade_slowly(step: int) -> None:
+        await asyncio.sleep(11)
+        sent.append(step)
+
+    async def main() -> None:
+        leader = leader_loop(Settings(), Log().state)
+        leader.venue = VenueState.CONNECTED
+        leader._reconcile = AsyncMock()
+        leader._trade = trade_slowly
+        leader.start()
+        await asyncio.sleep(10)
+        parts = Mock(state=Log().state)
+        gossip = Mock(peers_with_gateway_link=lambda: {2})
+        resign_overdue(ResignationPolicy(0), parts, restart_loop=leader.restart, gossip=gossip, event=Mock())
+        parts.agreement.shell.resign.assert_called_once_with(2)
+        await asyncio.sleep(PATIENCE_S + 10)
+        assert sent == []
+        await asyncio.sleep(2)
+        assert sent == [0]
+        leader.stop()
 
     run_virtually(main())
 
