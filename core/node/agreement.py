@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from core.market.live.quiet_period import QUIET
 from core.model.records import Fault
 from core.node.faults import FaultyWire
-from core.node.optimistic.step_order import batch_in
+from core.node.step_order import batch_in
 from core.runtime.endpoints import timer_scale
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings

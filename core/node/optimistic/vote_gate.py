@@ -2,7 +2,7 @@
 
 A batch without opinions changes prices, steps and exits as soon as it is committed. A node therefore votes for one only
 after it has judged the batch itself, and found nothing to dispute. In one round or two, a batch must also fit the
-entries before it (`core.node.optimistic.step_order`).
+entries before it (`core.node.step_order`).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from core.model.rules import RULES_OF_BYZANTINE_SINGLE_ROUND, RULES_OF_PLANS
 from core.node.followers import LogFollower
 from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.notices import Notices
-from core.node.optimistic.step_order import Obstacle, StepOrder, batch_in
+from core.node.step_order import Obstacle, StepOrder, batch_in
 from core.state.entries import Applied, DecisionBatch, ExitBatch
 from core.state.exits import PRICE_VETOES
 from core.state.machine import SwarmState
