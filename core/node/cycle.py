@@ -30,7 +30,6 @@ from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.orders.backlog import hold_entries
 from core.node.plans.leading import LeaderPlans
-from core.node.plans.messages import PlanRefusedError
 from core.node.prices import Prices, RecordedPrices
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines, deadlines_of
@@ -44,6 +43,7 @@ from core.state.entries import (
 )
 from core.state.limits import reduces_only
 from core.state.machine import SwarmState
+from core.state.plan_messages import PlanRefusedError
 from core.state.snapshot import is_proven
 from core.strategy.trader import Trader
 from core.tracing.coordination import with_steps_timed

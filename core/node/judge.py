@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Callable, Coroutine, Hashable
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -13,12 +14,22 @@ from numpy.typing import NDArray
 
 from core.model.records import Severity
 from core.node.lockstep.log_progress import LogProgress
-from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, as_recall, bars_in, claim_in, postdated, unwrapped
+from core.node.opinions import (
+    ASK_AGAIN_S,
+    REQUESTS_IN_FLIGHT_MAX,
+    OpinionKind,
+    Opinions,
+    as_recall,
+    bars_in,
+    claim_in,
+    postdated,
+    unwrapped,
+)
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.plans.check import PlanCheck, Verdict
-from core.node.plans.messages import Claim, Refusal, StepPlan
 from core.node.prices import Prices
 from core.node.rounds.sampler import RoundSampler
+from core.state.plan_messages import Claim, Refusal, StepPlan
 from core.strategy.trader import Trader
 from core.tracing.cycle_trace import TraceBuffer, Work
 from net.messages import Application
@@ -42,6 +53,8 @@ class Judge:
     event: Callable[[Severity, str], None]
     gate: VoteGate | None = None
     plans: PlanCheck | None = None
+    _waiting: defaultdict[int, set[Hashable]] = field(default_factory=lambda: defaultdict(set), init=False)
+    """The messages of each sender that have a task."""
 
     def deliver(self, sender: int, message: Application) -> None:
         plans = self.plans
@@ -54,7 +67,7 @@ class Judge:
             self._deliver_request(plans, sender, index, request, claim=None)
         elif message.kind in (OpinionKind.PLANNING, OpinionKind.MATCHING):
             if plans.follows(sender) and not self.prices.is_live:
-                self.spawn(self._prepare(plans, message))
+                self._spawn_once(sender, message, partial(self._prepare, plans, message))
         elif message.kind == OpinionKind.POLL:
             self.spawn(plans.polling.respond(sender, message))
         elif message.kind == OpinionKind.STANCE:
@@ -73,7 +86,24 @@ class Judge:
             self.opinions.deliver(sender, request, terms=claim.terms)
             return
         plan = None if claim is None else plans.plan_behind(sender, request.step, claim)
-        self.spawn(self._compare_first(plans, sender, request, index=index, claim=claim, plan=plan))
+        comparing = partial(self._compare_first, plans, sender, request, index=index, claim=claim, plan=plan)
+        self._spawn_once(sender, request, comparing)
+
+    def _spawn_once(self, sender: int, message: Application, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Start a task for a message, unless it is a repetition, or its sender has more than any leader needs."""
+        waiting = self._waiting[sender]
+        key = (message.kind, message.request_id, message.step)
+        if key in waiting or len(waiting) >= REQUESTS_IN_FLIGHT_MAX:
+            return
+
+        async def run() -> None:
+            try:
+                await work()
+            finally:
+                waiting.remove(key)
+
+        waiting.add(key)
+        self.spawn(run())
 
     async def _prepare(self, plans: PlanCheck, announcement: Application) -> None:
         step = announcement.step
@@ -100,7 +130,7 @@ class Judge:
         """Judge a request if its proposals are part of this node's own plan, and otherwise refuse it."""
         arrived_ns = time.monotonic_ns()
         asked = bars_in(request)
-        if asked is None or not await self.progress.reached(index, ASK_AGAIN_S):
+        if asked is None or not await self.progress.reached(index, ASK_AGAIN_S) or not plans.follows(sender):
             return
         own_bars = await self.prices.own_bars(asked, request.step)
         if own_bars is None or self.prices.is_too_far(request.step):

@@ -29,10 +29,10 @@ from numpy.typing import NDArray
 
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE, Veto, veto_quorum
 from core.node.faults import Wire
-from core.node.plans.messages import Claim, PlanRefusedError, Refusal, StepPlan
 from core.state.deadlines import Deadlines
 from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, DecisionBatch, SignedOpinions, opinion_bytes
 from core.state.late_opinions import is_genuine
+from core.state.plan_messages import Claim, PlanRefusedError, Refusal, StepPlan
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.consensus.certificate import Verifier
 from net.identity import SIGNATURE_BYTES
@@ -337,7 +337,7 @@ class Opinions:
         answer = None
         if message.kind == OpinionKind.REQUEST:
             answer = self._answer(message, own_bars, terms)
-        elif message.kind == OpinionKind.RECALL:
+        elif message.kind == OpinionKind.RECALL and _is_one_batch(message):
             answer = self._recalled(message, terms)
         if answer is not None:
             head = Channel.OPINION, OpinionKind.ANSWER, message.request_id, message.step, OPINION_LAYOUT
@@ -448,6 +448,15 @@ def _key(records: bytes, bars: NDArray[np.void] | None, deadline_ms: int, terms:
     """Return a digest of everything in a request that an opinion's signature covers."""
     head = _DEADLINE.pack(deadline_ms) + _CLAIM_SIZE.pack(len(terms)) + terms
     return hashlib.sha256(head + records + (b"" if bars is None else bars.tobytes())).digest()
+
+
+def _is_one_batch(request: Application) -> bool:
+    """Return whether a request has proposals, and either no bars or one for each.
+
+    The signed digest joins its parts without their lengths. Other bars could make it the digest of any batch.
+    """
+    rows = len(request.records) // PROPOSAL_DTYPE.itemsize
+    return rows > 0 and len(_split(request)[0]) in (0, rows * BAR_DTYPE.itemsize)
 
 
 def _with(message: Application, kind: int, body: bytes) -> Application:

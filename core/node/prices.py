@@ -71,9 +71,6 @@ class Prices:
         """Return the time, on the clock of `now_ms`, from which `step` can be traded."""
         return 0
 
-    def has_bars(self, step: int) -> bool:
-        return True
-
     def all_bars(self, step: int) -> NDArray[np.void]:
         """Return the bars that a user's strategy logs at `step`, for every instrument, BAR_DTYPE[n]."""
         rows = np.zeros(len(self._state.spec.instruments), PROPOSAL_DTYPE)

@@ -242,7 +242,7 @@ def opinion_bytes(
     if bars is not None:
         digest.update(bars.tobytes())
     if terms:
-        digest = hashlib.sha256(b"tradetui plan" + digest.digest() + terms)
+        digest = hashlib.sha256(b"tradetui plan of %d rows" % proposals.size + digest.digest() + terms)
     return digest.digest()
 
 

@@ -34,6 +34,7 @@ from core.state.machine import SwarmState
 from core.state.portfolio import ClosedTrade, Portfolio
 from core.state.signed_changes import TradingState
 from core.strategy.agents import AGENTS, DIMENSIONS, all_votes, situation_vectors
+from core.strategy.computation import Computation, StepInputs
 from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
@@ -60,7 +61,6 @@ from core.strategy.sizing import (
 )
 from core.strategy.step.basis import Basis
 from core.strategy.step.books import Books, books_at
-from core.strategy.step.computation import Computation, StepInputs
 from core.strategy.step.exits import RefusedExits, closing_parts
 from core.strategy.step.orders import Plan
 from core.strategy.user.answers import constant
@@ -263,9 +263,6 @@ class Trader:
     def lap(self) -> int:
         """The current pass through the recording, counted from 1."""
         return self._step.lap + 1 if self._step is not None else 1
-
-    def has_reached(self, step: int) -> bool:
-        return self._step is not None and self._step.number >= step
 
     def begins_lap(self, step: int) -> bool:
         """Return whether `step` is the first step of a pass through the recording."""

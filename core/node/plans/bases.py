@@ -18,6 +18,8 @@ from net.messages import Committed
 
 CLOCK_ERROR_MS: Final = 2_000
 """How long before a bar's close, by this node's estimate of the exchange's time, the leader may have begun the step."""
+LATE_MS: Final = 10_000
+"""How long after the next bar's close a step may still be checked. A leader begins only the newest step."""
 
 
 @dataclass(slots=True)
@@ -56,7 +58,8 @@ class RecentBases(LogFollower):
             return None
         basis = kept.basis
         if basis.is_live:
-            is_due = kept.superseded_ms >= self._prices.closing_ms(step) - CLOCK_ERROR_MS
+            was_current = kept.superseded_ms >= self._prices.closing_ms(step) - CLOCK_ERROR_MS
+            is_due = was_current and self._prices.now_ms() <= self._prices.closing_ms(step + 1) + LATE_MS
         else:
             is_due = step == min(basis.decided_steps) + 1
         steps = zip(basis.decided_steps, self._state.decided_step.tolist(), strict=True)

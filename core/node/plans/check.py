@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from core.formats import format_amount
 from core.market.spec import MarketSpec
-from core.model.proposals import PROPOSAL_DTYPE, ProposalRow
+from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, veto_quorum
 from core.model.records import Severity
 from core.model.toggles import Consensus
 from core.model.verification import Verification, refusal_prefix
@@ -20,16 +20,18 @@ from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import bars_in, bars_of
 from core.node.optimistic.notices import Notices
 from core.node.plans.bases import RecentBases
-from core.node.plans.messages import Claim, Objection, Poll, Refusal, StepPlan
-from core.node.plans.own_plans import OwnPlans
+from core.node.plans.own_plans import OwnPlan, OwnPlans
 from core.node.plans.poll import Outcome
 from core.node.plans.polling import Polling
 from core.node.plans.standing import Standing
+from core.state.plan_messages import Claim, Objection, Poll, Refusal, StepPlan
 from core.strategy.trader import Trader
 from net.messages import Application
 
 _OUTVOTED = "this node's plan differs from the other nodes', so it follows theirs; check its strategy, files and prices"
 _DIVERGENT = "the nodes' plans all differ, so this node checks only the limits of the leader's orders"
+_FAILED = "this node's strategy failed, so it checks only the limits of the leader's orders"
+_OTHER_HISTORY = "the leader has another plan, and names other past prices; if this recurs, check its feed"
 
 
 class Verdict(Enum):
@@ -50,12 +52,15 @@ class PlanCheck:
         self._event = event
         self._notices = Notices(event)
         self.bases = RecentBases(parts.state, parts.prices, is_needed=lambda: self.is_on)
-        self._own = OwnPlans(parts.state, trader, parts.prices, self.bases)
-        self.polling = Polling(node, parts, trader=trader, plans=self._own, wire=wire)
+        self._own = OwnPlans(parts.state, trader, parts.prices, self.bases, leads=parts.agreement.leads)
+        self.polling = Polling(node, parts, plans=self._own, wire=wire)
         self.standing = Standing(parts.state, trader)
         self._offered: dict[int, StepPlan] = {}
         """The latest plan that each node has sent as leader."""
-        self._accepted: StepPlan | None = None
+        self._last_verdict: tuple[object, Verdict | Refusal] | None = None
+        """The latest verdict that a repeated check would not change, after its term and plan."""
+        self._leaders_with_other_prices: set[int] = set()
+        """The leaders under which the nodes' prices have all differed, since this node last found a shared plan."""
         self._checking = asyncio.Lock()
         self._opposed_place: tuple[int, int] | None = None
         """The epoch and term in which this node last reported a leader's plan."""
@@ -113,50 +118,74 @@ class PlanCheck:
 
     async def _check_plan(self, leader: int, plan: StepPlan) -> Verdict | Refusal:
         async with self._checking:
-            if plan == self._accepted:
-                return Verdict.SIGN
-            if self._agreement.leads():
+            if not self.follows(leader):
                 return Verdict.WAIT
+            subject = (self._agreement.place(), plan)
+            if self._last_verdict is not None and self._last_verdict[0] == subject:
+                return self._last_verdict[1]
             comparison = await self._own.compare(plan)
             if comparison is None:
                 return Refusal(Objection.UNCHECKED)
-            if not comparison.is_same:
-                own = comparison.own.message()
-                # Peers forget old plans, and waiting for their stances would put this node further behind.
-                if self._offered.get(leader) != plan:
-                    return Verdict.WAIT
-                outcome = await self.polling.run(Poll(leaders=plan, own=own), leader)
-                if outcome is None:
-                    return Verdict.WAIT
-                if outcome is Outcome.LEADER_DIFFERS:
-                    return self._refuse(leader, plan, own)
-                self._note(outcome, plan, own)
-            self._accepted = plan
-            return Verdict.SIGN
+            verdict: Verdict | Refusal = Verdict.SIGN
+            if comparison.is_same:
+                self._leaders_with_other_prices.clear()
+            else:
+                verdict = await self._settle_difference(leader, plan, comparison.own)
+            if verdict in (Verdict.SIGN, Refusal(Objection.OTHER_PLAN)):
+                self._last_verdict = (subject, verdict)
+            return verdict
 
-    def _note(self, outcome: Outcome, plan: StepPlan, own: StepPlan) -> None:
-        if outcome is Outcome.DIVERGENT:
-            self.standing.note(Verification.DIVERGENT, plan.step)
-            self._notices.report(Severity.WARNING, plan.step, _DIVERGENT)
-        elif _have_same_prices(plan, own):  # Late and differing prices have warnings of their own.
-            self.standing.note(Verification.OUTVOTED, plan.step)
-            self._notices.report(Severity.WARNING, plan.step, _OUTVOTED)
+    async def _settle_difference(self, leader: int, plan: StepPlan, own: OwnPlan) -> Verdict | Refusal:
+        if own.computation.said.is_silent and self._state.toggles.consensus is not Consensus.BFT:
+            # These modes trust the leader not to lie, and a failure here is no sign that its result is wrong.
+            return self._sign_as(Verification.DIVERGENT, plan.step, _FAILED)
+        if self._offered.get(leader) != plan:
+            return Verdict.WAIT  # The leader has moved on, and a poll would put this node further behind.
+        message = own.message()
+        match await self.polling.run(Poll(leaders=plan, own=message), leader):
+            case None:
+                return Verdict.WAIT
+            case Outcome.OUTVOTED:
+                self._leaders_with_other_prices.clear()
+                if not plan.has_prices_of(message):
+                    return Verdict.SIGN  # Late and differing prices have warnings of their own.
+                return self._sign_as(Verification.OUTVOTED, plan.step, _OUTVOTED)
+            case Outcome.LEADER_DIFFERS:
+                if not plan.has_prices_of(message):
+                    return self._refuse_prices(plan, message)
+                self._oppose(leader, plan, own)
+                return Refusal(Objection.OTHER_PLAN)
+            case Outcome.PRICES_DIFFER:
+                # One leader can time its request to a late bar. Of f + 1, one was honest, so the difference lasts.
+                self._leaders_with_other_prices.add(leader)
+                if len(self._leaders_with_other_prices) < veto_quorum(len(self._state.membership.voters)):
+                    return self._refuse_prices(plan, message)
+        return self._sign_as(Verification.DIVERGENT, plan.step, _DIVERGENT)
 
-    def _refuse(self, leader: int, plan: StepPlan, own: StepPlan) -> Refusal:
-        if not _have_same_prices(plan, own):
-            # An honest leader adopts these bars, or receives its late one, and plans again.
-            return Refusal(Objection.OTHER_PRICES, b"" if own.bars == plan.bars else own.bars)
-        if self._agreement.leader == leader and self._opposed_place != self._agreement.place():
-            self._opposed_place = self._agreement.place()
-            difference = describe_difference(plan.proposals, own.proposals, self._state.spec)
-            self._event(Severity.WARNING, refusal_prefix(plan.step, leader) + difference)
-            if self._state.toggles.consensus is Consensus.BFT:
-                self._agreement.shell.give_up_view()
-        return Refusal(Objection.OTHER_PLAN)
+    def _sign_as(self, standing: Verification, step: int, warning: str) -> Verdict:
+        self.standing.note(standing, step)
+        self._notices.report(Severity.WARNING, step, warning)
+        return Verdict.SIGN
 
+    def _refuse_prices(self, plan: StepPlan, own: StepPlan) -> Refusal:
+        """Return a refusal after which an honest leader adopts this node's bars, or receives its late one."""
+        if own.bars != plan.bars:
+            return Refusal(Objection.OTHER_PRICES, own.bars)
+        if own.history_checksum != plan.history_checksum:
+            self._notices.report(Severity.WARNING, plan.step, _OTHER_HISTORY)
+        return Refusal(Objection.OTHER_PRICES)
 
-def _have_same_prices(one: StepPlan, other: StepPlan) -> bool:
-    return one.bars == other.bars and one.history_checksum == other.history_checksum
+    def _oppose(self, leader: int, plan: StepPlan, own: OwnPlan) -> None:
+        """Report the leader's plan once per term, and in Byzantine mode vote to replace the leader."""
+        if not self.follows(leader) or self._opposed_place == self._agreement.place():
+            return
+        self._opposed_place = self._agreement.place()
+        difference = describe_difference(plan.proposals, own.rows, self._state.spec)
+        if own.computation.said.is_silent:
+            difference += f"; this node's strategy failed: {self._trader.strategies[0].fault}"
+        self._event(Severity.WARNING, refusal_prefix(plan.step, leader) + difference)
+        if self._state.toggles.consensus is Consensus.BFT:
+            self._agreement.shell.give_up_view()
 
 
 def describe_difference(proposed: NDArray[np.void], own: NDArray[np.void], spec: MarketSpec) -> str:

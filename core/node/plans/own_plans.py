@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -16,11 +17,11 @@ from core.model.orders.weights import REBALANCE_REASONS
 from core.model.proposals import STOP_REASONS
 from core.node.orders.backlog import hold_entries
 from core.node.plans.bases import RecentBases
-from core.node.plans.messages import StepPlan
 from core.node.plans.numbers import numbers_of, with_numbers
 from core.node.prices import Prices, StepBars
 from core.state.machine import SwarmState
-from core.strategy.step.computation import Computation, StepInputs
+from core.state.plan_messages import Poll, Stance, StepPlan
+from core.strategy.computation import Computation, StepInputs
 from core.strategy.step.missed_bars import extremes_of
 from core.strategy.step.orders import Plan
 from core.strategy.trader import Trader
@@ -31,7 +32,9 @@ _STATES: Final = {cause.value: cause.state.value for cause in Cause}
 
 
 def history_checksum(inputs: StepInputs) -> int:
-    return zlib.crc32(inputs.prices.closes.data) if inputs.basis.is_live else 0
+    if not inputs.basis.is_live:
+        return 0
+    return zlib.crc32(repr(inputs.books.missed).encode(), zlib.crc32(inputs.prices.closes.data))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +44,9 @@ class OwnPlan:
     plan: Plan
     rows: NDArray[np.void]
     """The plan's proposals, with HOLD for each instrument that is not traded, PROPOSAL_DTYPE[n]."""
+
+    def has_basis_of(self, other: StepPlan) -> bool:
+        return self.plan.step == other.step and self.computation.inputs.basis.index == other.index
 
     def message(self) -> StepPlan:
         inputs = self.computation.inputs
@@ -62,13 +68,17 @@ class Comparison:
 
 
 class OwnPlans:
-    def __init__(self, state: SwarmState, trader: Trader, prices: Prices, bases: RecentBases) -> None:
+    def __init__(
+        self, state: SwarmState, trader: Trader, prices: Prices, bases: RecentBases, *, leads: Callable[[], bool]
+    ) -> None:
+        self._leads = leads
         self._state = state
         self._trader = trader
         self._prices = prices
         self._bases = bases
         self._kept: deque[OwnPlan] = deque(maxlen=PLANS_KEPT)
         self._planning = asyncio.Lock()
+        self._has_planned = asyncio.Event()
 
     async def prepare(self, step: int, index: int) -> None:
         """Plan a step while the leader does. This node must have the step's bars."""
@@ -86,19 +96,35 @@ class OwnPlans:
             own = await self._plan(other.step, other.index, other.bar_rows)
             return None if own is None else Comparison(own, self._matches(own, other))
 
+    async def stance_on(self, poll: Poll) -> Stance | None:
+        """Wait for this node's plan of the polled step and basis, and compare. Return None if it is forgotten."""
+        while not (plans := [each for each in self._kept if each.has_basis_of(poll.own)]):
+            if self._trader.step > poll.own.step:
+                return None
+            self._has_planned.clear()
+            await self._has_planned.wait()
+        return Stance(
+            shares_leaders=any(self._matches(each, poll.leaders) for each in plans),
+            shares_pollers=any(self._matches(each, poll.own) for each in plans),
+            has_pollers_prices=any(each.message().has_prices_of(poll.own) for each in plans),
+        )
+
     async def _plan(self, step: int, index: int, proposed_bars: NDArray[np.void] | None) -> OwnPlan | None:
         basis = self._bases.find(step, index)
         # A node with a slow strategy would never catch up if it planned the steps that the others have left behind.
         is_left_behind = self._trader.takes_time and self._state.is_decided(step + 1)
-        if basis is None or is_left_behind or step < self._trader.step:
+        if basis is None or is_left_behind or step < self._trader.step or self._leads():
             return None
         bars = await self._prices.step_bars(step, basis, proposed_bars)
+        if self._leads():  # The trader now belongs to this node's own cycle.
+            return None
         states = [_STATES[cause] for cause in bars.causes] if basis.is_live else None
         computation = await self._trader.compute(step, basis, states=states, missed=bars.missed)
         if computation is None:
             return None
         own = self._planned(computation, bars)
         self._kept.append(own)
+        self._has_planned.set()
         return own
 
     def _planned(self, computation: Computation, bars: StepBars) -> OwnPlan:
@@ -108,7 +134,7 @@ class OwnPlans:
 
     def _matches(self, own: OwnPlan, other: StepPlan) -> bool:
         inputs = own.computation.inputs
-        if (own.plan.step, inputs.basis.index) != (other.step, other.index) or own.bars.rows.tobytes() != other.bars:
+        if not own.has_basis_of(other) or own.bars.rows.tobytes() != other.bars:
             return False
         if other.missed != extremes_of(inputs.books.missed, other.proposals):
             return False

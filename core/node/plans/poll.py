@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from enum import Enum, auto
 
-from core.node.plans.messages import Stance
+from core.state.plan_messages import Stance
 from net.consensus.membership import byzantine_faults, byzantine_quorum
 
 
@@ -15,7 +15,9 @@ class Outcome(Enum):
     LEADER_DIFFERS = auto()
     """This node and f other followers computed this node's plan."""
     DIVERGENT = auto()
-    """Neither plan has that support, so honest nodes disagree."""
+    """Neither plan has that support, so honest nodes disagree although they have the same prices."""
+    PRICES_DIFFER = auto()
+    """Neither plan has that support, but a bar may just have reached some nodes before the others."""
 
 
 def stances_needed(voters: int) -> int:
@@ -34,4 +36,6 @@ def outcome_of(stances: Collection[Stance], voters: int) -> Outcome:
         return Outcome.OUTVOTED
     if sum(each.shares_pollers for each in stances) >= supporters_needed:
         return Outcome.LEADER_DIFFERS
+    if sum(each.has_pollers_prices for each in stances) < stances_needed(voters):
+        return Outcome.PRICES_DIFFER
     return Outcome.DIVERGENT

@@ -13,11 +13,10 @@ import msgspec
 from core.node.faults import Wire
 from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import OpinionKind
-from core.node.plans.messages import Poll, Stance
 from core.node.plans.own_plans import OwnPlans
 from core.node.plans.poll import Outcome, outcome_of, stances_needed
 from core.runtime.endpoints import timer_scale
-from core.strategy.trader import Trader
+from core.state.plan_messages import Poll, Stance
 from net.messages import Application, Channel
 
 WAIT_S: Final = 0.3
@@ -27,13 +26,10 @@ WAIT_S: Final = 0.3
 class Polling:
     """Runs one poll at a time, and responds to one poll of each peer at a time."""
 
-    def __init__(self, node: int, parts: TradingParts, *, trader: Trader, plans: OwnPlans, wire: Wire) -> None:
+    def __init__(self, node: int, parts: TradingParts, *, plans: OwnPlans, wire: Wire) -> None:
         self._node = node
         self._state = parts.state
-        self._prices = parts.prices
-        self._agreement = parts.agreement
         self._wait_s = WAIT_S * timer_scale(parts.settings)
-        self._trader = trader
         self._plans = plans
         self._wire = wire
         self._poll: Poll | None = None
@@ -79,30 +75,25 @@ class Polling:
             self._received.set()
 
     async def respond(self, sender: int, message: Application) -> None:
-        """Send this node's stance. It plans the step if necessary, because a faulty leader may not have asked it."""
+        """Send this node's stance, once it has planned the step for the leader.
+
+        A poll itself computes nothing. Otherwise any peer could move the feed, or disturb a strategy that keeps state.
+        """
         poll = msgspec.msgpack.decode(message.body, type=Poll)
-        if sender in self._responding_to or not self._may_respond(sender, poll):
+        instruments = len(self._state.spec.instruments)
+        is_well_formed = poll.leaders.is_well_formed(instruments) and poll.own.is_well_formed(instruments)
+        if sender in self._responding_to or not is_well_formed:
             return
         self._responding_to.add(sender)
         try:
-            with_leader = await self._plans.compare(poll.leaders)
-            with_poller = await self._plans.compare(poll.own)
+            async with asyncio.timeout(self._wait_s):
+                stance = await self._plans.stance_on(poll)
+        except TimeoutError:
+            return
         finally:
             self._responding_to.remove(sender)
-        if with_leader is not None and with_poller is not None:
-            stance = Stance(shares_leaders=with_leader.is_same, shares_pollers=with_poller.is_same)
+        if stance is not None:
             self._wire.broadcast((sender,), _message(OpinionKind.STANCE, message.request_id, message.step, stance))
-
-    def _may_respond(self, sender: int, poll: Poll) -> bool:
-        state = self._state
-        step = poll.own.step
-        if self._agreement.leads() or sender not in state.membership.voters or poll.leaders.step != step:
-            return False
-        if not all(plan.is_well_formed(len(state.spec.instruments)) for plan in (poll.leaders, poll.own)):
-            return False
-        # The feed cannot go back, so a peer must not move it past a step that the leader may still propose.
-        may_advance = state.is_decided(step - 1) and self._prices.has_bars(step)
-        return self._trader.has_reached(step) or may_advance
 
 
 def _message(kind: OpinionKind, poll_id: int, step: int, body: Poll | Stance) -> Application:

@@ -13,8 +13,8 @@ import msgspec
 
 from core.model.proposals import OPINION_DTYPE
 from core.node.opinions import OpinionKind, claim_in
-from core.node.plans.messages import Objection, Refusal
 from core.state.entries import Applied, DecisionBatch, Withdrawal
+from core.state.plan_messages import Objection, Refusal
 from core.tracing.rounds.evidence import VETOES_MAX, CommitRow, ElectionId, Label, LeaderRow, MessageRow, Row, WorkRow
 from core.tracing.rounds.model import PLAN_KINDS, MessageKind
 from net.consensus.effects import Commit, Effect, LeaderChanged, Send

@@ -144,9 +144,9 @@ def delay_method(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, delay_
     """Make an asynchronous method of a step take `delay_s(instance, step)` longer."""
     method = getattr(owner, name)
 
-    async def delayed(instance: Any, step: int) -> Any:
+    async def delayed(instance: Any, step: int, *others: Any, **named: Any) -> Any:
         await asyncio.sleep(delay_s(instance, step))
-        return await method(instance, step)
+        return await method(instance, step, *others, **named)
 
     monkeypatch.setattr(owner, name, delayed)
 
@@ -297,7 +297,7 @@ def test_a_strategy_that_takes_most_of_a_bar_trades_again_after_a_missed_step(
             await swarm.cycles(2)
             missed = swarm.client.cycles[-1].step + 3
             monkeypatch.setattr(Trader, "takes_time", True)
-            delay_method(monkeypatch, Trader, "foresee", remaining_s)
+            delay_method(monkeypatch, Trader, "compute", remaining_s)
             delay_method(monkeypatch, CycleRunner, "_propose", lambda _, step: 1.5 if step == missed else strategy_s)
             await swarm.told(f"step {missed} skipped: the next bar closed before the proposals were ready")
             await swarm.cycles(3, timeout_s=12)

@@ -166,3 +166,38 @@ def test_followers_reproduce_a_strategy_that_reads_patterns(kernel, tmp_path, mo
             assert standings(evidence.nodes) == [Verification.PLANS] * 4
 
     asyncio.run(trade())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("toggles", "sells"), [(AUTO, True), (BYZANTINE, False)], ids=["auto", "bft"])
+def test_a_strategy_that_works_only_on_the_leader_trades_only_if_it_is_trusted(toggles, sells, tmp_path, monkeypatch):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, {"AAA": falling}, LONG_ABOVE_98, toggles) as rig:
+            leader = rig.begin_fault()
+            for node in rig.nodes.values():
+                if node is not leader:
+                    change_strategy(node, lambda market: 1 / 0)
+            await rig.trade_bars()
+            assert bool(rig.orders()) is sells
+            await rig.swarm.told("this node's strategy failed")
+
+    asyncio.run(trade())
+
+
+@pytest.mark.full
+def test_a_bar_that_differs_on_every_node_costs_one_view_and_stops_no_other_instrument(tmp_path, monkeypatch):
+    def with_other_volume(number, above_ticks):
+        return lambda take, bar: take((*bar[:4], bar[4] + number) if bar[3] > above_ticks else bar)
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, {"AAA": falling, "BBB": steady}, HOLD_WITH_STOP) as rig:
+            steady_ticks = rig.begin_fault()._state.marks[1]
+            for number, node in rig.nodes.items():
+                node._prices._feed.pass_on = with_other_volume(number, above_ticks=0.99 * steady_ticks)
+            await rig.trade_bars()
+            assert await rig.held() == 0, rig.summary()
+            successor = rig.leader
+            await rig.trade_bars(timeout_s=3)
+            assert rig.leader == successor != rig.first_leader
+
+    asyncio.run(trade())

@@ -17,9 +17,9 @@ from core.client.rounds import RoundReader
 from core.model.messages import Control, application, unpack
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
 from core.node.opinions import OpinionKind
-from core.node.plans.messages import Objection, Refusal
 from core.node.rounds.events import Sent
 from core.node.rounds.sampler import EVENTS_PER_VOTER, FOLLOWER_STEPS, SAMPLE_BYTES_MAX, SAMPLES_KEPT, RoundSampler
+from core.state.plan_messages import Objection, Refusal
 from core.tracing.rounds.assembly import MESSAGES_MAX
 from core.tracing.rounds.evidence import BatchId, RoundsResponse
 from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, MessageKind, Purpose

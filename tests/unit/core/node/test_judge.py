@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -12,7 +13,7 @@ import pytest
 from core.model.proposals import BAR_DTYPE
 from core.node.judge import Judge
 from core.node.lockstep.log_progress import LogProgress
-from core.node.opinions import OpinionKind
+from core.node.opinions import REQUESTS_IN_FLIGHT_MAX, OpinionKind
 from core.node.prices import STEPS_AHEAD_MAX, RecordedPrices
 from net.messages import Application, Channel
 from tests.support.state.machine import make_state
@@ -29,7 +30,7 @@ def request(step: int, after_index: int = 0) -> Application:
 
 
 class Follower:
-    def __init__(self, *, has_strategy: bool = False, prices: Any = None) -> None:
+    def __init__(self, *, has_strategy: bool = False, prices: Any = None, plans: Any = None) -> None:
         self.state, self.opinions = make_state(), Mock()
         self.tasks: list[asyncio.Task[None]] = []
         self.trader = Mock(takes_time=has_strategy, foresee=AsyncMock(), closing_bars=lambda asked: OWN_BARS)
@@ -43,6 +44,7 @@ class Follower:
             has_strategy=has_strategy,
             spawn=lambda work: self.tasks.append(asyncio.create_task(work)),
             event=Mock(),
+            plans=plans,
         )
 
     async def receive(self, message: Application) -> None:
@@ -65,6 +67,22 @@ def test_a_request_waits_for_the_entry_that_it_names(has_strategy: bool) -> None
     asyncio.run(work())
     node.opinions.deliver.assert_called_once_with(2, request(0), OWN_BARS)
     assert node.trader.foresee.called is has_strategy
+
+
+def test_a_flood_of_requests_gets_a_bounded_number_of_tasks_and_only_the_leaders_are_compared() -> None:
+    plans = Mock(is_on=True, follows=lambda sender: False)
+    node = Follower(has_strategy=True, plans=plans)
+
+    async def flood() -> None:
+        for number in range(2 * REQUESTS_IN_FLIGHT_MAX):
+            for _ in range(2):
+                node.judge.deliver(2, replace(request(0), request_id=number))
+            assert len(node.tasks) == min(number + 1, REQUESTS_IN_FLIGHT_MAX)
+        await asyncio.gather(*node.tasks)
+
+    asyncio.run(flood())
+    assert not plans.method_calls
+    assert not node.opinions.method_calls
 
 
 def test_a_step_far_ahead_does_not_advance_the_feed() -> None:

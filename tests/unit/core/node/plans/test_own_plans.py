@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
 from core.node.plans.bases import RecentBases
-from core.node.plans.messages import StepPlan
 from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import OwnPlans
 from core.node.prices import RecordedPrices
+from core.state.plan_messages import Poll, Stance, StepPlan
 from core.state.signed_changes import TradingState
 from tests.support.state.desk import Desk
 
@@ -37,7 +37,7 @@ class Pair:
         state = self.follower.state
         self._prices = RecordedPrices(state, self.follower.trader, has_strategy=True)
         bases = RecentBases(state, self._prices, is_needed=lambda: True)
-        self._plans = OwnPlans(state, self.follower.trader, self._prices, bases)
+        self.plans = OwnPlans(state, self.follower.trader, self._prices, bases, leads=lambda: False)
 
     def plan(self) -> StepPlan:
         return StepPlan(
@@ -51,7 +51,7 @@ class Pair:
         )
 
     def accepts(self, plan: StepPlan) -> bool:
-        comparison = asyncio.run(self._plans.compare(plan))
+        comparison = asyncio.run(self.plans.compare(plan))
         return comparison is not None and comparison.is_same
 
 
@@ -105,3 +105,17 @@ def test_a_reversal_may_be_cut_to_its_closing_part(tmp_path):
     plan = pair.plan()
     assert plan.proposals["quantity"].tolist() == [500]
     assert pair.accepts(plan)
+
+
+def test_a_poll_waits_for_the_leaders_request_instead_of_calling_the_strategy(tmp_path):
+    pair = Pair(tmp_path, "ones", "ones", [100])
+    plan = pair.plan()
+
+    async def poll():
+        stance = asyncio.create_task(pair.plans.stance_on(Poll(leaders=plan, own=replace(plan, missed=(9, 9)))))
+        await asyncio.sleep(0)
+        assert not pair.follower.trader.marks.any()
+        await pair.plans.compare(plan)
+        return await stance
+
+    assert asyncio.run(poll()) == Stance(shares_leaders=True, shares_pollers=False, has_pollers_prices=True)

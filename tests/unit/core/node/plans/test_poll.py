@@ -4,14 +4,15 @@ from itertools import combinations_with_replacement, product
 
 import pytest
 
-from core.node.plans.messages import Stance
 from core.node.plans.poll import Outcome, outcome_of, stances_needed
+from core.state.plan_messages import Stance
 from net.consensus.membership import byzantine_faults
 
-ALLY = Stance(shares_leaders=False, shares_pollers=True)
-BACKER = Stance(shares_leaders=True, shares_pollers=False)
-STRANGER = Stance(shares_leaders=False, shares_pollers=False)
-ANY = [Stance(*each) for each in product([False, True], repeat=2)]
+ALLY = Stance(shares_leaders=False, shares_pollers=True, has_pollers_prices=True)
+BACKER = Stance(shares_leaders=True, shares_pollers=False, has_pollers_prices=True)
+STRANGER = Stance(shares_leaders=False, shares_pollers=False, has_pollers_prices=True)
+LATE = Stance(shares_leaders=False, shares_pollers=False, has_pollers_prices=False)
+ANY = [Stance(*each) for each in product([False, True], repeat=3)]
 
 
 @pytest.mark.parametrize("voters", range(4, 14))
@@ -33,3 +34,10 @@ def test_only_a_node_without_an_ally_is_divergent():
 def test_of_three_nodes_the_majority_decides():
     assert outcome_of([ALLY], 3) is Outcome.LEADER_DIFFERS
     assert outcome_of([BACKER], 3) is Outcome.OUTVOTED
+
+
+@pytest.mark.parametrize("voters", [4, 7, 10])
+def test_a_bar_that_only_this_node_has_or_lacks_does_not_make_it_divergent(voters):
+    accomplices = byzantine_faults(voters) - 1
+    stances = [STRANGER] * accomplices + [LATE] * (voters - 2 - accomplices)
+    assert outcome_of(stances, voters) is Outcome.PRICES_DIFFER

@@ -27,7 +27,7 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
     numbers: bytes
     """The strategy's result (`core.node.plans.numbers`)."""
     history_checksum: int
-    """A checksum of the recent closes. It only tells a late bar from a wrong result, so it needs no strong hash."""
+    """A checksum of the recent and the missed closes, which tells a late bar from a wrong result."""
     holds_entries: bool = False
     """Whether only exits are ordered, because the gateway has a backlog."""
 
@@ -45,6 +45,9 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
             return False
         named = self.proposals["instrument"].tolist()
         return named == sorted(set(named)) and named[-1] < instruments and len(self.missed) in (0, 2 * count)
+
+    def has_prices_of(self, other: StepPlan) -> bool:
+        return self.bars == other.bars and self.history_checksum == other.history_checksum
 
     def missed_of(self, proposals: NDArray[np.void]) -> tuple[int, ...]:
         """Return `DecisionBatch.missed` for some of this plan's rows."""
@@ -87,7 +90,7 @@ class Objection(IntEnum):
     OTHER_PLAN = 1
     """It has the leader's prices, and it and f other followers agree on another plan."""
     OTHER_PRICES = 2
-    """It and f other followers agree on another plan, which they made from other prices."""
+    """It has another plan, but the nodes do not all have the same prices yet."""
     UNCHECKED = 3
     """It cannot plan that step from that log entry, or the batch is no part of the leader's plan."""
 
@@ -110,6 +113,7 @@ class Stance(msgspec.Struct, frozen=True, array_like=True):
 
     shares_leaders: bool
     shares_pollers: bool
+    has_pollers_prices: bool
 
 
 class PlanRefusedError(RuntimeError):
