@@ -60,6 +60,10 @@ class WastedOrders:
         self._level = 0.0
         self._verdicts_left = 0
 
+    def expect_old_entries(self, now_ms: int) -> None:
+        """Excuse the orders with which this node is about to catch up. They would all seem to have ended late."""
+        self._lost.append((now_ms, EXCUSE_S))
+
     def applied(self, entry: Applied, now_ms: int) -> None:
         """Examine an entry that the watched leader proposed."""
         for _, part in entry.parts:

@@ -121,11 +121,13 @@ class LeaderWatch(LogFollower):
 
     def on_restore(self) -> None:
         self._steps.start_over()
+        self._waste.expect_old_entries(self._prices.now_ms())
         self._vetoes = VetoBudget()
         self._audits_to_skip = 0
 
     async def run(self) -> None:
         self._steps.start_over()
+        self._waste.expect_old_entries(self._prices.now_ms())
         while True:
             await QUIET.sleep(self._interval_s)
             self._follow_leader()

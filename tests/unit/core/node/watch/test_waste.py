@@ -87,6 +87,15 @@ def test_a_late_veto_counts_like_an_early_one(veto, is_wasted):
     assert follower.waste.check(START_MS, lost_s=0.0) == is_wasted
 
 
+def test_a_restarted_follower_does_not_time_the_orders_that_ended_without_it():
+    follower = Follower()
+    follower.waste.expect_old_entries(START_MS)
+    (order,) = follower.decide().accepted
+    report = follower.log.report(order.client_order_id, OrderState.REJECTED, trade_id=0, lots=0)
+    follower.waste.applied(follower.log.apply(report), DEADLINE_MS)
+    assert not follower.waste.check(DEADLINE_MS, lost_s=0.0)
+
+
 def test_short_bars_allow_a_few_wasted_orders():
     follower = Follower(step_ms=1_000)
     assert [follower.objects_to(generation=9) for _ in range(LATE_CHECKS)].index(True) == LATE_CHECKS - 1
