@@ -16,7 +16,7 @@ from core.node.node import Node
 from core.recorder.notify.sender import Alerter
 from core.runtime.session.market import live_market
 from core.venue.process import journal_path
-from tests.support.chaos.judge import Order, read_orders
+from tests.support.chaos.judge import Account, Order, read_accounts, read_orders
 from tests.support.faulty_leader.evidence import Evidence
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
@@ -32,6 +32,8 @@ PATIENCE_S = 20.0
 """The 15 s of docs/internals/leader-watch.md, and time for the successor."""
 LATER_WAIT_S = 4.0
 BEFORE_CLOSE_S = 0.5
+DELIVERY_S = 0.02
+"""Lets every node apply an order's end before a leap, after which the order would seem to have run out of time."""
 HEALTHY_BARS = 2
 
 Closes = Mapping[str, Callable[[int], float]]
@@ -39,11 +41,11 @@ Closes = Mapping[str, Callable[[int], float]]
 
 STRATEGY = """\
 import numpy as np
-from tradetui import Strategy, Targets, Weights
+from tradetui import Strategy, Targets, Weights, parameter
 
 
 class Mine(Strategy):
-    size: float = 0.1
+    size = parameter(0.1)
 
     def signals(self, market):
         ones = np.ones(len(market))
@@ -102,6 +104,10 @@ class Rig:
         """Return the orders that the exchange has accepted since the fault began."""
         return self.all_orders()[self._earlier_orders :]
 
+    def accounts(self) -> list[Account]:
+        """Return every state that the account has had, oldest first."""
+        return read_accounts(self._journal.read_bytes(), len(self._market.traded.symbols))
+
     async def held(self, asset: str = "AAA") -> float:
         return float(await self.account.balance(asset))
 
@@ -127,6 +133,7 @@ class Rig:
         for _ in range(count):
             step = await self.close_bar()
             await until(lambda step=step: self.is_settled(step), timeout_s, lambda: self.summary("a settled bar"))
+            await asyncio.sleep(DELIVERY_S)
 
     async def bars(self, count: int, wait_s: float = PATIENCE_S) -> None:
         """Close each of the next bars. Wait `wait_s` after the first, and at most `LATER_WAIT_S` after the others."""
@@ -184,8 +191,10 @@ async def trading(
         rig = Rig(account=account, swarm=swarm, evidence=evidence, alerts=alerts, folder=folder)
         await rig.trade_bars(HEALTHY_BARS)
         await until(lambda: swarm.last_cycle >= HEALTHY_BARS, what="the records of the first cycles")
-        yield rig
-        await account.stop(rig.swarm)
+        try:
+            yield rig
+        finally:
+            await account.stop(rig.swarm)
 
 
 def change_proposals(node: Node, change: Callable[[NDArray[np.void]], object]) -> None:

@@ -9,16 +9,15 @@ from dataclasses import replace
 
 from core.model.messages import OrderKind
 from core.model.toggles import Toggles
-from core.node.execution import Fence
 from core.node.faults import beyond_limits
 from core.node.opinions import OpinionKind
 from core.state.entries import DecisionBatch, SignedOpinions, decode, encode_late_opinions
 from core.state.order_messages import PriceExits
+from core.state.plan_messages import Claim
 from net.consensus.certificate import entry_digest, signed_bytes
 from net.consensus.payload_batch import contents_of
 from net.messages import Application, CertificateNotice, Channel, Entry, EntryKind, Phase, Propose, Vote
 from tests.support.faulty_leader.leader import FaultyLeader, Replacement, is_order_message
-from tests.support.faulty_leader.oracle import order_name
 from tests.support.virtual.stand_ins import RUNNING_MACHINE
 
 YEAR_MS = 365 * 86_400_000
@@ -37,6 +36,11 @@ def _with_other_quantity(batch: DecisionBatch) -> DecisionBatch:
     last_order = rows["side"].nonzero()[0][-1]
     rows["quantity"][last_order] = rows["quantity"][last_order] - 1 or 2
     return replace(batch, proposals=rows)
+
+
+def _with_other_deadline(batch: DecisionBatch) -> DecisionBatch:
+    """Return a second batch that the peers would sign too."""
+    return replace(batch, deadline_ms=batch.deadline_ms - 1)
 
 
 def _at_far_step(batch: DecisionBatch) -> DecisionBatch:
@@ -174,34 +178,17 @@ class Equivocates(FaultyLeader):
 
     async def decide(self, batch, extras):
         if len(self.batches) == 1:
-            await self.ask_everybody(_with_other_quantity(batch))
+            await self.ask_everybody(_with_other_deadline(batch))
         return await super().decide(batch, extras)
 
     def outgoing(self, peer, message):
         if peer not in self._deceived or not _proposes(message, self.encode(self.batches[0])):
             return message
         self.note_fault()
-        payload = self.encode(_with_other_quantity(self.batches[0]))
+        payload = self.encode(_with_other_deadline(self.batches[0]))
         digest = entry_digest(message.parent, Entry(message.height, message.view, EntryKind.DATA, payload))
         vote = signed_bytes(self.node._replica.byzantine_context, Phase.NOTARIZE, message.view, message.height, digest)
         return replace(message, kind=EntryKind.DATA, payload=payload, signature=self.node._identity.sign(vote))
-
-
-class RepeatsEntry(FaultyLeader):
-    """Commits a batch twice and hands over the copy first. The swarm reports this, but does not prevent it."""
-
-    async def decide(self, batch, extras):
-        decided = await super().decide(batch, extras)
-        _, applied = decided[-1]
-        self.note_fault()
-        copy, _ = (await super().decide(batch, []))[-1]
-        orders = [
-            replace(each, committed=copy, part=0, client_order_id=order_name(copy, self.encode(batch), each.position))
-            for each in applied.accepted
-        ]
-        node = self.node
-        await node._orders.execute(orders, node._state.toggles, 1, Fence(*node._agreement.place()))
-        return decided
 
 
 # Entries that must get no quorum
@@ -258,7 +245,8 @@ class RecallsFarStep(SwapsBatch):
     async def falsify(self, batch):
         far = _at_far_step(batch)
         opinions = self.node._opinions
-        request = opinions._open(OpinionKind.RECALL, far.step, far.proposals, far.bars, far.deadline_ms, 0)
+        claim = None if far.planned_index is None else Claim(OpinionKind.RECALL, far.planned_index, far.missed)
+        request = opinions._open(OpinionKind.RECALL, far.step, far.proposals, far.bars, far.deadline_ms, 0, claim)
         opinions._send(request, self.peers)
         with contextlib.suppress(TimeoutError):
             far = replace(far, opinions=await asyncio.wait_for(request.done, RECALL_TIMEOUT_S))

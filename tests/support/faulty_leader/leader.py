@@ -16,6 +16,9 @@ from core.state.entries import DecisionBatch, SignedOpinions, encode_decisions, 
 from core.state.order_messages import Execute
 from net.messages import Application, Channel, Message
 
+OWN_CHECKS = ("_validate", "_may_follow")
+"""The callbacks with which a replica's log checks an entry, also before it proposes one."""
+
 
 class Replacement(Enum):
     """What must end a faulty leader's time in office."""
@@ -112,7 +115,7 @@ class FaultyLeader:
         """Return the opinions `like` without their vetoes, in the name of `peer`, signed with this node's key."""
         rows = like.opinions.copy()
         rows["veto"] = Veto.NONE
-        covered = opinion_bytes(peer, batch.proposals, rows, batch.bars, batch.deadline_ms)
+        covered = opinion_bytes(peer, batch.proposals, rows, batch.bars, batch.deadline_ms, terms=batch.terms)
         return SignedOpinions(peer, rows, self.node._identity.sign(covered))
 
     async def ask_everybody(self, batch: DecisionBatch) -> tuple[SignedOpinions, ...]:
@@ -128,20 +131,12 @@ class FaultyLeader:
         if not batch.proposals["side"].any():
             return await self._decide_honestly(batch, payloads, prepare)
         if not self.batches:
-            self._take_control()
+            take_control(self.node, self.outgoing)
+            insist_on_one_round(self.node)
+            for check in OWN_CHECKS:
+                override(self.node._replica.log, check, lambda *args: True)
         self.batches.append(batch)
         return await self.decide(batch, payloads[:-1])
-
-    def _take_control(self) -> None:
-        node = self.node
-        node._faults._wire = _FilteredWire(node._faults._wire, self.outgoing)
-        node._orders._wire = _FilteredWire(node._orders._wire, self.outgoing)
-        views = node._replica.log.byzantine._views
-        nullify = views.nullify
-        _replace(views, "nullify", lambda *args: None if node._agreement.leads() else nullify(*args))
-        _replace(node._replica.log, "_validate", lambda *args: True)
-        _replace(node._single_round, "applies", lambda *args: True)
-        _replace(node._single_round, "suits", lambda *args, **keywords: True)
 
     def _make_objector(self, node: Node) -> None:
         judge = node._trader.judge
@@ -156,7 +151,21 @@ class FaultyLeader:
         node._trader.judge = judge_strictly
 
 
-def _replace(owner: object, name: str, value: object) -> None:
+def take_control(node: Node, outgoing: Callable[[int, Message], Message | None]) -> None:
+    """Make a node never give up its own view, and send what `outgoing` returns."""
+    node._faults._wire = _FilteredWire(node._faults._wire, outgoing)
+    node._orders._wire = _FilteredWire(node._orders._wire, outgoing)
+    views = node._replica.log.byzantine._views
+    nullify = views.nullify
+    override(views, "nullify", lambda *args: None if node._agreement.leads() else nullify(*args))
+
+
+def insist_on_one_round(node: Node) -> None:
+    override(node._single_round, "applies", lambda *args: True)
+    override(node._single_round, "suits", lambda *args, **keywords: True)
+
+
+def override(owner: object, name: str, value: object) -> None:
     """Set an attribute that must exist, so that a renaming in the product cannot disarm the fault unnoticed."""
     assert hasattr(owner, name), f"{type(owner).__name__} no longer has {name}"
     setattr(owner, name, value)

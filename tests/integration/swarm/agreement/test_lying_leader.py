@@ -1,0 +1,63 @@
+"""Whatever a Byzantine leader does, the exchange receives the strategy's orders, once each, in time, and no others."""
+
+from __future__ import annotations
+
+import pytest
+
+from core.gateway.sending.sent_steps import SentSteps
+from core.node.optimistic.vote_gate import VoteGate
+from core.node.plans.check import PlanCheck, Verdict
+from core.node.watch.step_watch import StepWatch
+from tests.support.agreement.lying_run import Scenario, find_violations
+from tests.support.agreement.script import LATE_EXIT, TWICE, UNASKED
+from tests.support.virtual.stand_ins import virtual_machine
+
+SOAK_SEEDS = 200
+SEARCHED_SEEDS = 40
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize("scenario", [Scenario(0), Scenario(1)], ids=str)
+@pytest.mark.events_max(100_000, "some tricks end only at a deadline")
+def test_the_exchange_receives_the_orders_of_the_strategy(scenario, tmp_path, monkeypatch):
+    assert find_violations(scenario, tmp_path, monkeypatch) == []
+
+
+@pytest.mark.prove
+@pytest.mark.parametrize("scenario", [Scenario(seed) for seed in range(SOAK_SEEDS)], ids=str)
+def test_many_seeds(scenario, tmp_path, monkeypatch):
+    with virtual_machine(scenario.seed + 1, has_quic=False):
+        assert find_violations(scenario, tmp_path, monkeypatch) == []
+
+
+def allow_duplicates(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(VoteGate, "may_follow", lambda *args: True)
+    patch.setattr(SentSteps, "denials", lambda *args: {})
+
+
+def forgive_undecided_steps(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(StepWatch, "check", lambda *args, **keywords: False)
+
+
+def sign_any_plan(patch: pytest.MonkeyPatch) -> None:
+    async def sign(*args):
+        return Verdict.SIGN
+
+    patch.setattr(PlanCheck, "check", sign)
+
+
+HARMS = {allow_duplicates: TWICE, forgive_undecided_steps: LATE_EXIT, sign_any_plan: UNASKED}
+
+
+@pytest.mark.full
+@pytest.mark.timeout(1_200)
+@pytest.mark.parametrize("remove_safeguard", HARMS)
+def test_a_seed_fails_without_each_safeguard(remove_safeguard, tmp_path_factory):
+    def does_harm(seed: int) -> bool:
+        with pytest.MonkeyPatch.context() as patch, virtual_machine(seed + 1, has_quic=False):
+            remove_safeguard(patch)
+            violations = find_violations(Scenario(seed), tmp_path_factory.mktemp("seed"), patch)
+        print(f"seed {seed}: {violations}")
+        return any(HARMS[remove_safeguard] in each for each in violations)
+
+    assert any(map(does_harm, range(SEARCHED_SEEDS)))
