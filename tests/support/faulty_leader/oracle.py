@@ -139,7 +139,7 @@ class Oracle:
             covered = sha256(label + batch.proposals.tobytes() + each.opinions.tobytes() + bars).digest()
             if batch.planned_index is not None:
                 terms = struct.pack(f"<Q{len(batch.missed)}Q", batch.planned_index, *batch.missed)
-                covered = sha256(b"tradetui plan" + covered + terms).digest()
+                covered = sha256(b"tradetui plan of %d rows" % batch.proposals.size + covered + terms).digest()
             if self._is_signed(each.peer, covered, each.signature):
                 judges.add(each.peer)
                 if each.opinions["veto"][decision.row]:
