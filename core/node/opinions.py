@@ -87,6 +87,8 @@ class OtherBarsError(RuntimeError):
 
 def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.void]:
     """Return the bar of each proposal, BAR_DTYPE[k]. Raises ValueError if `bars` lacks one."""
+    if all(proposals[name].tobytes() == bars[name].tobytes() for name in ("step", "instrument")):
+        return bars
     found = {place: at for at, place in enumerate(bars[["step", "instrument"]].tolist())}
     try:
         return bars[[found[place] for place in proposals[["step", "instrument"]].tolist()]]
@@ -300,9 +302,10 @@ class Opinions:
         kind, body = plain.kind, _ASKED.pack(self._clock_ns()) + plain.body[_ASKED.size :]
         if (claim := request.claim) is not None:
             is_repeated = request.timer is not None
-            if self._is_plan_known and not is_repeated:
-                claim = msgspec.structs.replace(claim, plan=None)
-            encoded = msgspec.msgpack.encode(claim)
+            plan = None if self._is_plan_known and not is_repeated else claim.plan
+            if plan is not None and plan.rows == plain.records and plan.bars == _split(plain)[0]:
+                plan = msgspec.structs.replace(plan, rows=b"", bars=b"")  # `claim_in` restores them.
+            encoded = msgspec.msgpack.encode(msgspec.structs.replace(claim, plan=plan))
             kind = OpinionKind.PLANNED_REQUEST
             body = _INDEX.pack(request.after_index) + body + encoded + _CLAIM_SIZE.pack(len(encoded))
         elif request.after_index:
@@ -476,7 +479,11 @@ def claim_in(message: Application) -> tuple[int, Application, Claim]:
     claim = msgspec.msgpack.decode(body[start:], type=Claim)
     kind = OpinionKind.RECALL if claim.kind == OpinionKind.RECALL else OpinionKind.REQUEST
     index = max(int.from_bytes(body[: _INDEX.size], "little"), claim.index)
-    return index, _with(message, kind, body[_INDEX.size : start]), claim
+    plain = _with(message, kind, body[_INDEX.size : start])
+    if claim.plan is not None and not claim.plan.rows:
+        plan = msgspec.structs.replace(claim.plan, rows=plain.records, bars=_split(plain)[0])
+        claim = msgspec.structs.replace(claim, plan=plan)
+    return index, plain, claim
 
 
 def as_recall(request: Application) -> Application:
