@@ -354,6 +354,7 @@ class Node(FormerNodeMethods):
             self._parts,
             self._replica,
             gateways=self._gateways,
+            has_judged=lambda batch: self._opinions.given_on(batch) is not None,
             own_budget=self._single_round.veto_budget,
             steps=StepWatch(self._parts, Workload(self._settings, self._trader)),
             obstacles=ObstacleFinder(self._node, self._state, loop=self._leader, is_connected=self._endpoint.connected),

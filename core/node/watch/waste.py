@@ -7,12 +7,12 @@ delays, the log shows one of two results: a veto that a correct leader would not
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from core.model.proposals import Veto
 from core.node.watch.debts import FORGIVEN_PER_CHECK, LATE_CHECKS
-from core.state.entries import Applied, DecisionBatch, ExitBatch
+from core.state.entries import Applied, DecisionBatch
 from core.state.exits import LONG_BAR_MS
 from core.state.limits import check, marked
 from core.state.machine import SwarmState
@@ -32,7 +32,9 @@ CHECKS_KEPT: Final = 2_048
 class WastedOrders:
     """One follower's count of the checks at which the leader had wasted an order. Times are on the exchange's clock."""
 
-    def __init__(self, state: SwarmState, lifetime_ms: int) -> None:
+    def __init__(self, state: SwarmState, lifetime_ms: int, has_judged: Callable[[DecisionBatch], bool]) -> None:
+        """Only batches that this node `has_judged` count. Those with which it catches up would all seem late."""
+        self._has_judged = has_judged
         self._state = state
         self._lifetime_ms = lifetime_ms
         self._open: dict[str, int] = {}
@@ -60,10 +62,6 @@ class WastedOrders:
         self._level = 0.0
         self._verdicts_left = 0
 
-    def expect_old_entries(self, now_ms: int) -> None:
-        """Excuse the orders with which this node is about to catch up. They would all seem to have ended late."""
-        self._lost.append((now_ms, EXCUSE_S))
-
     def applied(self, entry: Applied, now_ms: int) -> None:
         """Examine an entry that the watched leader proposed."""
         for _, part in entry.parts:
@@ -75,7 +73,8 @@ class WastedOrders:
     def _wasted_in(self, part: Applied, now_ms: int) -> Iterator[int]:
         """Track the orders of one payload, and yield the commit times of the wasted ones."""
         batch = part.payload
-        if isinstance(batch, DecisionBatch) and not isinstance(batch, ExitBatch):  # Exits are a debt of their own.
+        # No node judges an exit between bars, which is a debt of its own.
+        if isinstance(batch, DecisionBatch) and (part.accepted or part.denied) and self._has_judged(batch):
             self._open.update((each.client_order_id, now_ms) for each in part.accepted)
             if part.denied and (_has_avoidable_veto(batch, part) or self._has_false_limits(batch)):
                 yield now_ms

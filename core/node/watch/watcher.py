@@ -24,7 +24,7 @@ from core.node.watch.waste import WastedOrders
 from core.runtime.endpoints import timer_scale
 from core.runtime.settings import Settings
 from core.state.deadlines import deadlines_of
-from core.state.entries import Applied
+from core.state.entries import Applied, DecisionBatch
 from core.state.order_messages import AUDITED_MAX, Audit, AuditResult
 from net.consensus.membership import byzantine_faults
 from net.consensus.replica.core import Replica
@@ -64,6 +64,7 @@ class LeaderWatch(LogFollower):
         own_budget: VetoBudget,
         steps: StepWatch,
         obstacles: ObstacleFinder,
+        has_judged: Callable[[DecisionBatch], bool],
         resign: Callable[[], None],
         event: Callable[[Severity, str], None],
     ) -> None:
@@ -88,7 +89,7 @@ class LeaderWatch(LogFollower):
         self._was_byzantine = False
         self._debts = LeaderDebts()
         deadlines = deadlines_of(parts.settings, len(parts.state.spec.instruments))
-        self._waste = WastedOrders(parts.state, deadlines.lifetime_ms)
+        self._waste = WastedOrders(parts.state, deadlines.lifetime_ms, has_judged)
         self._vetoes = VetoBudget()
         self._reported: set[Lapse] = set()
         self._ignores_vetoes = False
@@ -121,13 +122,11 @@ class LeaderWatch(LogFollower):
 
     def on_restore(self) -> None:
         self._steps.start_over()
-        self._waste.expect_old_entries(self._prices.now_ms())
         self._vetoes = VetoBudget()
         self._audits_to_skip = 0
 
     async def run(self) -> None:
         self._steps.start_over()
-        self._waste.expect_old_entries(self._prices.now_ms())
         while True:
             await QUIET.sleep(self._interval_s)
             self._follow_leader()

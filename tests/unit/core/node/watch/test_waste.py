@@ -20,13 +20,13 @@ START_MS = DEADLINE_MS - LIFETIME_MS
 
 
 class Follower:
-    def __init__(self, step_ms: int = 3_600_000) -> None:
+    def __init__(self, step_ms: int = 3_600_000, *, has_judged: bool = True) -> None:
         self.log = Log()
         self.log.appoint()
         state = self.log.state
         view = Mock(open_decisions=state.open_decisions, generations=state.generations, recent=state.recent)
         view.spec = Mock(step_ms=step_ms)
-        self.waste = WastedOrders(view, LIFETIME_MS)
+        self.waste = WastedOrders(view, LIFETIME_MS, lambda batch: has_judged)
 
     def decide(self, **changes: object) -> Applied:
         batch = replace(decode(self.log.decisions(0)), **changes)
@@ -88,8 +88,7 @@ def test_a_late_veto_counts_like_an_early_one(veto, is_wasted):
 
 
 def test_a_restarted_follower_does_not_time_the_orders_that_ended_without_it():
-    follower = Follower()
-    follower.waste.expect_old_entries(START_MS)
+    follower = Follower(has_judged=False)
     (order,) = follower.decide().accepted
     report = follower.log.report(order.client_order_id, OrderState.REJECTED, trade_id=0, lots=0)
     follower.waste.applied(follower.log.apply(report), DEADLINE_MS)
