@@ -186,6 +186,7 @@ class Opinions:
         self.plan: StepPlan | None = None
         """The plan from which this node's proposals come, if the nodes compare their plans."""
         self._is_plan_known = False
+        self._refused_step = -1
         self._refused: deque[tuple[bytes, int]] = deque(maxlen=REQUESTS_IN_FLIGHT_MAX)
         """The proposals and the deadline of the requests that this node has refused last."""
 
@@ -348,6 +349,7 @@ class Opinions:
 
     def refuse(self, sender: int, request: Application, refusal: Refusal) -> None:
         """Respond to a request without opinions."""
+        self._refused_step = request.step
         self._refused.append((request.records, _split(request)[1]))
         body = msgspec.msgpack.encode(refusal)
         response = Application(Channel.OPINION, OpinionKind.REFUSAL, request.request_id, request.step, 0, b"", body)
@@ -355,6 +357,9 @@ class Opinions:
 
     def has_refused(self, request: Application) -> bool:
         return (request.records, _split(request)[1]) in self._refused
+
+    def has_refused_step(self, step: int) -> bool:
+        return self._refused_step == step
 
     def _answer(
         self, message: Application, own_bars: NDArray[np.void] | None, terms: bytes = b""

@@ -177,7 +177,7 @@ class VoteGate(LogFollower):
         self._unjudged_step = None
         if epoch != self._unjudged_place[0]:
             return  # The end of an epoch cuts its last round short, however fast this node is.
-        if step > int(self._state.decided_step.max()):
+        if step > int(self._state.decided_step.max()) and not self._opinions.has_refused_step(step):
             self._report(step, _NOT_JUDGED)
 
     def _report(self, step: int, reason: str) -> None:

@@ -20,6 +20,7 @@ from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import bars_in, bars_of
 from core.node.optimistic.notices import Notices
 from core.node.plans.bases import RecentBases
+from core.node.plans.erratic import ErraticResults
 from core.node.plans.own_plans import OwnPlan, OwnPlans
 from core.node.plans.poll import Outcome
 from core.node.plans.polling import Polling
@@ -29,7 +30,7 @@ from core.strategy.trader import Trader
 from net.messages import Application
 
 _OUTVOTED = "this node's plan differs from the other nodes', so it follows theirs; check its strategy, files and prices"
-_DIVERGENT = "the nodes' plans all differ, so this node checks only the limits of the leader's orders"
+_DIVERGENT = "the nodes' plans differ, so this node checks only the limits of the leader's orders"
 _FAILED = "this node's strategy failed, so it checks only the limits of the leader's orders"
 _OTHER_HISTORY = "the leader has another plan, and names other past prices; if this recurs, check its feed"
 
@@ -54,7 +55,8 @@ class PlanCheck:
         self.bases = RecentBases(parts.state, parts.prices, is_needed=lambda: self.is_on)
         self._own = OwnPlans(parts.state, trader, parts.prices, self.bases, leads=parts.agreement.leads)
         self.polling = Polling(node, parts, plans=self._own, wire=wire)
-        self.standing = Standing(parts.state, trader)
+        self._erratic = ErraticResults()
+        self.standing = Standing(parts.state, trader, self._erratic)
         self._offered: dict[int, StepPlan] = {}
         """The latest plan that each node has sent as leader."""
         self._last_verdict: tuple[object, Verdict | Refusal] | None = None
@@ -142,7 +144,12 @@ class PlanCheck:
         if self._offered.get(leader) != plan:
             return Verdict.WAIT  # The leader has moved on, and a poll would put this node further behind.
         message = own.message()
-        match await self.polling.run(Poll(leaders=plan, own=message), leader):
+        outcome = await self.polling.run(Poll(leaders=plan, own=message), leader)
+        if outcome is not None and plan.has_prices_of(message) and not own.computation.said.is_silent:
+            self._erratic.note(plan.step, outcome)
+            if self._erratic.holds_at(plan.step):
+                outcome = Outcome.DIVERGENT
+        match outcome:
             case None:
                 return Verdict.WAIT
             case Outcome.OUTVOTED:
@@ -192,12 +199,12 @@ def describe_difference(proposed: NDArray[np.void], own: NDArray[np.void], spec:
     """Name the first order in which a leader's rows differ from this node's, PROPOSAL_DTYPE[n]."""
     for theirs, ours in zip(proposed.tolist(), own.take(proposed["instrument"]).tolist(), strict=True):
         if _action(theirs, spec) != _action(ours, spec):
-            return f"it would {_action(theirs, spec)}, and this node would {_action(ours, spec)}"
-    return "its signals, targets, prices or stops differ from this node's"
+            return f"the leader would {_action(theirs, spec)}, but the strategy says to {_action(ours, spec)}"
+    return "the leader's signals, targets, prices or stops are not the strategy's"
 
 
 def _action(row: ProposalRow, spec: MarketSpec) -> str:
     _, lots, _, _, _, at, side, _ = row
     if not side:
-        return f"not trade {spec.symbols[at]}"
+        return f"leave {spec.symbols[at]} alone"
     return f"{'buy' if side > 0 else 'sell'} {format_amount(lots * spec.lot_sizes[at])} {spec.symbols[at]}"

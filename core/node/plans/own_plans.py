@@ -103,8 +103,9 @@ class OwnPlans:
                 return None
             self._has_planned.clear()
             await self._has_planned.wait()
+        with_leaders_prices = [each for each in plans if each.message().has_prices_of(poll.leaders)]
         return Stance(
-            shares_leaders=any(self._matches(each, poll.leaders) for each in plans),
+            shares_leaders=any(self._matches(each, poll.leaders) for each in with_leaders_prices),
             shares_pollers=any(self._matches(each, poll.own) for each in plans),
             has_pollers_prices=any(each.message().has_prices_of(poll.own) for each in plans),
         )

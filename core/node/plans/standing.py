@@ -6,6 +6,7 @@ import time
 from typing import Final
 
 from core.model.verification import Verification
+from core.node.plans.erratic import ErraticResults
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
 
@@ -14,7 +15,8 @@ SHOWN_S: Final = 30.0
 
 
 class Standing:
-    def __init__(self, state: SwarmState, trader: Trader) -> None:
+    def __init__(self, state: SwarmState, trader: Trader, erratic: ErraticResults) -> None:
+        self._erratic = erratic
         self._state = state
         self._trader = trader
         self._latest: dict[Verification, tuple[int, float]] = {}
@@ -28,6 +30,8 @@ class Standing:
         """How this node checks the leader's orders; None while its strategy, which decides that, is not loaded."""
         if not self._trader.is_loaded:
             return None
+        if self._erratic.holds_at(self._trader.step):
+            return Verification.DIVERGENT
         for difference in (Verification.DIVERGENT, Verification.OUTVOTED):
             if difference in self._latest:
                 step, noted_s = self._latest[difference]

@@ -91,7 +91,7 @@ def test_an_invented_trade_is_refused_and_its_leader_goes(tmp_path, toggles, pro
                 app.simulate_key(str(leader))
                 app.simulate_key("i")
                 await shows(
-                    rf"node {leader}'s plan differed.*refused the plan of node {leader}.*it would buy.*{sequel}"
+                    rf"node {leader}'s plan differed.*refused the plan of node {leader}.*leader would buy.*{sequel}"
                     r".*4 message delays.*2 compare.*× refused.*✓ elected.*invents a trade"
                 )
             await swarm.cycles(2)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
+from random import Random
 
 import pytest
 
@@ -199,5 +200,25 @@ def test_a_bar_that_differs_on_every_node_costs_one_view_and_stops_no_other_inst
             successor = rig.leader
             await rig.trade_bars(timeout_s=3)
             assert rig.leader == successor != rig.first_leader
+
+    asyncio.run(trade())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("coins", [1, 2])
+def test_a_strategy_that_tosses_coins_soon_keeps_its_leader(coins, tmp_path, monkeypatch):
+    def tossing(chance):
+        return lambda market: Targets([chance.randrange(2) * (at < coins) for at in range(2)], sizes=0.02)
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO, "0 * ones") as rig:
+            for number, node in rig.nodes.items():
+                change_strategy(node, tossing(Random(number)))
+            await rig.trade_bars(25)
+            place = rig.begin_fault()._agreement.place()
+            await rig.trade_bars(25)
+            assert rig.nodes[rig.leader]._agreement.place() == place
+            assert rig.orders()
+            assert standings(rig.nodes).count(Verification.DIVERGENT) >= 2
 
     asyncio.run(trade())
