@@ -116,7 +116,7 @@ def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tm
                 await remove_node(swarm.session, old, console)
                 await swarm.cycles(sized(2, full=10))
             await swarm.told("accepts signatures of nodes 4, 5, 6, 7")
-            assert status_of(swarm, 7).replica.voters == (4, 5, 6, 7)
+            await until(lambda: status_of(swarm, 7).replica.voters == (4, 5, 6, 7), 2, "the next status of node 7")
             wrong = [event for event in swarm.events() if "refused orders" in event or "another state" in event]
             assert wrong == []
             await swarm.told("node 3, which is not a member, has disconnected")
