@@ -18,6 +18,7 @@ SEARCHED_SEEDS = 40
 
 @pytest.mark.virtual
 @pytest.mark.parametrize("scenario", [Scenario(0), Scenario(1)], ids=str)
+@pytest.mark.ci_cases("0-one-round-targets-signal")
 @pytest.mark.events_max(100_000, "some tricks end only at a deadline")
 def test_the_exchange_receives_the_orders_of_the_strategy(scenario, tmp_path, monkeypatch):
     assert find_violations(scenario, tmp_path, monkeypatch) == []

@@ -64,7 +64,7 @@ async def check_sale(rig: Rig, timeout_s: float = PATIENCE_S) -> None:
 @pytest.mark.parametrize(
     "fault", [strategy_raises, strategy_hangs, outdated_input_holds, outdated_input_buys, cycle_hangs]
 )
-@pytest.mark.ci_cases("strategy_raises-auto", "outdated_input_buys-raft", "cycle_hangs-auto")
+@pytest.mark.ci_cases("outdated_input_buys-raft", "cycle_hangs-auto")
 def test_the_successor_sells_in_the_same_bar(fault, toggles, tmp_path, monkeypatch):
     async def trade():
         async with trading(tmp_path, monkeypatch, {"AAA": falling}, LONG_ABOVE_98, toggles) as rig:
