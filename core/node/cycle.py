@@ -580,7 +580,7 @@ class CycleRunner:
 def _may_outlast_deadline(settings: Settings) -> bool:
     """Return whether a user's strategy could outlast the orders' deadline, which a single round cannot renew.
 
-    On a recording, peers run the strategy only on request.
+    On a recording, a peer may start the strategy only when the proposals arrive.
     """
     if not settings.strategy:
         return False

@@ -22,7 +22,7 @@ class StrayFills:
         try:
             self._last_index, self.count = _STORED.unpack(file.read_bytes())
         except FileNotFoundError:
-            pass
+            pass  # The file is written only after a stray fill.
         except struct.error:
             self.count = 1  # The file is damaged, but it exists only after a stray fill.
 
