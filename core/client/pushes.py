@@ -311,7 +311,15 @@ class SwarmNews:
             in_control=_in_control(reachable),
             denials=newest.denials if newest else (),
             condition=newest.condition if newest else Condition.NONE,
+            quotes=self._quotes(linked, now),
         )
+
+    def _quotes(self, gateway: GatewayReport | None, now: float) -> dict[str, float]:
+        """Return the gateway's quotes, unless it has fallen silent or lost the venue."""
+        if gateway is None or gateway.venue != VenueState.CONNECTED:
+            return {}
+        is_fresh = now - self._heard.get(self.gateway_id, 0.0) < self._stale_after_s
+        return gateway.quotes if is_fresh else {}
 
     def _dumped(self, settings: Settings) -> dict[str, Any]:
         """Return the settings as a dict that all snapshots share, because hundreds of snapshots are kept in memory."""

@@ -239,6 +239,8 @@ class GatewayReport:
     books: BooksCheck = field(default_factory=BooksCheck)
     shared_account: str = ""
     """A warning that names other swarms on the same account and symbols; empty if none is known."""
+    quotes: dict[str, float] = field(default_factory=dict)
+    """On a live market, the mid price of each instrument that has a fresh quote, by symbol."""
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:

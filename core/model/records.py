@@ -169,6 +169,29 @@ class OrderRow:
     """Unix time of the bar on which the order was decided; 0 if an earlier release reported the order."""
 
 
+class StopState(StrEnum):
+    """What the log says about a position's stop. Recordings store the values, so they must not change."""
+
+    UNKNOWN = "unknown"
+    """The session's log version does not hold stops, or an earlier release reported the position."""
+    NONE = "none"
+    """There is no position, or it has neither a stop loss nor a trailing stop. It may have a take-profit."""
+    DUST = "dust"
+    """The position is a remainder that is too small to sell."""
+    SET = "set"
+    TRIGGERED = "triggered"
+    """A stop or the take-profit was reached, and the position is not closed yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExitPrices:
+    """The closes at which a position is closed, in the quote currency; None for an exit that it does not have."""
+
+    stop: float | None
+    is_trailing: bool = False
+    take_profit: float | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class PositionRow:
     instrument: str
@@ -178,6 +201,17 @@ class PositionRow:
     realised: float
     """Profit after fees from the quantity closed in this session, in the quote currency."""
     unrealised: float
+    mark_ns: int = 0
+    """Unix time of the instrument's last known close; 0 if unknown."""
+    opened_ns: int = 0
+    """Unix time of the bar on which the position was opened; 0 if unknown."""
+    stop: StopState = StopState.UNKNOWN
+    exits: ExitPrices | None = None
+
+    @property
+    def has_stop(self) -> bool:
+        """Whether the position is known to rely on a stop."""
+        return self.stop in (StopState.SET, StopState.TRIGGERED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +239,8 @@ class ResultsRow:
     """Whether `changes` is complete. It is not if the node missed log entries, or under log versions 1 and 2."""
     history: ProfitHistory | None = None
     """The profit curve; None before the first decision, and from earlier releases."""
+    trades: bytes | None = None
+    """The latest closed trades, packed by `core.model.closed_trades`; None from earlier releases."""
 
 
 class Severity(StrEnum):
@@ -365,6 +401,8 @@ class SwarmSnapshot:
     """A warning that names other swarms on the same account and symbols; empty if none is known."""
     hangs: tuple[Hang, ...] = ()
     """A swarm's overdue cycles, by their start. Those of a profiled program are in `program`."""
+    quotes: dict[str, float] = field(default_factory=dict)
+    """The current mid price of each instrument that has a fresh quote. It is only for display, and not recorded."""
 
     @property
     def loop(self) -> Loop:

@@ -37,7 +37,7 @@ class IdleStates:
 def _without_gauges(snapshot: SwarmSnapshot) -> SwarmSnapshot:
     """Blank the rows that have their own tables, and the values that change although nothing happens."""
     nodes = tuple(map(_node_without_gauges, snapshot.nodes))
-    return replace(snapshot, taken_ns=0, cycles=(), events=(), orders=(), nodes=nodes)
+    return replace(snapshot, taken_ns=0, cycles=(), events=(), orders=(), nodes=nodes, quotes={})
 
 
 def _node_without_gauges(node: NodeStatus) -> NodeStatus:

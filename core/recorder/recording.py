@@ -562,8 +562,8 @@ _SNAPSHOTS = msgspec.msgpack.Encoder(enc_hook=plain_number)
 
 
 def pack_snapshot(snapshot: SwarmSnapshot) -> bytes:
-    """Encode a snapshot, without its cycles, as a MessagePack map."""
-    return _SNAPSHOTS.encode(replace(snapshot, cycles=(), traced=None))
+    """Encode a snapshot, without its cycles and quotes, as a MessagePack map."""
+    return _SNAPSHOTS.encode(replace(snapshot, cycles=(), traced=None, quotes={}))
 
 
 def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
