@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final
 
 import numpy as np
 
@@ -15,10 +14,8 @@ from core.formats import format_amount
 from core.market.files.calendars import named
 from core.model.instrument_state import Cause
 from core.model.records import OrderState
+from core.model.stops import level_ticks
 from core.state.portfolio import Portfolio
-
-_TOLERANCE: Final = 1e-9
-"""Absorbs the rounding error of a price that is exactly on a level."""
 
 
 def reviewed(outcome: BacktestOutcome, start: Portfolio, remarks: list[str]) -> BacktestOutcome:
@@ -53,9 +50,10 @@ def _passed_exits(outcome: BacktestOutcome, at: int) -> tuple[int, int]:
         peaks = np.maximum.accumulate(np.append(carried, numbers + 1j * side * close))
         peaks, carried = peaks[:-1], peaks[-1]
         peak = side * np.maximum(side * entry, np.where(peaks.real == numbers, peaks.imag, -np.inf))
-        loss, profit, trail = outcome.levels.exits_at(steps - 1, at) - _TOLERANCE
-        stopped[numbers[(side * (1 - worst / entry) >= loss) | (side * (1 - worst / peak) >= trail)]] = True
-        reached[numbers[side * (best / entry - 1) >= profit]] = True
+        loss, profit, trail = outcome.levels.exits_at(steps - 1, at)
+        stop = np.fmax(side * level_ticks(-side, entry, loss), side * level_ticks(-side, peak, trail))
+        stopped[numbers[side * worst <= stop]] = True
+        reached[numbers[side * best >= side * level_ticks(side, entry, profit)]] = True
     return int(stopped.sum()), int(reached.sum())
 
 

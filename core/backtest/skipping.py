@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.model.cuts import Cut
+from core.model.stops import level_ticks
 from core.runtime.settings import Settings
 from core.state.limits import Limits
 from core.state.position_tracks import Tracks
@@ -25,7 +26,7 @@ from core.strategy.step.orders import HEADROOM, ROUNDING_REPORTED_FRACTION, Plan
 from core.strategy.user.answers import Options, unset
 
 _MARGIN: Final = 1e-9
-"""Relative distance from a limit or stop within which the planner decides, because it may round differently."""
+"""Relative distance from a limit within which the planner decides, because it may round differently."""
 _SCAN_BARS: Final = 128
 """Most bars in one scan for stops or rebalancing; the scan is wasted from the bar at which the signals change."""
 _SCAN_COST_BARS: Final = 3
@@ -55,7 +56,7 @@ class Holdings(NamedTuple):
                 lows = [old if old < new else new for old, new in zip(lows, low, strict=True)]
             course = sides, entry_steps, highs, lows
             weighted = tracks.weights_ppm, tracks.drifting_since
-            fields = (steps, last, tracks.signals, tracks.targets, tracks.stops, *course, *weighted)
+            fields = (steps, last, tracks.signals, tracks.targets, tracks.stops, *course, *weighted, tracks.distances)
             tracks = tuple.__new__(Tracks, fields)  # twice as fast as `Tracks(...)`
         closes, none = ticks[-1].tolist(), [0] * len(lots)
         return Books(
@@ -100,7 +101,7 @@ class Skipper:
         if causes is not None:
             is_due |= (causes[row:stop] != causes[row - 1]).any(axis=1) | (not is_fixed and causes[row - 1].any())
         if options and has_exits:
-            is_due |= _nears_exit(held, options, closes)
+            is_due |= _reaches_exit(held, options, closes)
         if not is_fixed:
             if abs(held.cash) + worth.max() > 2.0**62:
                 return row
@@ -148,12 +149,15 @@ class Skipper:
         return held._replace(tracks=held.tracks._replace(targets=targets[bars - 1].tolist())) if bars else held
 
 
-def _nears_exit(held: Holdings, options: Options, closes: NDArray[np.int64]) -> Any:
-    """Return for each bar whether its close may trigger an exit. Prices of short positions are negated."""
-    sides, tracks = np.sign(held.lots), held.tracks
-    prices, entry = closes * sides, np.where(sides, sides * held.entry_prices, np.nan)
-    earlier = np.where(sides == tracks.sides, sides * np.where(sides > 0, tracks.highs, tracks.lows), entry)
-    best = np.maximum(np.maximum.accumulate(prices), np.maximum(earlier, entry))
-    gain, fall = (prices - entry) / np.abs(entry), (best - prices) / np.abs(best)
-    beyond = np.fmax(np.fmax(-gain - options.stop_loss, gain - options.take_profit), fall - options.trailing_stop)
-    return (beyond > -_MARGIN).any(axis=1)
+def _reaches_exit(held: Holdings, options: Options, closes: NDArray[np.int64]) -> Any:
+    """Return for each bar whether its close triggers an exit. Prices of short positions are negated."""
+    sides = np.sign(held.lots)
+    prices = closes * sides
+    entry = np.where(sides, held.entry_prices, np.nan)
+    is_reached = prices <= sides * level_ticks(-sides, entry, options.stop_loss)
+    is_reached |= prices >= sides * level_ticks(sides, entry, options.take_profit)
+    if options.trailing_stop is not unset(len(sides)):
+        earlier = [held.tracks.best_close(at, side) or entry[at] for at, side in enumerate(sides.tolist())]
+        best = np.maximum(np.maximum.accumulate(prices), np.maximum(sides * earlier, sides * entry))
+        is_reached |= prices <= sides * level_ticks(-sides, sides * best, options.trailing_stop)
+    return is_reached.any(axis=1)

@@ -39,6 +39,8 @@ class Cut(IntEnum):
     """The order would have been refused for the position that it opens, so only the part that closes one was sent."""
     BACKLOG = 13
     """On a live market, an entry was not proposed because the gateway was more than a bar behind."""
+    WITHDRAWN = 14
+    """Nothing was bought, because a large part of the position has left the account (`core.state.shortfalls`)."""
 
 
 class TradeCut(NamedTuple):

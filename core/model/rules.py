@@ -50,6 +50,8 @@ RULES_OF_BYZANTINE_SINGLE_ROUND: Final = 5
 """The first version whose nodes cast Byzantine votes for decisions without opinions, and only for their leader's."""
 RULES_OF_PLANS: Final = 6
 """The first version whose nodes sign only their own plan, and vote for one decision per instrument and step."""
+RULES_OF_STOPS: Final = 6
+"""The first version that replicates the distances of stops, and what leaves a position without a sale."""
 NEWEST_RULES: Final = 6
 """The newest version that this release supports; new sessions start with it."""
 

@@ -472,6 +472,7 @@ class CycleRunner:
             deadline_ms=draft.deadline_ms,
             missed=self._prices.missed_extremes(draft.step, draft.proposals),
             planned_index=None if self._plans is None else self._plans.planned_index,
+            distances=self._trader.logged_distances(draft.proposals),
         )
 
     def _extra_payloads(self, toggles: Toggles, *, reports: bool) -> list[bytes]:

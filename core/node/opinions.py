@@ -245,7 +245,13 @@ class Opinions:
         """
         claim = None
         if (plan := self.plan) is not None:
-            claim = Claim(OpinionKind.REQUEST, plan.index, plan.missed_of(proposals), plan)
+            claim = Claim(
+                kind=OpinionKind.REQUEST,
+                index=plan.index,
+                missed=plan.missed_of(proposals),
+                plan=plan,
+                distances=plan.distances_of(proposals),
+            )
         request = self._open(OpinionKind.REQUEST, step, proposals, bars, deadline_ms, after_index, claim)
         self._send(request, self._peers)
         return request
@@ -259,7 +265,9 @@ class Opinions:
     async def recall(self, batch: DecisionBatch, verifier: Verifier, after_index: int) -> tuple[SignedOpinions, ...]:
         """Return the opinions of all voters that respond, this node included, on a batch that is already committed."""
         kind, index = (OpinionKind.REQUEST, after_index) if self.judges_again else (OpinionKind.RECALL, 0)
-        claim = None if batch.planned_index is None else Claim(kind, batch.planned_index, batch.missed)
+        claim = None
+        if batch.planned_index is not None:
+            claim = Claim(kind, batch.planned_index, batch.missed, distances=batch.distances)
         request = self._open(kind, batch.step, batch.proposals, batch.bars, batch.deadline_ms, index, claim)
         request.is_recall = True
         request.accepts = lambda signed: is_genuine(signed, batch, verifier)

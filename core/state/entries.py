@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE
 from core.model.records import OrderState
+from core.model.stops import Distances
 from core.model.toggles import Serialization
 from core.runtime.session import GATEWAY_ID
 from core.state.generations import Candidacy, decode_candidacy, encode_candidacy
@@ -83,6 +84,8 @@ _EXITS: Final = struct.Struct("<BHBQQQqH")  # kind, gateway, proposer, step, jud
 _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
 _MISSED_TAG: Final = b"m"  # optional, after the cuts; two uint64 per proposal follow
 _PLANNED_TAG: Final = b"p"  # optional, after the extremes; a uint64 follows
+_DISTANCES_TAG: Final = b"d"  # optional, after the planned index; `_DISTANCES` follows for each proposal
+_DISTANCES: Final = struct.Struct("<3d")
 _WITHDRAWAL: Final = struct.Struct("<BQQQ")  # kind, epoch, term, step; a uint16 per instrument follows
 
 
@@ -153,11 +156,13 @@ class DecisionBatch:
     zeros. Empty if no row has any."""
     planned_index: int | None = None
     """Log index of the state from which the step was planned; None if the nodes do not compare their plans."""
+    distances: tuple[Distances, ...] = ()
+    """The exits of each row's position; empty if the strategy has changed none at this step."""
 
     @property
     def terms(self) -> bytes:
         """What opinions sign besides the proposals, the bars and the deadline."""
-        return b"" if self.planned_index is None else plan_terms(self.planned_index, self.missed)
+        return b"" if self.planned_index is None else plan_terms(self.planned_index, self.missed, self.distances)
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,8 +226,12 @@ Payload = (
 )
 
 
-def plan_terms(planned_index: int, missed: tuple[int, ...]) -> bytes:
-    return struct.pack(f"<Q{len(missed)}Q", planned_index, *missed)
+def plan_terms(planned_index: int, missed: tuple[int, ...], distances: tuple[Distances, ...]) -> bytes:
+    return struct.pack(f"<QI{len(missed)}Q", planned_index, len(missed), *missed) + _encode_distances(distances)
+
+
+def _encode_distances(distances: tuple[Distances, ...]) -> bytes:
+    return b"".join([_DISTANCES.pack(*each) for each in distances])
 
 
 def opinion_bytes(
@@ -282,6 +291,8 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
         parts += [_MISSED_TAG, struct.pack(f"<{len(batch.missed)}Q", *batch.missed)]
     if batch.planned_index is not None:
         parts += [_PLANNED_TAG, struct.pack("<Q", batch.planned_index)]
+    if batch.distances:
+        parts += [_DISTANCES_TAG, _encode_distances(batch.distances)]
     return b"".join(parts)
 
 
@@ -450,6 +461,11 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
     if payload.startswith(_PLANNED_TAG, offset):
         (planned_index,) = struct.unpack_from("<Q", payload, offset + 1)
         offset += 9
+    distances: tuple[Distances, ...] = ()
+    if proposals.size and payload.startswith(_DISTANCES_TAG, offset):
+        packed = _slice(payload, offset + 1, proposals.size * _DISTANCES.size)
+        distances = tuple(map(Distances._make, _DISTANCES.iter_unpack(packed)))
+        offset += 1 + len(packed)
     if offset != len(payload):
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(
@@ -465,6 +481,7 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
         deadline_ms=deadline_ms,
         missed=missed,
         planned_index=planned_index,
+        distances=distances,
     )
 
 

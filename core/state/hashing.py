@@ -17,6 +17,7 @@ from core.state.generations import Generations
 from core.state.limits import Limits, limit_values
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
+from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import TradingState, toggle_values
 from core.state.venue_rules import VenueRules
 from net.consensus.membership import Membership, encode_membership
@@ -38,6 +39,7 @@ class HashedState(Protocol):
     live_bars: AgreedBars | None
     tracks: PositionTracks
     exits: UnfinishedExits
+    shortfalls: Shortfalls
     venue_rules: VenueRules
     toggles: Toggles
     injected: InjectedCondition
@@ -82,6 +84,8 @@ def hash_state(state: HashedState) -> bytes:
         parts.append(repr(state.injected.to_row()).encode())
     if state.exits:
         parts.append(repr(state.exits.to_rows()).encode())
+    if state.shortfalls:
+        parts.append(repr(state.shortfalls.to_rows()).encode())
     if state.live_bars is not None:
         parts.append(repr((state.cycles_decided, state.live_bars.to_row())).encode())
     return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()

@@ -25,10 +25,12 @@ from core.model.records import OrderState
 from core.model.rules import (
     RULES_OF_OWN_UNITS,
     RULES_OF_REMAINDERS,
+    RULES_OF_STOPS,
     RULES_OF_STRATEGY_STATE,
     RULES_OF_URGENT_EXITS,
     check_known,
 )
+from core.model.stops import Levels, levels_of
 from core.model.toggles import Toggles
 from core.runtime.session import GATEWAY_ID
 from core.state.agreed_bars import AgreedBars
@@ -58,6 +60,7 @@ from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure, exposure_of
 from core.state.reports import CLOSED_STATES as CLOSED_STATES
 from core.state.reports import apply_reports, value_deposits, value_deposits_at
+from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import (
     CONSENSUS_OF,
     MODE_OF,
@@ -167,6 +170,7 @@ class SwarmState:
     """The venue's current tick sizes, lot sizes and minimums, which proposals satisfy."""
     injected: InjectedCondition = field(init=False, default_factory=InjectedCondition)
     exits: UnfinishedExits = field(init=False, compare=False, default_factory=UnfinishedExits)
+    shortfalls: Shortfalls = field(init=False, compare=False, default_factory=Shortfalls)
 
     def __post_init__(self) -> None:
         self.generations = Generations({GATEWAY_ID: self.gateway_key})
@@ -199,6 +203,29 @@ class SwarmState:
     @property
     def exits_between_bars(self) -> bool:
         return self.live_bars is not None and self.rules >= RULES_OF_URGENT_EXITS
+
+    @property
+    def logs_stops(self) -> bool:
+        """Whether the state has the stops' distances and the `shortfalls`. Otherwise both are unknown."""
+        return self.rules >= RULES_OF_STOPS
+
+    def is_flat(self, at: int) -> bool:
+        """Return whether an instrument has no position, or only the dust of an earlier one."""
+        lots = self.portfolio.positions.item(at)
+        grids = self.venue_rules.grids
+        if not lots or not grids:
+            return not lots
+        price = self.marks.item(at) or round(self.portfolio.average_price(at))
+        return self.tracks.latest.is_remainder(at, lots, price, grids[at])
+
+    def stop_levels(self, at: int) -> Levels | None:
+        """Return a position's levels for the next close, unless the strategy then moves them; None if it `is_flat`."""
+        if self.is_flat(at):
+            return None
+        tracks = self.tracks.latest
+        side = 1 if self.portfolio.positions.item(at) > 0 else -1
+        entry = self.portfolio.average_price(at)
+        return levels_of(side, entry, tracks.best_close(at, side) or entry, tracks.distances[at])
 
     def due_exits(self) -> list[DueExit]:
         """Return the exits that must not wait for the next bar."""
@@ -310,6 +337,9 @@ class SwarmState:
             return Applied(change, problem=f"the change to {change.state} was superseded by a newer trading state")
         if change.closing and self.trading is TradingState.HALTED:
             return Applied(change, problem="flatten does not lift a halt")
+        # A `resume` that ends a halt may come from somebody who does not know that coins have left the account.
+        if change.state is self.trading is TradingState.ACTIVE:
+            self.shortfalls.allow_purchases()
         self.trading, self.trading_pressed_ns = change.state, change.pressed_ns
         self.trading_reason, self.trading_change = change.reason, change
         return Applied(change)
@@ -508,6 +538,8 @@ class SwarmState:
         unpriced = [at for at, mark in enumerate(self.marks.tolist()) if mark <= 1]
         if batch.bars is None:
             self.marks = marked(self.marks, rows)
+            if self.shortfalls:
+                self.shortfalls.decided(rows.tolist())
         else:
             instruments = rows["instrument"]
             # A duplicate, or a bar that the peers dispute, does not set a mark price.
@@ -515,14 +547,7 @@ class SwarmState:
             priced = agreed if self.live_bars is None else agreed & ~is_absent(batch.bars)
             self.marks[instruments[priced]] = batch.bars["close"][priced]
             if self.rules >= RULES_OF_STRATEGY_STATE:
-                closes = batch.bars["close"][priced].tolist()
-                held = self.portfolio.positions.tolist()
-                if self.rules >= RULES_OF_REMAINDERS:
-                    for at in self.tracks.latest.remainders(held, self.marks.tolist(), self.venue_rules.grids):
-                        held[at] = 0
-                self.tracks.decided(rows[priced].tolist(), closes, held, self.rules)
-                for row in priced.nonzero()[0].tolist() if batch.missed else ():
-                    self.tracks.widen(instruments.item(row), *batch.missed[2 * row : 2 * row + 2])
+                self._track(batch, priced)
             if self.live_bars is not None:
                 self.live_bars.take(batch.bars[agreed])
                 # A starting holding without a mark price yet must still count towards equity and limits.
@@ -540,6 +565,27 @@ class SwarmState:
         self.decisions_committed += decided
         self.decisions_denied += denied
         return Applied(batch, accepted, denied, tuple(vetoes))
+
+    def _track(self, batch: DecisionBatch, is_priced: NDArray[np.bool_]) -> None:
+        """Record the targets, extremes and stops of the rows that were decided on an agreed close."""
+        assert batch.bars is not None
+        rows = batch.proposals[is_priced].tolist()
+        closes = batch.bars["close"][is_priced].tolist()
+        held = self.portfolio.positions.tolist()
+        if self.rules >= RULES_OF_REMAINDERS:
+            for at in self.tracks.latest.remainders(held, self.marks.tolist(), self.venue_rules.grids):
+                held[at] = 0
+        self.tracks.decided(rows, closes, held, self.rules)
+        if self.shortfalls:
+            self.shortfalls.decided(rows)
+        if not (batch.missed or batch.distances):
+            return
+        instruments = batch.proposals["instrument"].tolist()
+        for row in is_priced.nonzero()[0].tolist():
+            if batch.missed:
+                self.tracks.widen(instruments[row], *batch.missed[2 * row : 2 * row + 2])
+            if batch.distances:
+                self.tracks.set_distances(instruments[row], batch.distances[row])
 
     def _apply_withdrawal(self, committed: Committed, withdrawal: Withdrawal) -> Applied:
         """Reopen a step, and forget its targets and stops. Its orders stay open until the gateway has denied them."""

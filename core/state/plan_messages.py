@@ -9,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
+from core.model.stops import Distances
 from core.state.entries import plan_terms
 
 
@@ -30,6 +31,8 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
     """A checksum of the recent and the missed closes, which tells a late bar from a wrong result."""
     holds_entries: bool = False
     """Whether only exits are ordered, because the gateway has a backlog."""
+    distances: tuple[Distances, ...] = ()
+    """`DecisionBatch.distances` for `rows`."""
 
     @property
     def proposals(self) -> NDArray[np.void]:
@@ -43,8 +46,10 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
         count, rest = divmod(len(self.rows), PROPOSAL_DTYPE.itemsize)
         if not count or rest or len(self.bars) != instruments * BAR_DTYPE.itemsize:
             return False
+        if len(self.missed) not in (0, 2 * count) or len(self.distances) not in (0, count):
+            return False
         named = self.proposals["instrument"].tolist()
-        return named == sorted(set(named)) and named[-1] < instruments and len(self.missed) in (0, 2 * count)
+        return named == sorted(set(named)) and named[-1] < instruments
 
     def has_prices_of(self, other: StepPlan) -> bool:
         return self.bars == other.bars and self.history_checksum == other.history_checksum
@@ -55,14 +60,21 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
             return ()
         return tuple(price for row in self._rows_of(proposals).tolist() for price in self.missed[2 * row : 2 * row + 2])
 
-    def contains(self, proposals: NDArray[np.void], bars: NDArray[np.void], missed: tuple[int, ...]) -> bool:
-        """Return whether a batch with these rows, one bar per row, and these extremes is a part of this plan."""
+    def distances_of(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
+        """Return `DecisionBatch.distances` for some of this plan's rows."""
+        if not self.distances:
+            return ()
+        return tuple(self.distances[row] for row in self._rows_of(proposals).tolist())
+
+    def contains(self, proposals: NDArray[np.void], bars: NDArray[np.void], claim: Claim) -> bool:
+        """Return whether a batch with these rows, one bar per row, and this claim is a part of this plan."""
         if proposals.tobytes() == self.rows and bars.tobytes() == self.bars:
-            return missed == self.missed
+            return claim.missed == self.missed and claim.distances == self.distances
         return (
             self.proposals.take(self._rows_of(proposals), mode="clip").tobytes() == proposals.tobytes()
             and self.bar_rows.take(proposals["instrument"]).tobytes() == bars.tobytes()
-            and missed == self.missed_of(proposals)
+            and claim.missed == self.missed_of(proposals)
+            and claim.distances == self.distances_of(proposals)
         )
 
     def _rows_of(self, proposals: NDArray[np.void]) -> NDArray[np.intp]:
@@ -78,10 +90,11 @@ class Claim(msgspec.Struct, frozen=True, array_like=True):
     missed: tuple[int, ...]
     plan: StepPlan | None = None
     """Left out once a quorum has it, because a step can take hundreds of requests."""
+    distances: tuple[Distances, ...] = ()
 
     @property
     def terms(self) -> bytes:
-        return plan_terms(self.index, self.missed)
+        return plan_terms(self.index, self.missed, self.distances)
 
 
 class Objection(IntEnum):

@@ -308,6 +308,10 @@ class Portfolio:
         """Return the highest trade id booked for an instrument; 0 if there is none."""
         return max(self._seen[instrument], default=0)
 
+    def oldest_step(self, instrument: int) -> int:
+        """Return the step at which the oldest open lot was traded. Raises IndexError without a position."""
+        return self._lots[instrument][0].step
+
     def average_price(self, instrument: int) -> float:
         """Return the open position's average entry price in ticks, excluding fees; 0.0 when flat."""
         held: int = self.positions.item(instrument)

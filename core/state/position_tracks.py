@@ -13,10 +13,12 @@ from core.model.orders.rules import OrderGrid
 from core.model.orders.weights import REBALANCE_REASONS, recorded_weight_ppm
 from core.model.proposals import STOP_REASONS, ProposalRow, Reason
 from core.model.rules import NEWEST_RULES, RULES_OF_WEIGHTS
+from core.model.stops import NO_DISTANCES, Distances
 
 _ENDS_WEIGHT: Final = frozenset((Reason.OWN.value, Reason.REDUCE_RISK.value, Reason.END_OF_LAP.value))
 """The reasons of decisions that replace the target of a rebalance."""
 _FIELDS_WITHOUT_WEIGHTS: Final = 9
+_FIELDS_WITHOUT_DISTANCES: Final = 11
 
 
 class Tracks(NamedTuple):
@@ -43,10 +45,19 @@ class Tracks(NamedTuple):
     """Weight at the instrument's last rebalance by `Weights`, in millionths of equity; otherwise 0."""
     drifting_since: list[int]
     """The step after that rebalance; 0 if this session has made none."""
+    distances: list[Distances]
+    """The exits that the strategy asked for last. They apply to a step at which it gives no result."""
 
     @classmethod
     def undecided(cls, instruments: int) -> Tracks:
-        return cls([-1] * instruments, *[[0] * instruments] * (len(cls._fields) - 1))
+        zeros = [[0] * instruments] * (_FIELDS_WITHOUT_DISTANCES - 1)
+        return cls._make([[-1] * instruments, *zeros, [NO_DISTANCES] * instruments])
+
+    def best_close(self, at: int, side: int) -> int:
+        """Return the best close since a position on this side was opened, or 0 if none has been decided yet."""
+        if self.sides[at] != side:
+            return 0
+        return self.highs[at] if side > 0 else self.lows[at]
 
     def at_close(
         self, steps: list[int], closes: list[int], held: Sequence[int]
@@ -97,7 +108,7 @@ class Tracks(NamedTuple):
         if confidences and (any(self.weights_ppm) or not REBALANCE_REASONS.isdisjoint(reasons)):
             weighted = self._weights_after(steps, reasons, confidences)
         # Twice as fast as `Tracks(...)`.
-        return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course, *weighted))
+        return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course, *weighted, self.distances))
 
     def _weights_after(
         self, steps: list[int], reasons: Sequence[int], confidences: Sequence[float]
@@ -112,47 +123,56 @@ class Tracks(NamedTuple):
                 weights_ppm[at] = 0
         return weights_ppm, since
 
-    def to_rows(self) -> tuple[tuple[int, ...], ...]:
-        """Return each instrument's fields. Unused weights are left out, so that older logs keep their hashes."""
+    def to_rows(self) -> tuple[tuple[Any, ...], ...]:
+        """Return each instrument's numbers. Unused weights and distances are left out, so older logs keep their
+        hashes."""
+        if any(map(any, self.distances)):
+            return tuple((*numbers, *distances) for *numbers, distances in zip(*self, strict=True))
         has_weights = any(self.weights_ppm) or any(self.drifting_since)
-        return tuple(zip(*self[: None if has_weights else _FIELDS_WITHOUT_WEIGHTS], strict=True))
+        return tuple(zip(*self[: _FIELDS_WITHOUT_DISTANCES if has_weights else _FIELDS_WITHOUT_WEIGHTS], strict=True))
 
     @classmethod
-    def from_rows(cls, rows: Sequence[Sequence[int]]) -> Tracks:
+    def from_rows(cls, rows: Sequence[Sequence[Any]]) -> Tracks:
         """Undo `to_rows`. Raises ValueError or TypeError for other values."""
-        fields = [list(map(int, values)) for values in zip(*rows, strict=True)]
+        columns = list(zip(*rows, strict=True))
+        fields = [list(map(int, values)) for values in columns[:_FIELDS_WITHOUT_DISTANCES]]
         if len(fields) == _FIELDS_WITHOUT_WEIGHTS:
             fields += [[0] * len(rows), [0] * len(rows)]
-        return cls._make(fields)
+        distances = [Distances(*map(float, row[_FIELDS_WITHOUT_DISTANCES:])) for row in rows]
+        return cls._make([*fields, distances])
 
     def remainders(self, held: Sequence[int], closes: Sequence[int], grids: Sequence[OrderGrid]) -> list[int]:
-        """Return the instruments that hold only the dust of an earlier position. `grids` is empty if unknown.
+        """Return the instruments that hold only the dust of an earlier position. `grids` is empty if unknown."""
+        return [at for at, grid in enumerate(grids) if held[at] and self.is_remainder(at, held[at], closes[at], grid)]
+
+    def is_remainder(self, at: int, held_lots: int, close: int, grid: OrderGrid) -> bool:
+        """Return whether `held_lots` are only the dust of an earlier position.
 
         A position of at least half its target is no remainder, even if a falling price has made it too small to sell.
         """
-        found = []
-        for at, grid in enumerate(grids):
-            lots = abs(held[at])
-            target = self.targets[at]
-            is_wanted = target * held[at] > 0 and 2 * lots >= abs(target)
-            if lots and not is_wanted and not grid.reaches_minimums(lots - lots % grid.order_lots, closes[at]):
-                found.append(at)
-        return found
+        lots = abs(held_lots)
+        target = self.targets[at]
+        is_wanted = target * held_lots > 0 and 2 * lots >= abs(target)
+        return not is_wanted and not grid.reaches_minimums(lots - lots % grid.order_lots, close)
 
     def repeated(self, at: int, held_lots: int) -> tuple[int, int]:
         """Return the target and reason of a decision that keeps an instrument's target and stop as they are."""
-        return self.targets[at] if self.steps[at] >= 0 else held_lots, self.stops[at]
+        has_target = self.steps[at] >= 0 or self.signals[at] != 0  # It may come from an earlier session.
+        return self.targets[at] if has_target else held_lots, self.stops[at]
 
     def of(self, instruments: Sequence[int]) -> Tracks:
-        return Tracks._make([values[at] for at in instruments] for values in self)
+        return Tracks._make([values[at] for at in instruments] for values in self._columns())
 
     def replaced(self, instruments: Sequence[int], part: Tracks) -> Tracks:
         """Return a copy with new values for `instruments`, taken from `part`, which holds only those instruments."""
-        copy = Tracks._make(map(list, self))
-        for values, news in zip(copy, part, strict=True):
+        copy = Tracks._make(map(list, self._columns()))
+        for values, news in zip(copy._columns(), part._columns(), strict=True):
             for at, new in zip(instruments, news, strict=True):
                 values[at] = new
         return copy
+
+    def _columns(self) -> tuple[list[Any], ...]:
+        return self
 
 
 class PositionTracks:
@@ -221,6 +241,10 @@ class PositionTracks:
         if latest.sides[at] and 0 < low <= high:
             latest.highs[at], latest.lows[at] = max(latest.highs[at], high), min(latest.lows[at], low)
 
+    def set_distances(self, at: int, distances: Distances) -> None:
+        """Store the distances of a decision that `decided` has just recorded."""
+        self._latest.distances[at] = distances
+
     def step_decided(
         self,
         step: int,
@@ -234,7 +258,7 @@ class PositionTracks:
         self._is_used, self._newest_step, self._previous = True, step, self._latest
         self._latest = self._latest.after([step] * len(closes), closes, targets, order_sides, reasons, positions)
 
-    def to_row(self) -> tuple[tuple[int, ...], ...]:
+    def to_row(self) -> tuple[tuple[Any, ...], ...]:
         """Return plain values for the state hash and for snapshots; an empty tuple until the first decision."""
         return self._latest.to_rows() + self._previous.to_rows() if self._is_used else ()
 

@@ -16,6 +16,7 @@ from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_
 from core.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch
 from core.state.generations import Generations
 from core.state.portfolio import ClosedTrade, Fill, Portfolio, TradingResults
+from core.state.shortfalls import Shortfalls
 
 CLOSED_STATES: Final = frozenset(
     {OrderState.FILLED, OrderState.CANCELLED, OrderState.REJECTED, OrderState.EXPIRED, OrderState.DENIED}
@@ -34,6 +35,12 @@ class Books(Protocol):
     orders_closed: dict[OrderState, int]
     decisions_denied: int
     last_report: int
+    shortfalls: Shortfalls
+
+    @property
+    def logs_stops(self) -> bool: ...
+
+    def is_flat(self, at: int) -> bool: ...
 
 
 def apply_reports(books: Books, batch: ReportBatch) -> Applied:
@@ -59,6 +66,7 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
     for at, (sequence, trade_id, quantity, price, fee, order, code) in enumerate(rows):
         name = order.decode(errors="replace")
         if name == TRANSFER and books.rules >= RULES_OF_OWN_UNITS:
+            _note_shortfall(books, trade_id, price)
             _transfer(books, trade_id, price, -fee)
             continue
         decision = books.open_decisions.get(name)
@@ -76,7 +84,9 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
             turnover += quantity * price
         state = REPORT_STATES[code]
         if state in CLOSED_STATES:
-            portfolio.release(name)
+            unbooked_lots = portfolio.release(name)
+            if state is OrderState.FILLED and (unbooked_lots or books.shortfalls) and books.logs_stops:
+                books.shortfalls.filled(decision.instrument, commission_lots=unbooked_lots if decision.side > 0 else 0)
             del books.open_decisions[name]
             if state is OrderState.DENIED and price in LATE_VETO_REASONS and books.rules >= RULES_OF_SINGLE_ROUND:
                 vetoed.append((decision, price))
@@ -103,6 +113,15 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
         vetoed=tuple(vetoed),
         ended=tuple(ended),
     )
+
+
+def _note_shortfall(books: Books, instrument: int, lots: int) -> None:
+    """Count a transfer of `lots` that is about to be booked, unless it only takes dust away."""
+    if not lots or not books.logs_stops or instrument >= books.portfolio.instruments:
+        return
+    held = books.portfolio.positions.item(instrument)
+    if lots > 0 or (held > 0 and not books.is_flat(instrument)):
+        books.shortfalls.transferred(instrument, lots, held_after=held + lots)
 
 
 def _transfer(books: Books, instrument: int, lots: int, cash: int) -> None:

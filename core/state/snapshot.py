@@ -39,6 +39,7 @@ from core.state.machine import SwarmState
 from core.state.portfolio import Fill, Portfolio, TradingResults, cash_quanta
 from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure
+from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import (
     TradingState,
     decode_limits,
@@ -109,6 +110,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["condition"] = state.injected.to_row()
     if state.exits:
         values["exits"] = state.exits.to_rows()
+    if state.shortfalls:
+        values["shortfalls"] = state.shortfalls.to_rows()
     if state.live_bars is not None:
         values["live"] = (state.cycles_decided, state.live_bars.to_row())
     packed: bytes = msgpack.packb(values)
@@ -149,6 +152,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         condition, condition_signed_ns = values.get("condition", (Condition.NONE, 0))
         injected = InjectedCondition(state.injected.is_allowed, Condition(condition), int(condition_signed_ns))
         exits = UnfinishedExits(values.get("exits", ()))
+        shortfalls = Shortfalls(values.get("shortfalls", ()))
         cycles, bars = 0, None
         if state.live_bars is not None:
             cycles, bars = values["live"][0], AgreedBars.from_row(values["live"][1], instruments)
@@ -190,6 +194,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     state.venue_rules = venue_rules
     state.injected = injected
     state.exits = exits
+    state.shortfalls = shortfalls
     state.follow_roster()
     state.assessed.clear()
     state.open_decisions = OrderedDict((decision.client_order_id, decision) for decision in decisions)

@@ -20,6 +20,7 @@ from core.model.rules import (
     RULES_OF_OWN_UNITS,
     RULES_OF_PLANS,
     RULES_OF_SINGLE_ROUND,
+    RULES_OF_STOPS,
     RULES_OF_URGENT_EXITS,
     RULES_OF_VENUE_RULES,
 )
@@ -57,6 +58,8 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= RULES_OF_CONDITIONS
     if isinstance(value, ExitBatch):
         return rules >= RULES_OF_URGENT_EXITS
+    if isinstance(value, DecisionBatch) and value.distances:
+        return rules >= RULES_OF_STOPS
     if isinstance(value, Withdrawal) or (isinstance(value, DecisionBatch) and value.planned_index is not None):
         return rules >= RULES_OF_PLANS
     if rules >= RULES_OF_EXITS:
@@ -84,6 +87,8 @@ def decisions_are_valid(
     if batch.cuts and rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read the cuts
         return False
     if batch.missed and (not spec.is_live or max(batch.missed) >= PRICE_MAX):
+        return False
+    if not all(each.is_valid for each in batch.distances):
         return False
     if batch.generation and not batch.opinions and rules >= RULES_OF_SINGLE_ROUND and not signatures:
         return True  # single-round execution

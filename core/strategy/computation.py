@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.stops import Distances
 from core.strategy.ensemble import Said
 from core.strategy.inputs import StepPrices
 from core.strategy.step.basis import Basis
 from core.strategy.step.books import Books
+from core.strategy.step.stops import changed_distances
 from net.frozen import dataclass
 
 
@@ -36,3 +41,7 @@ class StepInputs:
 class Computation:
     inputs: StepInputs
     said: Said
+
+    def changed_distances(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
+        """Return `DecisionBatch.distances` for some of this step's proposals."""
+        return changed_distances(self.said, self.inputs.books.tracks.distances, proposals)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import numpy as np
@@ -13,6 +13,7 @@ from core.model.orders.rules import OrderGrid
 from core.model.proposals import Reason, Side
 from core.state.limits import Limits
 from core.state.portfolio import Portfolio
+from core.state.shortfalls import Shortfall
 from core.strategy.agents import AGENTS
 from core.strategy.sizing import Sizing
 from core.strategy.step.books import books_at
@@ -160,6 +161,8 @@ def plan_of_agents(
     order_lots: Sequence[int] = (1,),
     limit_prices: NDArray[np.float64] | None = None,
     grids: Sequence[OrderGrid] = (),
+    *,
+    shortfalls: Mapping[int, Shortfall] | None = None,
 ) -> Plan:
     """Plan the orders of the built-in agents; `core.strategy.planner` does that for a user's strategy.
 
@@ -171,6 +174,8 @@ def plan_of_agents(
     """
     chosen = config or DecisionConfig()
     books = books_at(step, marks.tolist(), portfolio, with_history=False)
+    if shortfalls:
+        books = replace(books, shortfalls=shortfalls)
     orders = Orders(books, limits, chosen, list(order_lots) * (len(marks) // len(order_lots)), grids)
     weights, gross, gross_scale = _wanted(combined, sizing, chosen)
     # The limits are fixed amounts, so positions must stop growing with equity once they reach them.

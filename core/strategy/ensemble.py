@@ -166,7 +166,7 @@ class Ensemble:
             prefix = f"{member.name}: " if len(self._members) > 1 else ""
             agents += [f"{prefix}{agent}" for agent in member.agents] or [member.name]
             is_warming_up |= member.is_warming_up
-            if member.said is None:
+            if member.said is None and not member.is_warming_up:
                 fault = fault or member.status.fault
         return Voices(tuple(agents), is_warming_up, fault)
 

@@ -24,8 +24,6 @@ from functools import cached_property, partial
 from types import FrameType
 from typing import Any, Final, TypeAlias
 
-import numpy as np
-
 from core.model.node_status import OwnParameter, StrategyStatus
 from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
@@ -46,7 +44,7 @@ from core.strategy.load import (
     told,
 )
 from core.strategy.user import trial
-from core.strategy.user.answers import Answer, AnswerError, checked_answer, unset
+from core.strategy.user.answers import Answer, AnswerError, checked_answer
 from core.strategy.user.history import strict_window
 from core.strategy.user.listings.late_listings import LateListings, late_listings
 from core.strategy.user.result_watch import HISTORY_CHECK_STEPS, ResultWatch
@@ -272,7 +270,7 @@ class GuardedStrategy:
     def warnings(self) -> Iterator[str]:
         if self._waited:
             yield (
-                f"{self._source.name} held no position at {self._waited:,} of {self._steps:,} steps, because there were"
+                f"{self._source.name} was not called at {self._waited:,} of {self._steps:,} steps, because there were"
                 f" fewer bars than its history = {self.history}; lower `history` or use data that begins earlier"
             )
         if self._watch is not None and self._watch.changed:
@@ -389,7 +387,7 @@ class GuardedStrategy:
             error = self._mistake(str(error))
         return str(error) if isinstance(error, StrategyError) else told(self._source, error)
 
-    def _work(self, strategy: Strategy, question: Question, times: list[int]) -> Answer:
+    def _work(self, strategy: Strategy, question: Question, times: list[int]) -> Answer | None:
         """Call `_signals`, and note whether the next call may run on the event loop."""
         began_cpu_s, began_s = time.thread_time(), time.perf_counter()
         try:
@@ -397,14 +395,14 @@ class GuardedStrategy:
         finally:
             self._is_quick = time.thread_time() - began_cpu_s < QUICK_S and time.perf_counter() - began_s < WAITS_S
 
-    def _signals(self, strategy: Strategy, question: Question, times: list[int]) -> Answer:
-        """Call the strategy and validate its result. The start and end of the call are appended to `times`."""
+    def _signals(self, strategy: Strategy, question: Question, times: list[int]) -> Answer | None:
+        """Call the strategy and validate its result, or return None while there are too few bars for it.
+        The start and end of the call are appended to `times`."""
         market = question.market._for_strategy(self.history, strict_window)
         self.is_warming_up = market is None
         if market is None:
             self._waited += 1
-            n, agents = len(question.market), len(strategy.agents)
-            return Answer(np.zeros((n, agents) if agents else n), unset(n), unset(n))
+            return None
         self.set_switches(question.toggles)
         self._take(strategy, question.parameters)
         times.append(time.perf_counter_ns())
@@ -461,7 +459,7 @@ class GuardedStrategy:
         `times` holds the start and end of the call, if one was made."""
         self.said, self.parts = said, ()
         self._steps += 1
-        self._silent += said is None
+        self._silent += said is None and not self.is_warming_up
         if fault:
             self._is_wrong(fault, tell=question.leads)
         if self._limit_s == math.inf:

@@ -10,7 +10,7 @@ import math
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from operator import itemgetter, mul, truediv
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,26 +18,24 @@ from numpy.typing import NDArray
 from core.market.spec import MarketSpec
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
+from core.model.stops import Distances
 from core.runtime.settings import Settings
 from core.state.cash import reserved_fee_ppm
 from core.state.limits import Limits, assess_rows
 from core.strategy.decide import OWN_DECISION, combine
+from core.strategy.ensemble import Said
 from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
 from core.strategy.sizing import Windows, is_far_below, value_at_risk_or_floor
-from core.strategy.step.books import Books, Course
+from core.strategy.step.books import Books
 from core.strategy.step.cash import CashRules
 from core.strategy.step.exits import closing_parts, cut_to
 from core.strategy.step.orders import HEADROOM, Orders, Plan
+from core.strategy.step.stops import distances_in, triggered_stops
 from core.strategy.step.weights import Allocation, Costs, Rebalancer
-from core.strategy.user.answers import Rebalancing, unset
+from core.strategy.user.answers import Options, Rebalancing
 from net.frozen import dataclass
 
-if TYPE_CHECKING:
-    from core.strategy.ensemble import Said
-
-_TOLERANCE: Final = 1e-12
-"""Rounding tolerance, so that a close exactly at a stop's level triggers the stop."""
 _SIDE: Final = list(PROPOSAL_DTYPE.fields or ()).index("side")
 _INSTRUMENT: Final = list(PROPOSAL_DTYPE.fields or ()).index("instrument")
 _OWN: Final = Reason.OWN.value
@@ -83,6 +81,10 @@ class Planner:
         self.cash = CashRules(reserved_fee_ppm(settings))
         self.flattened: Collection[int] = ()
         """The instruments that an operator is closing."""
+        self.logs_stops = False
+        """Whether the books have the stops' distances. Under older rules, only the node's memory has them."""
+        self._converted: tuple[Options | None, list[Distances]] = (None, [])
+        """The latest options and their distances. Most strategies return the same options at every step."""
         self._plain_grids = [OrderGrid(lots) for lots in spec.order_lots]
         self._spread_bps = settings.venue_spread_bps
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
@@ -122,7 +124,7 @@ class Planner:
         if said.options is not None or said.is_silent:
             if said.is_silent:
                 signals = list(map(float, books.tracks.signals))
-            stops = _stops(books, said, signals)
+            stops = triggered_stops(books, said, signals, self._distances(books, said))
             if any(stops):
                 signals = [0.0 if stop else signal for signal, stop in zip(signals, stops, strict=True)]
         if said.options is not None and needs_sizes:
@@ -146,6 +148,13 @@ class Planner:
         return Wishes(
             signals, sizes if needs_sizes else None, weights, gross, stops, rebalances, prices, said.is_silent
         )
+
+    def _distances(self, books: Books, said: Said) -> list[Distances]:
+        if said.is_silent and self.logs_stops:
+            return books.tracks.distances
+        if said.options is not self._converted[0]:
+            self._converted = (said.options, distances_in(said.options))
+        return self._converted[1]
 
     def _weighted(
         self, books: Books, said: Said, rebalancing: Rebalancing, *, signals: list[float], stops: list[int]
@@ -355,7 +364,7 @@ def _order_without_band(
         if last_of_lap or wishes.stops[at]:
             orders.reach(at, 0)
         elif wishes.is_silent:
-            orders.targets[at] = tracks.targets[at] if tracks.steps[at] >= 0 else books.expected_lots[at]
+            orders.targets[at], _ = tracks.repeated(at, 0 if at in books.expected_remainders else expected[at])
         elif wishes.rebalances[at]:
             banded.append(at)
         elif signal * signs[at] <= 0:
@@ -381,47 +390,3 @@ def _combined(
     sized = weights * sizes
     signals = combine(said.votes, weights if said.sizes is None else sized, OWN_DECISION).signal
     return signals.tolist(), (sized.sum(axis=1) / np.maximum(weights.sum(axis=1), LEAST)).tolist()
-
-
-def _stops(books: Books, said: Said, signals: list[float]) -> list[int]:
-    """Return the `Reason` of each instrument's stop, or 0. A stop stays in force while the signal keeps its sign."""
-    stops, tracks = [0] * len(signals), books.tracks
-    if any(tracks.stops):
-        each = zip(signals, tracks.signals, tracks.stops, strict=True)
-        stops = [stop if signal * last > 0 else 0 for signal, last, stop in each]
-    options = said.options
-    if options is None or options.stop_loss is options.take_profit is options.trailing_stop is unset(len(stops)):
-        return stops
-    levels = zip(options.stop_loss.tolist(), options.take_profit.tolist(), options.trailing_stop.tolist(), strict=True)
-    courses: list[Course] = []
-    for at, (loss, profit, trail) in enumerate(levels):
-        # A position against the signal is being closed anyway.
-        if stops[at] or signals[at] * books.expected_lots[at] <= 0 or at in books.remainders:
-            continue
-        if math.isnan(loss) and math.isnan(profit) and math.isnan(trail):
-            continue
-        side, close = 1 if signals[at] > 0 else -1, books.closes[at]
-        courses = courses or books.courses()
-        entry, _, best, _ = courses[at]
-        if books.missed and at in books.missed and books.held_lots[at] * side > 0:
-            # Replay the missed closes in order: a stop may have been reached at a price that has since recovered.
-            further = max if side > 0 else min
-            best = entry
-            if tracks.sides[at] == side:
-                best = further(entry, (tracks.highs if side > 0 else tracks.lows)[at])
-            for earlier in books.missed[at]:
-                best = further(best, earlier)
-                stops[at] = stops[at] or _stop(side, earlier, entry, best, loss, profit, trail)
-            best = further(best, close)
-        stops[at] = stops[at] or _stop(side, close, entry, best, loss, profit, trail)
-    return stops
-
-
-def _stop(side: int, close: int, entry: float, best: float, loss: float, profit: float, trail: float) -> int:
-    """Return the `Reason` of the stop that `close` reaches, or 0."""
-    gain = side * (close / entry - 1.0)
-    if -gain + _TOLERANCE >= loss:
-        return Reason.STOP_LOSS.value
-    if gain + _TOLERANCE >= profit:
-        return Reason.TAKE_PROFIT.value
-    return Reason.TRAILING_STOP.value if side * (1.0 - close / best) + _TOLERANCE >= trail else 0

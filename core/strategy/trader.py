@@ -26,6 +26,7 @@ from core.model.orders.rules import OrderGrid
 from core.model.proposals import bar_rows
 from core.model.records import Severity
 from core.model.rules import RULES_OF_PLANS, RULES_OF_PROCEEDS, RULES_OF_STRATEGY_STATE, RULES_OF_WEIGHTS
+from core.model.stops import Distances
 from core.model.toggles import DtwKernel
 from core.model.verification import Verification
 from core.runtime.settings import Settings
@@ -63,6 +64,7 @@ from core.strategy.step.basis import Basis
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.exits import RefusedExits, closing_parts
 from core.strategy.step.orders import Plan
+from core.strategy.step.stops import changed_distances
 from core.strategy.user.answers import constant
 from core.tracing.tracer import CycleTracer
 from kernels.indicator_table import IndicatorStream
@@ -228,6 +230,15 @@ class Trader:
         """Return, by instrument, a bit mask of the `Cut` rules that reduced its order in the last `propose`."""
         # The no-trade band is part of the built-in agents' own logic, so it counts as a cut only for a user's strategy.
         return {} if self._planned is None else self._planned.cut_masks(None if self._ensemble.is_own else Cut.BAND)
+
+    def logged_distances(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
+        """Return `DecisionBatch.distances` for some of the rows of the last `propose`."""
+        if not self._state.logs_stops or self._said is None:
+            return ()
+        if self._computed is not None:
+            return self._computed.changed_distances(proposals)
+        # The built-in agents set no stops, so they end those that the session has inherited.
+        return changed_distances(self._said, self._state.tracks.latest.distances, proposals)
 
     def closing_bars(self, rows: NDArray[np.void]) -> NDArray[np.void]:
         """Return a BAR_DTYPE row for each of `rows`, with the recorded close as all four prices and a volume of 0.
@@ -532,6 +543,7 @@ class Trader:
             self._decision,
             self._feed.data.spec.order_lots,
             grids=self._planner.grids,
+            shortfalls=self._state.shortfalls.by_instrument,
         )
 
     def _with_exits(self, plan: Plan) -> Plan:
@@ -564,6 +576,7 @@ class Trader:
         self._planner.grids = self._grids(inputs.books.step, inputs.basis.grids, inputs.states)
         self.cash_rules.counts_sales = inputs.basis.rules >= RULES_OF_PROCEEDS
         self._planner.flattened = inputs.basis.closing
+        self._planner.logs_stops = inputs.basis.logs_stops
 
     def _grids(self, step: int, grids: Sequence[OrderGrid], states: Sequence[str]) -> Sequence[OrderGrid]:
         """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or

@@ -29,7 +29,15 @@ _ENDS: Final = {
     OrderState.CANCELLED: (Outcome.UNFILLED, End.CANCELLED),
     OrderState.UNKNOWN: (Outcome.IN_DOUBT, End.IN_DOUBT),
 }
-_ORDER_CUTS: Final = (Cut.BACKLOG, Cut.CLOSING_ONLY, Cut.VENUE_RULE, Cut.LIMIT_PRICE, Cut.CASH, Cut.ORDER_LIMIT)
+_ORDER_CUTS: Final = (
+    Cut.BACKLOG,
+    Cut.CLOSING_ONLY,
+    Cut.VENUE_RULE,
+    Cut.LIMIT_PRICE,
+    Cut.CASH,
+    Cut.ORDER_LIMIT,
+    Cut.WITHDRAWN,
+)
 """The cuts of an order, from the last applied to the first."""
 _TARGET_CUTS: Final = (Cut.SHORT_LIMIT, Cut.POSITION_LIMIT, Cut.EXPOSURE_LIMIT, Cut.VALUE_AT_RISK, Cut.LEVERAGE)
 """The cuts of a target, also in reverse. The last one applied binds: relaxing an earlier one changes nothing."""

@@ -114,7 +114,7 @@ class PlanCheck:
         if verdict is not Verdict.SIGN:
             return verdict
         proposals = np.frombuffer(request.records, PROPOSAL_DTYPE)
-        if plan.contains(proposals, bars_of(proposals, bars), claim.missed):
+        if plan.contains(proposals, bars_of(proposals, bars), claim):
             return Verdict.SIGN
         return Verdict.WAIT if claim.plan is None else Refusal(Objection.UNCHECKED)
 

@@ -106,6 +106,7 @@ class LeaderPlans:
             numbers=numbers_of(computation.said),
             history_checksum=history_checksum(computation.inputs),
             holds_entries=holds_entries,
+            distances=computation.changed_distances(proposals),
         )
         self._opinions.offer(plan)
 

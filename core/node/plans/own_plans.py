@@ -58,6 +58,7 @@ class OwnPlan:
             missed=extremes_of(inputs.books.missed, self.rows),
             numbers=numbers_of(self.computation.said),
             history_checksum=history_checksum(inputs),
+            distances=self.computation.changed_distances(self.rows),
         )
 
 
@@ -151,9 +152,11 @@ class OwnPlans:
 
     def _has_rows(self, own: OwnPlan, other: StepPlan) -> bool:
         inputs = own.computation.inputs
+        proposals = other.proposals
+        if other.distances != own.computation.changed_distances(proposals):
+            return False
         if own.rows.tobytes() == other.rows:
             return True
-        proposals = other.proposals
         rows = own.rows.take(proposals["instrument"])
         if other.holds_entries:
             rows, _ = hold_entries(rows, inputs.books.account)

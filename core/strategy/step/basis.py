@@ -18,6 +18,7 @@ from core.state.entries import OpenDecision
 from core.state.limits import Limits
 from core.state.machine import SwarmState
 from core.state.position_tracks import PositionTracks
+from core.state.shortfalls import Shortfall
 from core.strategy.step.books import Books, books_at
 from net.frozen import dataclass
 
@@ -35,6 +36,8 @@ class Basis:
     cash: int
     entry_prices: list[float]
     tracks: PositionTracks
+    logs_stops: bool
+    shortfalls: Mapping[int, Shortfall]
     decided_steps: list[int]
     open_orders: tuple[OpenDecision, ...]
     in_doubt: frozenset[str]
@@ -58,6 +61,8 @@ class Basis:
             cash=portfolio.cash,
             entry_prices=portfolio.average_prices(),
             tracks=state.tracks.copy(),
+            logs_stops=state.logs_stops,
+            shortfalls=state.shortfalls.by_instrument,
             decided_steps=state.decided_step.tolist(),
             open_orders=tuple(state.open_decisions.values()),
             in_doubt=frozenset(state.generations.in_doubt),
@@ -76,12 +81,17 @@ class Basis:
         # On a recording no order is sent until its whole step is decided, so none of these has a fill.
         unsent = () if self.is_live else [each for each in self.open_orders if each.step == step]
         books = books_at(step, closes, self, self.tracks, unsent)
-        if missed:
-            books = replace(books, missed=missed)
+        if missed or self.shortfalls:
+            books = replace(books, missed=missed or None, shortfalls=self.shortfalls)
         if self.rules < RULES_OF_REMAINDERS:
             return books
         remainders = books.tracks.remainders(books.held_lots, books.closes, self.grids)
-        return replace(books, remainders=tuple(remainders)) if remainders else books
+        expected = remainders
+        if books.expected_lots is not books.held_lots:
+            expected = books.tracks.remainders(books.expected_lots, books.closes, self.grids)
+        if not (remainders or expected):
+            return books
+        return replace(books, remainders=tuple(remainders), expected_remainders=tuple(expected))
 
     def awaits_orders_before(self, step: int) -> bool:
         """Return whether an order of an earlier step is still under way, as it is while the gateway has a backlog."""

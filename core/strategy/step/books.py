@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from core.market.spec import MarketSpec
 from core.state.entries import OpenDecision
 from core.state.position_tracks import PositionTracks, Tracks
+from core.state.shortfalls import Shortfall
 from net.frozen import dataclass
 
 Course: TypeAlias = tuple[float, int, float, float]
@@ -59,6 +60,9 @@ class Books:
     """By instrument, the closes since its last decision and before this step, oldest first; on a live market only."""
     remainders: tuple[int, ...] = ()
     """The instruments that hold only the dust of an earlier position, which triggers no stop."""
+    expected_remainders: tuple[int, ...] = ()
+    """The same once all orders in flight are filled. A strategy sees these instruments as flat."""
+    shortfalls: Mapping[int, Shortfall] | None = None
 
     @property
     def cash(self) -> int:
@@ -108,8 +112,8 @@ class Books:
         return Account(lots[0], lots[1], lots[2], self.booked_cash)
 
     def units(self, spec: MarketSpec) -> NDArray[np.float64]:
-        """Return the expected positions in units of each instrument."""
-        return spec.quantity(np.array(self.expected_lots, np.int64))
+        """Return the expected positions in units of each instrument, without dust."""
+        return spec.quantity(np.array(_without(self.expected_lots, self.expected_remainders), np.int64))
 
     def courses(self) -> list[Course]:
         """Return each position's entry price, bars held, best price and worst price, including missed closes.
@@ -118,7 +122,9 @@ class Books:
         tracked = self.tracks.at_close([step] * len(self.closes), self.closes, self.held_lots)
         for at, closes in self.missed.items() if self.missed else ():
             tracked[2][at], tracked[3][at] = max(tracked[2][at], *closes), min(tracked[3][at], *closes)
-        each = zip(self.held_lots, self.expected_lots, self.closes, self.entry_prices, *tracked, strict=True)
+        held_lots = _without(self.held_lots, self.remainders)
+        expected_lots = _without(self.expected_lots, self.expected_remainders)
+        each = zip(held_lots, expected_lots, self.closes, self.entry_prices, *tracked, strict=True)
         for held, expected, close, entry, side, entry_step, high, low in each:
             if not expected:
                 courses.append(_FLAT)
@@ -187,6 +193,15 @@ def books_at(
         portfolio.average_prices() if with_history else [],
         (Tracks.undecided(len(held)) if tracks is None else tracks.before(step)) if with_history else _NO_TRACKS,
     )
+
+
+def _without(lots: list[int], instruments: tuple[int, ...]) -> list[int]:
+    if not instruments:
+        return lots
+    lots = lots.copy()
+    for at in instruments:
+        lots[at] = 0
+    return lots
 
 
 def _value(lots: Iterable[int], prices: list[int]) -> int:

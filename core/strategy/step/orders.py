@@ -241,6 +241,14 @@ class Orders:
             self._cuts[Cut.VENUE_RULE].add(at)
             return
         books, limits = self._books, self._limits
+        shortfall = books.shortfalls.get(at) if books.shortfalls else None
+        if shortfall is not None and change > 0 and books.expected_lots[at] >= 0:
+            if shortfall.is_drained:
+                self._cuts[Cut.WITHDRAWN].add(at)
+                return
+            if change - shortfall.lots < self._order_lots[at]:  # The order would merely replace a commission.
+                self.targets[at] = books.expected_lots[at] or self.targets[at]
+                return
         largest = max(int(HEADROOM * limits.order_notional_max / self._budget_price(at)), exempt_lots)
         if abs(change) > largest:
             if change * books.expected_lots[at] < 0:

@@ -105,6 +105,7 @@ class Desk:
         vetoes = {at: Veto(veto) for at, veto in enumerate(opinions["veto"].tolist()) if veto}
         index, limit_vetoes = state.judge_limits(rows, bars)
         decisions = replace(batch(rows, vetoes), judged_index=index, limit_vetoes=limit_vetoes, bars=bars)
+        decisions = replace(decisions, distances=self.trader.logged_distances(rows))
         applied = state.apply(committed(index + 1, encoded(decisions)))
         assert not applied.problem
         self.vetoes += [(step, Veto(veto)) for veto in applied.vetoes if veto]

@@ -15,6 +15,7 @@ from core.state.generations import Generations
 from core.state.limits import limits_for_equity
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
+from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import TradingState
 from core.state.venue_rules import VenueRules
 from core.strategy.trader import Trader
@@ -36,6 +37,8 @@ def state_of(instruments: int) -> Any:
         trading=TradingState.ACTIVE,
         trading_change=None,
         tracks=PositionTracks(instruments),
+        logs_stops=True,
+        shortfalls=Shortfalls(),
         open_decisions={},
         spec=DATA.spec,
         applied_index=0,

@@ -8,11 +8,12 @@ import pytest
 from msgspec.structs import replace
 
 from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
+from core.model.stops import Distances
 from core.node.plans.bases import RecentBases
 from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import OwnPlans
 from core.node.prices import RecordedPrices
-from core.state.plan_messages import Poll, Stance, StepPlan
+from core.state.plan_messages import Claim, Poll, Stance, StepPlan
 from core.state.signed_changes import TradingState
 from tests.support.state.desk import Desk
 
@@ -40,13 +41,15 @@ class Pair:
         self.plans = OwnPlans(state, self.follower.trader, self._prices, bases, leads=lambda: False)
 
     def plan(self) -> StepPlan:
+        rows = self.leader.propose(self.step)
         return StepPlan(
             step=self.step,
             index=self.leader.state.applied_index,
-            rows=self.leader.propose(self.step).tobytes(),
+            rows=rows.tobytes(),
             bars=self._prices.all_bars(self.step).tobytes(),
             missed=(),
             numbers=numbers_of(self.leader.trader.computation.said),
+            distances=self.leader.trader.logged_distances(rows),
             history_checksum=0,
         )
 
@@ -96,6 +99,24 @@ def test_last_digits_may_resize_an_order_but_decide_none(leaders, followers, clo
     plan = pair.plan()
     assert pair.accepts(plan) is is_accepted
     assert plan.rows != pair.follower.propose(pair.step).tobytes()
+
+
+@pytest.mark.parametrize(("stop_loss", "is_accepted"), [(0.0500001, True), (0.06, False), ("np.nan", False)])
+def test_the_distance_of_an_untouched_stop_is_compared(stop_loss, is_accepted, tmp_path):
+    pair = Pair(tmp_path, HOLD.format(0.1, stop_loss), HOLD.format(0.1, 0.05), [100])
+    plan = pair.plan()
+    assert pair.accepts(plan) is is_accepted
+    assert not pair.accepts(replace(plan, distances=(Distances(0.5),)))
+
+
+def test_a_batch_must_carry_its_plans_distances_and_signs_them(tmp_path):
+    plan = Pair(tmp_path, HOLD.format(0.1, [0.05, 0.07]), "ones", [[100, 50]]).plan()
+    claim = Claim(kind=0, index=0, missed=(), distances=(Distances(0.07),))
+    without = replace(claim, distances=())
+    assert plan.contains(plan.proposals[1:], plan.bar_rows[1:], claim)
+    assert not plan.contains(plan.proposals[1:], plan.bar_rows[1:], without)
+    assert not plan.contains(plan.proposals, plan.bar_rows, without)
+    assert claim.terms != without.terms
 
 
 def test_a_reversal_may_be_cut_to_its_closing_part(tmp_path):

@@ -1,0 +1,109 @@
+"""The levels of a position's stop-loss, take-profit and trailing stop.
+
+Nodes, backtests, takeovers and screens all take their levels from `level_ticks`, so a level that is shown is the level
+that acts. A side is +1 for a long position and -1 for a short one, and prices are in ticks.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from core.model.proposals import Reason
+
+_TOLERANCE: Final = 1e-12
+"""Absorbs the rounding error of a level that lies exactly on a tick."""
+_STOP_LOSS: Final = Reason.STOP_LOSS.value
+_TAKE_PROFIT: Final = Reason.TAKE_PROFIT.value
+_TRAILING_STOP: Final = Reason.TRAILING_STOP.value
+_UNREACHABLE_FRACTION: Final = 2.0**63
+"""No price can rise by this much, and a larger fraction could overflow."""
+
+
+class Distances(NamedTuple):
+    """How far a position's exits are from its entry price or its best close, as fractions; 0.0 for none."""
+
+    stop_loss: float = 0.0
+    take_profit: float = 0.0
+    trailing_stop: float = 0.0
+
+    @property
+    def is_valid(self) -> bool:
+        return 0.0 <= self.stop_loss < 1.0 and 0.0 <= self.take_profit < math.inf and 0.0 <= self.trailing_stop < 1.0
+
+
+NO_DISTANCES: Final = Distances()
+
+
+class Levels(NamedTuple):
+    """The closes at and beyond which a position is closed; None for an exit that it does not have."""
+
+    side: int
+    stop_loss_ticks: int | None
+    take_profit_ticks: int | None
+    trailing_stop_ticks: int | None
+
+    @property
+    def stop_reason(self) -> int:
+        """The `Reason` of the nearer of the stop-loss and the trailing stop; 0 without either."""
+        if self.trailing_stop_ticks is None:
+            return 0 if self.stop_loss_ticks is None else _STOP_LOSS
+        if self.stop_loss_ticks is None or self.side * (self.trailing_stop_ticks - self.stop_loss_ticks) > 0:
+            return _TRAILING_STOP
+        return _STOP_LOSS
+
+    @property
+    def stop_ticks(self) -> int | None:
+        """The nearer of the stop-loss and the trailing stop."""
+        return self.trailing_stop_ticks if self.stop_reason == _TRAILING_STOP else self.stop_loss_ticks
+
+    def reached_by(self, close: int) -> int:
+        """Return the `Reason` of the exit that a close triggers, or 0."""
+        side, stop_loss, take_profit, trailing_stop = self
+        if stop_loss is not None and side * (close - stop_loss) <= 0:
+            return _STOP_LOSS
+        if take_profit is not None and side * (close - take_profit) >= 0:
+            return _TAKE_PROFIT
+        if trailing_stop is not None and side * (close - trailing_stop) <= 0:
+            return _TRAILING_STOP
+        return 0
+
+
+def level_ticks(direction: Any, reference: Any, fraction: Any) -> Any:
+    """Return the nearest tick that is at least `fraction` above (+1) or below (-1) the price `reference`.
+
+    The arguments are numbers or arrays, and the result is of floats. A fraction of NaN gives NaN.
+    """
+    exact = reference * (_TOLERANCE - fraction - direction)
+    return -direction * (exact // 1 if type(exact) is float else np.floor(exact))  # Each is slow for the other type.
+
+
+def levels_of(side: int, entry: float, best: float, distances: Distances) -> Levels:
+    """Return the levels of a position with this average entry price. `best` is its best close since the entry."""
+    stop_loss, take_profit, trailing_stop = distances
+    if side * (entry - best) > 0:
+        best = entry
+    return Levels(
+        side,
+        int(level_ticks(-side, entry, stop_loss)) if stop_loss else None,
+        int(level_ticks(side, entry, take_profit)) if 0.0 < take_profit < _UNREACHABLE_FRACTION else None,
+        int(level_ticks(-side, best, trailing_stop)) if trailing_stop else None,
+    )
+
+
+def first_reached(side: int, entry: float, best: float, distances: Distances, closes: Iterable[int]) -> int:
+    """Return the `Reason` of the first exit that these consecutive closes trigger, or 0.
+
+    `best` is the position's best close before them.
+    """
+    levels = levels_of(side, entry, best, distances)
+    for close in closes:
+        if reason := levels.reached_by(close):
+            return reason
+        if distances.trailing_stop and side * (close - best) > 0:
+            best = close
+            levels = levels_of(side, entry, best, distances)
+    return 0
