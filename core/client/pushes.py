@@ -382,7 +382,7 @@ def _trading_report(
         return newest
     if newest is None or gateway.trading != "active" or newest.trading == "active":
         return gateway
-    if gateway.signed_ns >= newest.signed_ns:  # The gateway has reported a resume before the nodes.
+    if gateway.signed_ns > newest.signed_ns:  # The gateway has reported a resume before the nodes.
         return gateway
     agreeing = sum(report.trading == newest.trading for report in reachable)
     return newest if 2 * agreeing > max(len(reachable), len(_members(newest))) else gateway

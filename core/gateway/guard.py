@@ -152,6 +152,11 @@ class OrderGuard:
         return self._limits
 
     @property
+    def rules(self) -> int:
+        """The log version of the newest known epoch."""
+        return self._rules.get(max(self._modes), FIRST_RULES)
+
+    @property
     def portfolio(self) -> Portfolio:
         return self._portfolio
 
@@ -341,7 +346,7 @@ class OrderGuard:
     def reported(self, report: ExecutionReport, step: int) -> None:
         """Update the gateway's own portfolio with the next execution report from its journal."""
         if report.client_order_id == TRANSFER:
-            if self._rules.get(max(self._modes), FIRST_RULES) >= RULES_OF_OWN_UNITS:
+            if self.rules >= RULES_OF_OWN_UNITS:
                 mark = max(int(self._marks[report.instrument]), 1)
                 self._portfolio.transfer(report.instrument, report.last_price_ticks, -report.fee_quanta, mark)
             return

@@ -57,7 +57,7 @@ class TradingGate:
         self.uncommitted: TradingChange | None = None
         """The change that was applied here ahead of its commit; None once it, or a later change, is committed."""
         self._before_own_halt: TradingChange | None = None
-        """The state to restore if this gateway withdraws its own uncommitted halt, held as an unsigned change."""
+        """The state to restore if this gateway withdraws its own uncommitted restriction, held as an unsigned change."""
         self._uncommitted_before: TradingChange | None = None
         self._read()
 
@@ -73,7 +73,7 @@ class TradingGate:
         is_own = change.signer == self._gateway_id
         if self._before_own_halt is not None and not is_own and change.state is not TradingState.ACTIVE:
             # The operator's change must outlast this gateway's own halt, should that be withdrawn.
-            if change.state is TradingState.HALTED:
+            if STRICTNESS[change.state] >= STRICTNESS[self.state]:
                 self._before_own_halt = None
                 self.uncommitted = change
                 self._obey(change)
@@ -84,7 +84,7 @@ class TradingGate:
             if not is_own and change.state is self.state is not TradingState.ACTIVE:
                 self._renew(change)
             return False
-        if is_own:
+        if is_own and self._before_own_halt is None:
             self._before_own_halt = TradingChange(
                 self.state, self.pressed_ns, change.signer, self.reason, change.signature
             )
@@ -102,7 +102,7 @@ class TradingGate:
             self._keep(change)
 
     def withdraw_own_halt(self) -> bool:
-        """Undo a halt that this gateway issued itself and that is not committed yet. Call this after a failover.
+        """Undo this gateway's own halt or `reduce`, if it is not committed yet. Call this after a failover.
 
         The swarm ignores the halt of a replaced gateway. Return whether the state changed. Raises OSError if the state
         cannot be stored.
@@ -131,8 +131,11 @@ class TradingGate:
                 f"the gateway cannot change the trading state: log entry {committed.entry.index} holds no change of "
                 "the trading state"
             )
-        # The state machine may have refused a flatten because of this halt; `agreed` follows if it did not.
-        return self._decided([each for each in changes if not (each.closing and self.state is TradingState.HALTED)])
+        return self._decided([each for each in changes if not self._may_have_been_refused(each)])
+
+    def _may_have_been_refused(self, change: TradingChange) -> bool:
+        """Return whether a committed change may have had no effect because of a halt. If it had, `agreed` follows."""
+        return change.is_automatic_reduce or (bool(change.closing) and self.state is TradingState.HALTED)
 
     def agreed(self, change: TradingChange) -> bool:
         """Apply a change that f + 1 voters have applied, and return whether the state changed."""
@@ -143,15 +146,16 @@ class TradingGate:
     def _decided(self, changes: Sequence[TradingChange]) -> bool:
         before, obeyed, strangers = self.state, None, []
         for change in changes:
-            loosens = STRICTNESS[change.state] < STRICTNESS[self.state]
+            # An applied automatic reduce proves an operator's resume at its timestamp, which this gate may have missed.
+            loosens = STRICTNESS[change.state] < STRICTNESS[self.state] and not change.is_automatic_reduce
             if not change.is_signed(self._keys) or (loosens and is_gateway(change.signer)):
                 strangers.append(change.signer)
                 continue
-            if self.uncommitted is not None and change.pressed_ns >= self.uncommitted.pressed_ns:
+            if self.uncommitted is not None and change.rank >= self.uncommitted.rank:
                 self.uncommitted = self._before_own_halt = None
-            if self._before_own_halt is not None and change.pressed_ns > self._before_own_halt.pressed_ns:
+            if self._before_own_halt is not None and change.rank > self._before_own_halt.rank:
                 self._before_own_halt, self._uncommitted_before = change, None
-            if change.pressed_ns > self.pressed_ns:
+            if change.rank > (self.pressed_ns, self.state is not TradingState.ACTIVE):
                 self._obey(change)
                 obeyed = change
         if obeyed is not None:

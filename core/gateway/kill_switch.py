@@ -13,6 +13,7 @@ from core.gateway.monitors import MonitorFeed
 from core.model.messages import Control, application, unpack
 from core.model.orders.ends import WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE
 from core.model.records import Severity, VenueState
+from core.model.rules import RULES_OF_STOPS
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import decode as decode_payload
 from core.state.handover import Handover
@@ -57,8 +58,8 @@ class KillSwitch:
     ) -> None:
         """`sign` signs the gateway's own halts, which are sent to `nodes`. `gateway` is None on a standby.
 
-        A change applies once f + 1 of the `voters` report it. Trading halts `link_loss_s` after the venue connection is
-        lost; 0 means never.
+        A change applies once f + 1 of the `voters` report it. Entries are switched off `link_loss_s` after the venue
+        connection is lost; 0 means never.
         """
         self._gateway_id = gateway_id
         self._gate = gate
@@ -96,7 +97,7 @@ class KillSwitch:
             if handover.trading_change:
                 self._take(lambda: self._gate.agreed(decode_trading(handover.trading_change)))
             before = handover.predecessor
-            # After a failover, start the link-loss timer at once, so that a gateway without a venue still halts.
+            # After a failover, start the link-loss timer at once, because this gateway may never connect.
             self._was_connected = before.number > 0 and before.gateway != self._gateway_id
             self.watch_link(gateway.state)
         self.obey()
@@ -266,10 +267,14 @@ class KillSwitch:
                 f"trading halted, but cancelling or journalling failed; check the venue for open orders: {error!r}",
             )
 
-    # Halts by the gateway itself
+    # Restrictions by the gateway itself
 
     def watch_link(self, state: VenueState) -> None:
-        """Halt trading if the venue stays disconnected too long, because the state of its orders is then unknown."""
+        """Switch entries off if the venue stays disconnected too long.
+
+        Exits need no halt: nothing is sent until the link is back and reconciled, and an order whose outcome is still
+        unknown then blocks its own instrument.
+        """
         if state is VenueState.CONNECTED:
             self._was_connected = True
             if self._link_loss is not None:
@@ -278,14 +283,29 @@ class KillSwitch:
         elif self._was_connected and self._link_loss is None and self._link_loss_s:
             loop = asyncio.get_running_loop()
             reason = f"no link to the venue for {self._link_loss_s:g} s"
-            self._link_loss = loop.call_later(self._link_loss_s, self.pull, reason)
+            self._link_loss = loop.call_later(self._link_loss_s, self.stop_entries, reason)
+
+    def stop_entries(self, reason: str) -> None:
+        """Allow only exits until an operator resumes. A halt or a `flatten` stays as it is.
+
+        Earlier log versions accept only a halt from a gateway.
+        """
+        if self._guard.rules < RULES_OF_STOPS:
+            self.pull(reason)
+        elif self._gate.state is TradingState.ACTIVE:
+            self._restrict(TradingState.REDUCING, self._gate.pressed_ns, reason)
+        else:
+            self._feed.event(Severity.WARNING, f"{reason}; trading is already {self._gate.state}")
 
     def pull(self, reason: str) -> None:
         """Halt trading on the gateway's own initiative, and ask the nodes to commit it. Only operators can resume."""
         # The halt must be newer than every applied change, even if the clock was set back, or the swarm would ignore
         # it.
         pressed_ns = max(time.time_ns(), self._gate.pressed_ns + 1)
-        change = sign_trading(TradingState.HALTED, pressed_ns, self._gateway_id, reason, self._sign)
+        self._restrict(TradingState.HALTED, pressed_ns, reason)
+
+    def _restrict(self, state: TradingState, pressed_ns: int, reason: str) -> None:
+        change = sign_trading(state, pressed_ns, self._gateway_id, reason, self._sign)
         before = self._gate.state
         self._take(lambda: self._gate.hear(change))
         if self._gate.state is not before:

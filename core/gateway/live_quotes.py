@@ -1,7 +1,7 @@
 """Checks that a decision on live prices is recent and near the venue's quote, in addition to `core.gateway.guard`.
 
-A price jump halts trading until an operator has checked it: the cause may be a split, a different recording at the same
-address, or a crash. Nodes cannot detect this, because they all receive the same new prices.
+A price jump switches entries off until an operator has checked it: the cause may be a split, a different recording at
+the same address, or a crash. Nodes cannot detect this, because they all receive the same new prices.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from core.model.orders import OrderRequest
 from core.state.limits import Limits, price_band
 
 JUMP: Final = 4.0
-"""A price change by this factor between two quotes halts trading. It is above 2, as a crash can halve a price."""
+"""A price change by this factor between two quotes stops entries. It is above 2, as a crash can halve a price."""
 BACKLOG_S: Final = 5.0
 """For this long after a gap, a stream may still deliver quotes that were buffered before it."""
 

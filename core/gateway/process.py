@@ -182,7 +182,8 @@ class GatewayProcess:
             source, count, 1, market.step_ms, partial(self._feed.event, Severity.WARNING), listings=listings
         )
         quotes = LiveQuotes(market, books, lambda: limits.limits, source.clock.now_ms)
-        books.quoted = JumpWatch(market, books, self._switch.pull, lambda: self._failover.active is not None).on_quote
+        jumps = JumpWatch(market, books, self._switch.stop_entries, lambda: self._failover.active is not None)
+        books.quoted = jumps.on_quote
         return quotes
 
     async def start(self) -> None:

@@ -300,6 +300,8 @@ class SwarmState:
         if isinstance(payload, ReportBatch):
             booked = apply_reports(self, payload)
             self.exits.booked(booked, self.portfolio)
+            if booked.strays:
+                self._reduce_after_stray_fill()
             return booked
         if isinstance(payload, ExitBatch):
             return self._apply_exits(committed, part, hashlib.sha256(content).digest(), payload)
@@ -333,7 +335,7 @@ class SwarmState:
             return Applied(change, problem="unauthorised change of the trading state")
         if change.signer in self.generations.keys and change.signer != self.generations.current.gateway:
             return Applied(change, problem="ignored a halt by a gateway that is not the active one")
-        if change.pressed_ns <= self.trading_pressed_ns:
+        if not self.is_new_trading_change(change):
             return Applied(change, problem=f"the change to {change.state} was superseded by a newer trading state")
         if change.closing and self.trading is TradingState.HALTED:
             return Applied(change, problem="flatten does not lift a halt")
@@ -343,6 +345,20 @@ class SwarmState:
         self.trading, self.trading_pressed_ns = change.state, change.pressed_ns
         self.trading_reason, self.trading_change = change.reason, change
         return Applied(change)
+
+    def is_new_trading_change(self, change: TradingChange) -> bool:
+        """Return whether `change` supersedes the trading state. A gateway never replaces a halt or a `flatten`."""
+        if not change.is_automatic_reduce:
+            return change.pressed_ns > self.trading_pressed_ns
+        last = self.trading_change
+        is_unrestricted = last is None or last.state is TradingState.ACTIVE
+        return is_unrestricted and change.pressed_ns == self.trading_pressed_ns
+
+    def _reduce_after_stray_fill(self) -> None:
+        """Switch entries off, because the positions lack the fill and the strategy would buy it again."""
+        if self.rules >= RULES_OF_STOPS and self.trading is TradingState.ACTIVE:
+            self.trading = TradingState.REDUCING
+            self.trading_reason = "a fill matches no decision"
 
     def limits_in_money(self) -> dict[str, float]:
         """Return the limits by name: in basis points if the name ends in `_bps`, otherwise in the quote currency."""
@@ -405,10 +421,12 @@ class SwarmState:
         return change.is_signed(self.operator_keys)
 
     def _may_change_trading(self, change: TradingChange) -> bool:
-        """Return whether the change is authorised: operators may set any trading state, a gateway may only halt."""
+        """Return whether the change is authorised: operators may set any state, a gateway may only restrict it."""
         signers = self.trading_signers
         by_gateway = signers.get(change.signer) in self.generations.keys.values()
-        return change.is_signed(signers) and not (by_gateway and change.state is not TradingState.HALTED)
+        may_reduce = self.rules >= RULES_OF_STOPS and change.is_automatic_reduce and not change.closing
+        is_allowed = not by_gateway or may_reduce or change.state is TradingState.HALTED
+        return is_allowed and change.is_signed(signers)
 
     def _end_epoch(self, committed: Committed) -> Applied:
         """Apply an entry that starts a new epoch with another consensus mode, membership or log version."""

@@ -20,6 +20,7 @@ import msgpack
 
 from core.model.conditions import Condition
 from core.model.toggles import Consensus, Toggles, from_dict
+from core.runtime.session import is_gateway
 from core.runtime.strategy_source import is_parameter
 from core.state.limits import Limits, limit_values
 from net.consensus.epoch import Epoch, SwitchOrder, sign_switch
@@ -262,6 +263,20 @@ class TradingChange:
     closing: tuple[int, ...] = ()
     """The instruments whose positions the leader closes until the next change (`tradetui flatten`). Only with
     REDUCING, and such a change never ends a halt."""
+
+    @property
+    def is_automatic_reduce(self) -> bool:
+        """Whether a gateway has switched entries off, for example after losing the venue.
+
+        Such a change repeats the timestamp of the `resume` that it restricts, or 0 if there was none. Every later
+        command of an operator therefore wins over it, whichever of the two reaches the log first.
+        """
+        return self.state is TradingState.REDUCING and is_gateway(self.signer)
+
+    @property
+    def rank(self) -> tuple[int, bool]:
+        """The order in which changes supersede each other."""
+        return self.pressed_ns, self.is_automatic_reduce
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
         """Return whether the signer is in `keys` (roster id to public key) and signed this change."""

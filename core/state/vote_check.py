@@ -133,7 +133,7 @@ def still_matters(state: SwarmState, payload: bytes) -> bool:
         case RulesUpdate():
             return state.venue_rules.is_news(value, state.generations.current)
         case TradingChange():
-            return value.pressed_ns > state.trading_pressed_ns
+            return state.is_new_trading_change(value)
         case LimitsChange():
             return value.signed_ns > state.limits_signed_ns
         case ToggleChange():

@@ -59,5 +59,5 @@ class ExitQuotes:
             self._failing.add(instrument)
             return self._books.book(instrument)
         self._failing.discard(instrument)
-        self._books.quoted(instrument, bids, asks)  # a price jump halts trading, whichever way the quote came
+        self._books.quoted(instrument, bids, asks)  # a price jump stops entries, whichever way the quote came
         return bids, asks

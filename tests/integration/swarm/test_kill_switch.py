@@ -103,9 +103,11 @@ def test_by_hand_and_by_the_loss_of_the_venue_and_over_a_restart_of_the_gateway(
             # What the monitor shows comes a moment after the answer to a press.
             await until(lambda: swarm.snapshot().trading == TradingState.ACTIVE, 60, "trading is shown")
             swarm.kill("venue")
-            halted = lambda: swarm.snapshot().trading == TradingState.HALTED  # noqa: E731
-            await until(halted, 60, "the link loss pulls the kill switch")
+            await until(lambda: swarm.snapshot().trading == TradingState.REDUCING, 60, "the link loss stops entries")
             assert "no link to the venue for 0.3 s" in swarm.snapshot().trading_reason
+            await press(swarm, TradingState.HALTED)
+            halted = lambda: swarm.snapshot().trading == TradingState.HALTED  # noqa: E731
+            await until(halted, 60, "the halt is shown")
             swarm.kill("gateway")
             await until(lambda: not swarm.snapshot().gateway_connected, 60, "the gateway is away")
             await until(lambda: swarm.snapshot().gateway_connected, 60, "the gateway is back")

@@ -134,6 +134,7 @@ def test_fills_of_orders_that_nobody_decided_are_named() -> None:
     strange, denied = report(2, 7, 0, OrderState.FILLED, 5, 4990), report(3, 7, 0, OrderState.DENIED)
     applied = state.apply(committed(2, encode_payloads([reports(ours, strange, denied)]), EntryKind.BATCH))
     assert applied.strays == (strange[5].decode(),)  # type: ignore[attr-defined]
+    assert (state.trading, state.trading_reason) == ("reducing", "a fill matches no decision")
     assert state.portfolio.positions.tolist() == [10, 0]
     assert state.last_report == 3
 

@@ -89,8 +89,9 @@ def test_it_is_critical_checked_at_the_vote_and_kept_in_snapshots() -> None:
     assert take_snapshot(other) == take_snapshot(state)
 
 
-def test_the_gateway_may_halt_and_nothing_else() -> None:
+def test_under_earlier_rules_the_gateway_may_halt_and_nothing_else() -> None:
     state = state_with_operator()
+    state.rules = 5
     by_gateway = {"signer": GATEWAY_ID, "key": KEYS[GATEWAY_ID]}
     assert "unauthorised" in state.apply(committed(1, encode_trading_change(press(REDUCING, 5, **by_gateway)))).problem
     state.apply(committed(2, encode_trading_change(press(HALTED, 6, **by_gateway))))
