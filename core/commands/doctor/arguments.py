@@ -28,8 +28,8 @@ def add_doctor_command(commands: Commands) -> None:
         nargs="?",
         const="",
         metavar="SESSION",
-        help="send a test message to on_alert, and check nothing else; on_alert is SESSION's, or else that of "
-        "--config or the environment, or else the newest session's",
+        help="send a test message to on_alert and a heartbeat to heartbeat_url, and check nothing else; the settings "
+        "are SESSION's, or else those of --config or the environment, or else the newest session's",
     )
     add_settings_flags(doctor)
     doctor.set_defaults(run=_doctor)

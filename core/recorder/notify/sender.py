@@ -15,7 +15,7 @@ import socket
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +23,7 @@ from core.client.alerts import Alert, SenderProblem
 from core.model.orders.ends import AS_ORDERED as AS_ORDERED
 from core.model.records import OrderRow, Severity, SwarmSnapshot
 from core.recorder.notify.files import ForgivingSession, current_settings, load_queue, queue_file, save_queue
+from core.recorder.notify.heartbeat import Heartbeat
 from core.recorder.notify.ledger import (
     KINDS_MAX,
     RECENT_LOOKS,
@@ -39,7 +40,7 @@ from core.recorder.notify.watch import REFUSED as REFUSED
 from core.recorder.notify.watch import STANDS_LOOKS as STANDS_LOOKS
 from core.recorder.notify.watch import AlertWatch as AlertWatch
 from core.recorder.notify.webhooks import TIMEOUT_S as TIMEOUT_S
-from core.recorder.notify.webhooks import DeliveryResult, alert_request, heartbeat_request, send
+from core.recorder.notify.webhooks import DeliveryResult, alert_request, send
 from core.runtime.disk_trouble import explained
 from core.runtime.module_command import environment_of
 from core.runtime.plain_text import one_line
@@ -55,8 +56,10 @@ LAST_WORD_S: Final = 3.0
 GAP_S: Final = 1.0
 """Minimum time between two messages, which is Slack's limit. It doubles after each failure, up to `RETRY_S_MAX`."""
 RETRY_S_MAX: Final = 30.0
+MISSING_RETRY_S_MAX: Final = 3_600.0
+"""Longest wait while the URL does not exist: Discord restricts clients that keep using a deleted webhook. Attempts
+never end, because a reverse proxy also responds with 404 while its service restarts."""
 ATTEMPTS_PER_TURN: Final = 3
-HEARTBEAT_S: Final = 30.0
 POLL_S: Final = 0.05
 
 
@@ -137,13 +140,20 @@ class Alerter:
     def sends(self) -> bool:
         return bool(self._target)
 
+    @property
+    def is_failing(self) -> bool:
+        """Whether the last attempt to send failed, and no other recorder has delivered the alerts since."""
+        return self.sends and bool(self.failure) and bool(self.ledger.waiting())
+
     def configure(self, target: str, minute_max: int, alert_format: str = "auto") -> None:
         """Apply changed settings. Waiting alerts go to the new target, without waiting for a retry."""
         if not self._target:  # Conditions that began while alerts were off are reported now.
             self.watch = AlertWatch()
         self._target, self._format = target, alert_format
         self._allowance = Allowance(minute_max)
-        self._failures, self._next_s = 0, 0.0
+        self._failures = 0
+        self._missing_failures = 0
+        self._next_s = 0.0
 
     def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], more: Iterable[Alert] = ()) -> None:
         """Check a snapshot for new alerts (`AlertWatch.look`). Call it every second, and after the swarm stops."""
@@ -189,6 +199,9 @@ class Alerter:
         while True:
             self._wake.clear()
             if (wait_s := self._next_s - time.monotonic()) > 0:
+                is_resting = self._missing_failures > 0 and wait_s > RETRY_S_MAX
+                if is_resting and self.peers is not None and self.peers.may_send:
+                    self.peers.pass_turn()  # Another recorder may have another webhook.
                 await asyncio.sleep(min(wait_s, GAP_S))
             elif (item := self._next()) is None:
                 await self._wake.wait()
@@ -204,7 +217,7 @@ class Alerter:
             self._failures += 1
             self._refusals[kind] += outcome.is_refusal
             if outcome.failure != self.failure:
-                self._fail(f"{SenderProblem.DELIVERY}: {outcome.failure}")
+                self._fail(f"{SenderProblem.DELIVERY}: {outcome.explanation}")
         else:
             self._failures = 0
             self._refusals.clear()  # Otherwise a stream of lesser alerts could keep a refused one waiting.
@@ -212,8 +225,12 @@ class Alerter:
             self.ledger.delivered(kind, entry)
             self._look.set()
         self.failure = outcome.failure
-        backoff_s = min(GAP_S * 2 ** min(max(self._failures - 1, 0), 16), RETRY_S_MAX)
-        self._next_s = time.monotonic() + max(backoff_s, outcome.retry_after_s)
+        self._missing_failures = self._missing_failures + 1 if outcome.is_missing else 0
+        self._next_s = time.monotonic() + max(
+            min(_backoff_s(self._failures), RETRY_S_MAX),
+            min(_backoff_s(self._missing_failures), MISSING_RETRY_S_MAX),
+            outcome.retry_after_s,
+        )
         return not outcome.failure
 
     def _load(self) -> None:
@@ -249,6 +266,10 @@ class Alerter:
                     failure, saved_s, self._saved = "", time.monotonic(), state
 
 
+def _backoff_s(failures: int) -> float:
+    return GAP_S * 2.0 ** min(max(failures - 1, 0), 16)
+
+
 class SessionAlerter:
     """Runs an `Alerter` and the heartbeat, and reconfigures them whenever the session's settings file changes."""
 
@@ -258,10 +279,7 @@ class SessionAlerter:
         self._changed_ns = 0
         self._wanted = ("", 1, "auto")
         self._bad_settings = ""
-        self._heartbeat_url = ""
-        self._beat: asyncio.Task[None] | None = None
-        self._beat_s = -HEARTBEAT_S
-        self._beat_failure = ""
+        self._heartbeat = Heartbeat("", fail)
         self._alerter: Alerter | None = None
 
     @property
@@ -279,17 +297,10 @@ class SessionAlerter:
             text = f"the settings on {socket.gethostname()} are invalid, so no member can restart there: "
             text += self._bad_settings
             more = (*more, Alert(Severity.ERROR, text, "invalid settings"))
-        if alerter.sends or self._heartbeat_url:
-            alerter.look(snapshot, changed, more)
-        if self._heartbeat_url and alerter.watch.is_trading and time.monotonic() >= self._beat_s + HEARTBEAT_S:
-            self._beat_s = time.monotonic()
-            self._beat = essential(self._call_heartbeat(self._heartbeat_url))
-
-    async def _call_heartbeat(self, url: str) -> None:
-        failure = (await send(heartbeat_request(url), url)).failure
-        if failure and failure != self._beat_failure:
-            self._fail(f"{SenderProblem.HEARTBEAT}: the request failed: {failure}")
-        self._beat_failure = failure
+        if alerter.sends or self._heartbeat.url:
+            alerter.look(snapshot, changed, (*more, *self._heartbeat.alerts()))
+        if alerter.watch.is_trading:
+            self._heartbeat.send_if_due(are_alerts_failing=alerter.is_failing)
 
     def _follow_settings(self, alerter: Alerter) -> None:
         changed_ns = -1
@@ -309,14 +320,15 @@ class SessionAlerter:
                 settings = ForgivingSession(self._session.directory).settings()
             except ConfigError:
                 return
-        self._heartbeat_url = settings.heartbeat_url
+        if settings.heartbeat_url != self._heartbeat.url:
+            self._heartbeat.close()
+            self._heartbeat = Heartbeat(settings.heartbeat_url, self._fail)
         if self._wanted != (wanted := (settings.on_alert, settings.alert_rate_max_minute, settings.alert_format)):
             self._wanted = wanted
             alerter.configure(*wanted)
 
     async def close(self) -> None:
-        if self._beat is not None:
-            self._beat.cancel()
+        self._heartbeat.close()
         if self._alerter is not None:
             await self._alerter.close()
 
@@ -346,7 +358,7 @@ async def deliver(target: str, body: dict[str, object], alert_format: str = "aut
     except ValueError as error:
         return DeliveryResult(str(error))
     failure = outcome.failure and f"the webhook request failed: {outcome.failure}"
-    return DeliveryResult(failure, outcome.retry_after_s, outcome.is_refusal)
+    return replace(outcome, failure=failure)
 
 
 def is_web_address(target: str) -> bool:
@@ -390,5 +402,5 @@ async def run(command: str, body: dict[str, object]) -> str:
 
 async def post(address: str, body: dict[str, object]) -> str:
     """POST `body` as JSON without following redirects, and return why that failed, or an empty string."""
-    failure = (await send(post_request(address, json.dumps(body).encode(), "application/json"), address)).failure
+    failure = (await send(post_request(address, json.dumps(body).encode(), "application/json"), address)).explanation
     return failure and f"the webhook request failed: {failure}"

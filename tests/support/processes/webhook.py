@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import json
 import threading
 import time
@@ -61,11 +62,11 @@ def _virtual_webhook() -> Iterator[Webhook]:
     hook = Webhook()
     hook.url = "http://127.0.0.1:9"
 
-    def accept(request: urllib.request.Request, timeout_s: float) -> contextlib.AbstractContextManager[None]:
+    def accept(request: urllib.request.Request, timeout_s: float) -> io.BytesIO:
         body = request.data or b""
         assert hook.respond(body) == Response(), "a webhook that refuses needs real processes"
         hook.requests.append(Request(request.get_method(), request.selector, Message(), body, 200, time.monotonic()))
-        return contextlib.nullcontext()
+        return io.BytesIO()
 
     with mock.patch("core.recorder.notify.webhooks.open_request", accept):
         yield hook

@@ -111,7 +111,7 @@ def test_an_alert_mentions_nobody_and_links_nothing(server):
     _, authorization, body = server.requests[-1]
     assert authorization == BASIC
     assert json.loads(body)["text"].endswith("&lt;!channel&gt; @\u200beveryone [a]\u200b(b) http://h/?***")
-    assert failures == ["on_alert: the webhook request failed: HTTP Error 404: of /missing?***"]
+    assert failures == [f"on_alert: the webhook request failed: HTTP Error 404: of /missing?***: {FEED.decode()}"]
 
 
 def test_errors_and_logs_are_masked(monkeypatch):

@@ -13,7 +13,7 @@ import pytest
 import core.recorder.process as recorder
 from core.client.alerts import Alert
 from core.model.records import Severity
-from core.recorder.notify import sender
+from core.recorder.notify import heartbeat, sender
 from core.recorder.notify.files import ForgivingSession, queue_file
 from core.recorder.notify.ledger import AlertLedger
 from core.recorder.notify.peers import ALIVE_LOOKS, FIRST_NOTE_LOOKS, RecorderPeers
@@ -331,14 +331,14 @@ def test_a_damaged_recording_is_named_and_recording_resumes_once_it_is_moved(tmp
 
 
 def test_the_heartbeat_is_called_only_while_the_swarm_trades(tmp_path, hook, monkeypatch):
-    monkeypatch.setattr(sender, "HEARTBEAT_S", 0.0)
+    monkeypatch.setattr(heartbeat, "HEARTBEAT_S", 0.0)
     session = session_in(tmp_path, heartbeat_url=f"{hook.url}/letmein")
 
     async def main():
         alerts = SessionAlerter(session, lambda sentence: None)
         for cycles, trading in ((5, "active"), (5, "active"), (6, "active"), (7, "halted"), (7, "active")):
             await alerts.look(now(cycles_total=cycles, trading=trading), ())
-            await (alerts._beat or asyncio.sleep(0))
+            await (alerts._heartbeat._request or asyncio.sleep(0))
         await alerts.close()
 
     asyncio.run(main())

@@ -47,3 +47,26 @@ def test_doctor_sends_a_test_message_and_reports_a_refusal(capsys, monkeypatch):
         hook.respond = lambda body: Response(404)
         code, _, errors = said(capsys, monkeypatch, "doctor", "--alert")
         assert (code, "404" in errors) == (1, True)
+
+
+def test_doctor_shows_the_start_of_a_refusal_as_text_and_without_secrets(capsys, monkeypatch):
+    with webhook() as hook:
+        create_session(load_settings(on_alert=f"{hook.url}/letmein"))
+        hook.respond = lambda body: Response(400, body=b"chat not\r\nfound [/b]\x1b[2J\xff at /letmein " + b"x" * 9_000)
+        code, _, errors = said(capsys, monkeypatch, "doctor", "--alert")
+    assert code == 1
+    assert "chat not found [/b][2J\ufffd at /*** xxx" in " ".join(errors.split())
+    assert errors.rstrip().endswith("x…")
+    assert len(errors) < 1_000
+
+
+@pytest.mark.parametrize(("response", "expected_code"), [("OK", 0), ("OK (not found)", 1)])
+def test_doctor_tests_the_heartbeat(capsys, monkeypatch, response, expected_code):
+    with webhook() as hook:
+        create_session(load_settings(on_alert=hook.url, heartbeat_url=f"{hook.url}/letmein"))
+        hook.respond = lambda body: Response(body=response.encode())
+        code, printed, errors = said(capsys, monkeypatch, "doctor", "--alert")
+    assert sorted(each.method for each in hook.requests) == ["GET", "POST"]
+    assert code == expected_code
+    assert ("OK (not found)" in " ".join(errors.split())) == bool(expected_code)
+    assert "letmein" not in printed + errors
