@@ -18,12 +18,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
-from core.market.feed import Feed, Step
 from core.model.cuts import Cut
-from core.model.instrument_state import InstrumentState
 from core.model.node_status import StrategyStatus
-from core.model.orders.rules import OrderGrid
-from core.model.proposals import bar_rows
 from core.model.records import Severity
 from core.model.rules import RULES_OF_PLANS, RULES_OF_PROCEEDS, RULES_OF_STRATEGY_STATE, RULES_OF_WEIGHTS
 from core.model.stops import Distances
@@ -34,14 +30,14 @@ from core.runtime.strategy_source import StrategySource, parse_parameters
 from core.state.machine import SwarmState
 from core.state.portfolio import ClosedTrade, Portfolio
 from core.state.signed_changes import TradingState
-from core.strategy.agents import AGENTS, DIMENSIONS, all_votes, situation_vectors
+from core.strategy.agents import AGENTS, DIMENSIONS, all_votes
 from core.strategy.computation import Computation, StepInputs
 from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
-from core.strategy.inputs import StepPrices, agent_inputs, follow_indicators, with_listings
+from core.strategy.inputs import StepPrices
 from core.strategy.judgement import judge
-from core.strategy.market_view import BarHistory, Levels, market_at, market_before, recorded_book
+from core.strategy.market_view import Levels, market_at, market_before, recorded_book
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
 from core.strategy.news.headlines import SentimentAggregator, news_symbols
@@ -54,7 +50,6 @@ from core.strategy.planner import Planner, Wishes
 from core.strategy.sizing import (
     RiskConfig,
     Sizing,
-    Windows,
     exposure_checks,
     position_sizing,
     var_calculation,
@@ -64,10 +59,10 @@ from core.strategy.step.basis import Basis
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.exits import RefusedExits, closing_parts
 from core.strategy.step.orders import Plan
+from core.strategy.step.step_feed import StepFeed
 from core.strategy.step.stops import changed_distances
 from core.strategy.user.answers import constant
 from core.tracing.tracer import CycleTracer
-from kernels.indicator_table import IndicatorStream
 
 PYTHON_CHUNK, CELLS_AT_ONCE, DISTANCES_AT_ONCE = matcher.PYTHON_CHUNK, matcher.CELLS_AT_ONCE, matcher.DISTANCES_AT_ONCE
 """Aliases of constants that earlier releases defined in this module."""
@@ -109,12 +104,12 @@ class Trader:
         self._settings = settings
         self._state = state
         self._event = event
-        self._feed = Feed(data)
         library = library_of(settings, data)
         symbols = data.spec.symbols
         self._sentiment = SentimentAggregator(symbols)
         self._ensemble = Ensemble(strategies, settings.strategy_time_max_ms / 1e3, event)
         self._planner = Planner(data.spec, settings)
+        self._steps = StepFeed(data, ensemble=self._ensemble, planner=self._planner, event=event)
         self.cash_rules = self._planner.cash
         self._decision = replace(self._ensemble.decision, gross_max=settings.target_gross_fraction_max)
         self._risk_config = RiskConfig(value_at_risk_max=settings.target_var_fraction_max)
@@ -135,14 +130,11 @@ class Trader:
         self._captions: tuple[str, ...] = () if data.spec.has_depth or data.spec.is_live else (MODELLED_LIQUIDITY,)
         if settings.patterns and (caption := hindsight(library, data)):
             self._captions += (caption,)
-        self._step: Step | None = None
-        self._indicators: IndicatorStream | None = None
         self._matcher = matcher.PatternMatcher(library, settings.band_steps, gpu=settings.gpu)
         if self._matcher.on_gpu:
             self._captions += (GPU_CAPTION,)
         elif settings.gpu:
             event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
-        self._prices: StepPrices | None = None
         self._forecast: PatternForecast | None = None
         self._matched: tuple[StepPrices, DtwKernel] | None = None
         """What a follower made `_forecast` from."""
@@ -150,7 +142,6 @@ class Trader:
         self._trajectories: Trajectories | None = None
         self._combined: Combined | None = None
         self._sizing: Sizing | None = None
-        self._bars = BarHistory(data)
         self._said: Said | None = None
         """The strategies' result at step `_asked_at`."""
         self._asked_at = self._observed_at = -1
@@ -168,7 +159,7 @@ class Trader:
 
     async def start(self) -> None:
         """Load the user strategies, if any, and start them with the history."""
-        history = partial(market_before, self._feed.data, self._bars, self._settings.starting_cash)
+        history = partial(market_before, self._steps.data, self._steps.bars, self._settings.starting_cash)
         await self._ensemble.start(history, parse_parameters(self._settings.strategy_parameters))
 
     @property
@@ -245,10 +236,7 @@ class Trader:
 
         All `rows` must belong to one step. Raises IndexError for an unknown instrument.
         """
-        data = self._feed.data
-        row = data.layout.row_of(int(rows["step"][0]))
-        closes = data.events.closes(row, row + 1)[0][rows["instrument"]]
-        return bar_rows(rows["step"], rows["instrument"], np.outer(closes, (1, 1, 1, 1, 0)))
+        return self._steps.closing_bars(rows)
 
     @property
     def strategies(self) -> tuple[StrategyStatus, ...]:
@@ -268,93 +256,63 @@ class Trader:
 
     @property
     def step(self) -> int:
-        return self._step.number if self._step is not None else 0
+        return self._steps.current.number if self._steps.current is not None else 0
 
     @property
     def lap(self) -> int:
         """The current pass through the recording, counted from 1."""
-        return self._step.lap + 1 if self._step is not None else 1
+        return self._steps.current.lap + 1 if self._steps.current is not None else 1
 
     def begins_lap(self, step: int) -> bool:
         """Return whether `step` is the first step of a pass through the recording."""
-        return step % self._feed.data.layout.steps_per_lap == 0
+        return self._steps.begins_lap(step)
 
     @property
     def marks(self) -> NDArray[np.int64]:
         """Each instrument's close at this node's latest step, in ticks; zeros before the first step."""
-        return self._step.close if self._step is not None else np.zeros_like(self._state.marks)
-
-    def _advance(self, step: int) -> Step:
-        if self._step is None or self._step.number != step:
-            before = self._step
-            self._step = self._feed.advance_to(step)
-            self._prices = self._inputs = None
-            if before is not None and before.lap != self._step.lap:
-                self._ensemble.forget()
-            if self._step.first_of_lap and step:
-                self._event(
-                    Severity.INFO,
-                    f"lap {self._step.lap + 1} begins at step {step}: the recorded market data restarts from its "
-                    "beginning, and the jump in prices is not counted as a price move",
-                )
-        return self._step
+        return self._steps.current.close if self._steps.current is not None else np.zeros_like(self._state.marks)
 
     def prices_changed(self, step: int) -> None:
         """Discard cached prices from `step` on and read them again, because the live market's bars have changed."""
-        self._feed.read_again_from(step)
-        self._bars.forget_from(self._feed.data.layout.row_of(step))
-        if self._step is not None and self._step.number >= step:
-            at, self._step, self._asked_at = self._step.number, None, -1
-            self._advance(at)
-
-    def _prepare(self) -> StepPrices:
-        if self._prices is None:
-            closes, is_own = self._feed.history, self._ensemble.is_own
-            # Incremental indicators depend on the step at which this process started; a user's trades must not.
-            stream = self._indicators = None if is_own else follow_indicators(self._indicators, closes)
-            inputs = agent_inputs(closes, None if stream is None else stream.table)
-            inputs = with_listings(inputs, self._feed.listed)
-            if is_own:
-                for seen in (closes, inputs.returns, *inputs.for_kernels()):
-                    seen.setflags(write=False)  # user strategies get these arrays
-                self._planner.use_window(closes, Windows(closes, closes.shape[1], inputs.listed_count), 0)
-            self._prices = StepPrices(closes, inputs, situation_vectors(inputs))
-        return self._prices
+        if self._steps.read_again_from(step):
+            self._asked_at = -1
 
     def _states(self) -> Sequence[str]:
         return self.live_states(self.step) if self.live_states else ()
 
     def _step_inputs(self) -> StepInputs:
         """Return the inputs of the user's strategy at the current step. They stay the same while the log moves on."""
-        if self._inputs is None:
+        if self._inputs is None or self._inputs.prices is not self._steps.prices():
             basis = Basis.of(self._state)
             missed = self.missed[1] if self.missed[0] == self.step else {}
             books = basis.books(self.step, self.marks.tolist(), missed)
-            self._inputs = StepInputs(basis=basis, books=books, prices=self._prepare(), states=self._states())
+            self._inputs = StepInputs(basis=basis, books=books, prices=self._steps.prices(), states=self._states())
         return self._inputs
 
     def _opening_books(self) -> Books:
         return self._step_inputs().books
 
     def _open_day(self) -> None:
-        assert self._step is not None
-        time_ns, lap = self._step.ts_ns, self._step.lap
+        assert self._steps.current is not None
+        time_ns, lap = self._steps.current.ts_ns, self._steps.current.lap
         if not self._planner.risk.begins_day(time_ns, lap):
             return
         if self._ensemble.is_own:
-            self._planner.open_step(self._opening_books(), self._prepare().closes, time_ns, lap)
+            self._planner.open_step(self._opening_books(), self._steps.prices().closes, time_ns, lap)
         else:
             portfolio = self._state.portfolio
-            self._planner.open_day(portfolio.positions.tolist(), portfolio.cash, self._prepare().closes, time_ns, lap)
+            self._planner.open_day(
+                portfolio.positions.tolist(), portfolio.cash, self._steps.prices().closes, time_ns, lap
+            )
 
     # The stages of a cycle, in order.
 
     def ingest(self, step: int, tracer: CycleTracer) -> None:
         """Advance the feed to `step`, and compute the indicators that later stages share."""
         start_ns = perf_counter_ns()
-        self._advance(step)
+        self._steps.advance(step)
         start_ns = tracer.timed("market_data_ingestion", start_ns)
-        self._prepare()
+        self._steps.prices()
         tracer.timed("strategy_indicators", start_ns)
         _time_strategy(tracer, start_ns)
 
@@ -364,7 +322,7 @@ class Trader:
             return
         start_ns = perf_counter_ns()
         self._matched = None
-        closes = self._feed.windows(self._settings.window_steps)
+        closes = self._steps.feed.windows(self._settings.window_steps)
         self._forecast = await self._matcher.forecast(closes, kernel, tracer)
         tracer.timed("pattern_matching_dtw", start_ns)
 
@@ -385,7 +343,7 @@ class Trader:
 
     def query_memory(self, tracer: CycleTracer) -> None:
         """Add newly closed trades to the memory, then look up past trades in situations like the current one."""
-        situations = self._prepare().situations
+        situations = self._steps.prices().situations
         start_ns = perf_counter_ns()
         self._bank.absorb(self._closed_trades)
         self._closed_trades = []
@@ -401,12 +359,12 @@ class Trader:
         start_ns = perf_counter_ns()
         if self._ensemble.is_own:
             async with self._asking:
-                self._reach(self.step)
+                self._steps.reach(self.step)
                 self._inputs = None
                 if await self._compute(self._step_inputs(), leads=True):
                     tracer.add_own(self._ensemble.parts)
         else:
-            self._reach(self.step)
+            self._steps.reach(self.step)
             self._asked_at = -1  # an earlier view of this step lacks the patterns and the news
             self._view(leads=True)
             tracer.timed("strategy_pattern_signals", start_ns)
@@ -416,17 +374,13 @@ class Trader:
         """Compute the signals for `step` ahead of `judge`, waiting for slow strategies if necessary."""
         if self._ensemble.is_own:
             await self._ask(step)
-        elif self._reach(step) == step:
+        elif self._steps.reach(step) == step:
             self._view(leads=False)
-
-    def _reach(self, step: int) -> int:
-        """Advance the feed to `step`, but never rewind it. Return the feed's current step."""
-        return (self._advance(step) if self._step is None or step > self._step.number else self._step).number
 
     async def _ask(self, step: int) -> None:
         """Call the strategies once for `step`, without patterns and news, unless the feed is past it."""
         async with self._asking:
-            if self._reach(step) == step and step != self._asked_at:
+            if self._steps.reach(step) == step and step != self._asked_at:
                 self._said = await self._ensemble.ask(self._question(self._step_inputs(), leads=False))
                 self._asked_at = step
 
@@ -455,7 +409,7 @@ class Trader:
                 self._said = self._ensemble.ask_now(self._question(self._step_inputs(), leads=leads))
             else:  # the built-in agents need no `Market`
                 forecast, scores = (self._forecast, self._scores) if leads else (None, None)
-                votes = all_votes(self._prepare().inputs, forecast, scores)
+                votes = all_votes(self._steps.prices().inputs, forecast, scores)
                 self._said = Said(votes, constant(len(AGENTS), 1.0), None, None, is_silent=False)
             self._asked_at = step
         return self._said or self._ensemble.no_opinion(len(self.marks))
@@ -463,20 +417,20 @@ class Trader:
     def _question(self, given: StepInputs, *, leads: bool, has_patterns: bool = False) -> Question:
         """Build the strategies' view of the current step. Only the leader includes the news."""
         closes, inputs, _ = given.prices
-        assert self._step is not None
+        assert self._steps.current is not None
         self._ensemble.refuse_options(OLD_RULES if self._state.rules < RULES_OF_STRATEGY_STATE else "")
         refusal = _NEEDS_RULES.format(RULES_OF_WEIGHTS) if self._state.rules < RULES_OF_WEIGHTS else ""
         self._ensemble.restrict_weights(is_spot=self._settings.account == "spot", refusal=refusal)
         market = market_at(
-            self._feed.data,
-            self._bars,
-            self._step,
+            self._steps.data,
+            self._steps.bars,
+            self._steps.current,
             closes,
             inputs,
             given.books,
             patterns=self._forecast if leads or has_patterns else None,
             news=self._scores if leads else None,
-            book=self.live_books or partial(recorded_book, self._feed) if self.needs_books else None,
+            book=self.live_books or partial(recorded_book, self._steps.feed) if self.needs_books else None,
             states=given.states,
         )
         return Question(market, given.basis.toggles, given.basis.parameters, leads)
@@ -490,7 +444,7 @@ class Trader:
         if self._ensemble.is_own:
             memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
             self._update_planner(self._step_inputs())
-            self._wishes = self._planner.wishes(self._opening_books(), said, self._prepare().closes, memory)
+            self._wishes = self._planner.wishes(self._opening_books(), said, self._steps.prices().closes, memory)
         else:
             self._combined = combine(said.votes, verdict(self._trajectories), self._decision)
         tracer.timed("strategy_decision_logic", logic_ns, 0)
@@ -498,7 +452,7 @@ class Trader:
 
     def assess_risk(self, tracer: CycleTracer) -> None:
         """Size the positions, and scale the targets down to the value-at-risk limit."""
-        closes, inputs, _ = self._prepare()
+        closes, inputs, _ = self._steps.prices()
         start_ns = part_ns = perf_counter_ns()
         if self._wishes is not None:
             self._var_scale = self._planner.var_scale(self._wishes, closes)
@@ -526,22 +480,22 @@ class Trader:
         return proposals
 
     def _plan(self) -> Plan:
-        assert self._step is not None
-        is_last = self._step.last_of_lap
+        assert self._steps.current is not None
+        is_last = self._steps.current.last_of_lap
         if self._wishes is not None:
             inputs = self._step_inputs()
             self._update_planner(inputs)
             limits = inputs.basis.limits
             return self._planner.orders(inputs.books, self._wishes, self._var_scale, limits, last_of_lap=is_last)
         limits = self._state.limits
-        self._planner.grids = self._grids(self.step, self._state.venue_rules.grids, self._states())
+        self._planner.grids = self._steps.grids(self.step, self._state.venue_rules.grids, self._states())
         self._planner.flattened = self._state.trading_change.closing if self._state.trading_change else ()
         assert self._combined is not None
         assert self._sizing is not None
         return plan_of_agents(
             *(self.step, self.marks, self._combined, self._sizing, self._state.portfolio, limits, is_last),
             self._decision,
-            self._feed.data.spec.order_lots,
+            self._steps.data.spec.order_lots,
             grids=self._planner.grids,
             shortfalls=self._state.shortfalls.by_instrument,
         )
@@ -564,44 +518,30 @@ class Trader:
             plan = planner.flatten(plan, books, limits, closing)
         # Other nodes and the gateway may refuse what this node expects to pass; the next attempt then only closes.
         planner.closing_only = range(len(held)) if is_reducing else refused
-        return planner.free_exits(plan, books, state.limits, self._prepare().closes, self._times_ns())
-
-    def _times_ns(self) -> tuple[int, int]:
-        """Return the market times of the current step and the previous one."""
-        assert self._step is not None
-        data = self._feed.data
-        return self._step.ts_ns, data.time_ns(data.layout.row_of(self._step.number) - 1)
+        return planner.free_exits(plan, books, state.limits, self._steps.prices().closes, self._steps.times_ns())
 
     def _update_planner(self, inputs: StepInputs) -> None:
-        self._planner.grids = self._grids(inputs.books.step, inputs.basis.grids, inputs.states)
+        self._planner.grids = self._steps.grids(inputs.books.step, inputs.basis.grids, inputs.states)
         self.cash_rules.counts_sales = inputs.basis.rules >= RULES_OF_PROCEEDS
         self._planner.flattened = inputs.basis.closing
         self._planner.logs_stops = inputs.basis.logs_stops
 
-    def _grids(self, step: int, grids: Sequence[OrderGrid], states: Sequence[str]) -> Sequence[OrderGrid]:
-        """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or
-        exposure, except at a lap's last step, which closes every position."""
-        if self.begins_lap(step + 1) or all(state == InstrumentState.TRADING for state in states):
-            return grids
-        each = zip(grids or map(OrderGrid, self._feed.data.spec.order_lots), states, strict=True)
-        return [grid if state == InstrumentState.TRADING else grid._replace(is_stopped=True) for grid, state in each]
-
     def _observe(self, said: Said) -> None:
         """Record this step's situations and votes, so that the memory can rate the agents when its trades close."""
         self._observed_at = self.step
-        self._bank.observe(self._observed_at, self._prepare().situations, said.votes)
+        self._bank.observe(self._observed_at, self._steps.prices().situations, said.votes)
 
     # What a follower does.
 
     async def match_ahead(self, step: int) -> None:
         """Match the patterns that `compute` will need at `step`, while the leader does."""
         async with self._asking:
-            if self._reach(step) == step:
+            if self._steps.reach(step) == step:
                 await self._match_once(self._state.toggles.dtw_kernel)
 
     async def _match_once(self, kernel: DtwKernel) -> None:
         """Match the patterns with the leader's kernel. Another one may round differently, and choose others."""
-        prices = self._prepare()
+        prices = self._steps.prices()
         is_matched = self._matched is not None and self._matched[0] is prices and self._matched[1] is kernel
         if self.matched_patterns and not is_matched:
             await self.match_patterns(kernel, CycleTracer())
@@ -615,7 +555,7 @@ class Trader:
         `states` replaces this node's own view of the instruments, and `missed` is `Books.missed`.
         """
         async with self._asking:
-            if self._reach(step) != step:
+            if self._steps.reach(step) != step:
                 return None
             await self._match_once(basis.toggles.dtw_kernel)
             if self.step != step:
@@ -623,7 +563,7 @@ class Trader:
             self._inputs = StepInputs(
                 basis=basis,
                 books=basis.books(step, self.marks.tolist(), missed),
-                prices=self._prepare(),
+                prices=self._steps.prices(),
                 states=self._states() if states is None else states,
             )
             await self._compute(self._inputs, leads=False)
@@ -643,7 +583,7 @@ class Trader:
 
     def closing_lots(self, plan: Plan, inputs: StepInputs) -> dict[int, int]:
         """Return, by instrument, the closing part of each order of `plan` that reverses a position."""
-        return closing_parts(plan, inputs.books, self._feed.data.spec.order_lots, inputs.basis.grids)
+        return closing_parts(plan, inputs.books, self._steps.data.spec.order_lots, inputs.basis.grids)
 
     def judge(
         self, step: int, proposals: NDArray[np.void], proposed_ns: int, portfolio: Portfolio | None = None
@@ -653,8 +593,8 @@ class Trader:
         The feed never rewinds, so proposals for an earlier step are vetoed as stale. `portfolio` replaces the
         replicated portfolio, for example with a copy that lacks the reservations of these proposals.
         """
-        step = self._reach(step)
-        closes, inputs, situations = self._prepare()
+        step = self._steps.reach(step)
+        closes, inputs, situations = self._steps.prices()
         state, marks, is_own, needs_books = self._state, self.marks, self._ensemble.is_own, self.needs_books
         portfolio = portfolio or state.portfolio
         said = self._ensemble.no_opinion(len(marks)) if needs_books else self._view(leads=False)
@@ -673,23 +613,23 @@ class Trader:
         )
         vetoes = opinions["veto"]
         passed = (proposals["side"] * (vetoes == 0)).nonzero()[0]
-        assert self._step is not None
+        assert self._steps.current is not None
         if len(passed) and in_lockstep:
-            planner, times_ns = self._planner, self._times_ns()
+            planner, times_ns = self._planner, self._steps.times_ns()
             self._update_planner(self._step_inputs())
             terms = self._opening_books(), said, state.limits, closes, times_ns
             plan = self._reproduced[1] if self._reproduced and self._reproduced[0] is self._inputs else None
-            is_last = self._step.last_of_lap
+            is_last = self._steps.current.last_of_lap
             vetoes[passed] = planner.batch_vetoes(proposals.take(passed), *terms, last_of_lap=is_last, plan=plan)
         elif len(passed):
-            clocks_ns = proposed_ns, self.clock_ns(), None if self._is_live else self._step.ts_ns
+            clocks_ns = proposed_ns, self.clock_ns(), None if self._is_live else self._steps.current.ts_ns
             risk = self._planner.risk
             vetoes[passed] = risk.check(proposals.take(passed), portfolio, marks, inputs.returns, *clocks_ns)
         return opinions
 
     def accepted(self, orders: int, step: int | None = None) -> None:
         """Count orders that were just committed for `step`, by default the current step, towards the order rate."""
-        data, step = self._feed.data, self.step if step is None else step
+        data, step = self._steps.data, self.step if step is None else step
         now_ns = self.clock_ns() if self._is_live else data.time_ns(data.layout.row_of(step))
         self._planner.risk.accepted(orders, now_ns)
 

@@ -59,7 +59,7 @@ class ExplainingTrader(Trader):
         return StepFacts(
             plan=self._planned,
             books=books,
-            prices=self._prepare(),
+            prices=self._steps.prices(),
             limits=self._state.limits,
             day_equity_quanta=self._planner.risk.day_equity_quanta,
             config=self._decision,

@@ -150,7 +150,7 @@ def test_a_swarm_that_holds_nothing_yet_wants_no_more_than_its_value_at_risk_all
         trader.assess_risk(tracer)
         rows = trader.propose(tracer)
         weights = rows["target"] * trader.marks / CASH
-        inputs = trader._prepare().inputs
+        inputs = trader._steps.prices().inputs
         assert var_calculation(inputs, weights).worse <= RiskConfig().value_at_risk_max * (1 + 1e-9)
         assert trader._sizing is not None
         cut += trader._sizing.scale < 1.0
