@@ -41,10 +41,10 @@ def test_a_declared_history_is_given_with_its_bars_and_times(tmp_path: Path, dat
     assert (signals, strategy.status.warnings) == ([[0.091], [0.092], [0.291]], ())
 
 
-def test_a_strategy_waits_without_a_position_until_its_history_exists(tmp_path: Path, data: MarketData) -> None:
+def test_a_strategy_gives_no_signals_until_its_history_exists(tmp_path: Path, data: MarketData) -> None:
     file = write_strategy(tmp_path, "history = 493\ndef signals(self, market):\n    return [1]\n")
     strategy, signals = run_strategy(file, markets_at(data, range(3)))
-    assert signals == [[0.0], [0.0], [1.0]]
+    assert signals == [None, None, [1.0]]
     assert (
         "no position at 2 of 3 steps, because there were fewer bars than its history = 493"
         in strategy.status.warnings[0]

@@ -1,0 +1,61 @@
+"""A stop belongs to the position: it comes from the log whenever the strategy gives no result."""
+
+import math
+from dataclasses import replace
+
+import pytest
+
+from core.model.rules import RULES_OF_STOPS
+from core.model.stops import Distances
+from tests.support.state.desk import Desk
+from tests.support.state.machine import batch, committed, encoded
+
+HOLD = "Targets(ones, sizes=0.1, rebalance=False, {})"
+
+
+@pytest.mark.parametrize(
+    ("exit_", "closes"),
+    [
+        ("stop_loss=0.05", [100, 110, 95.01, 95, 100]),
+        ("trailing_stop=0.05", [100, 110, 104.51, 104.5, 110]),
+        ("take_profit=0.2", [100, 110, 119.99, 120, 100]),
+    ],
+)
+def test_an_exit_outlives_a_failing_strategy_and_its_process(exit_, closes, tmp_path):
+    desk = Desk(tmp_path, HOLD.format(exit_) + " if market.step in (0, 4) else 1 / 0", closes)
+    assert desk.orders(changing_leaders=True) == {0: 1_000, 3: -1_000}
+
+
+def test_under_older_rules_the_process_remembers_the_stop(tmp_path):
+    answer = HOLD.format("stop_loss=0.05") + " if not market.step else 1 / 0"
+    assert Desk(tmp_path, answer, [100, 95], rules=RULES_OF_STOPS - 1).orders() == {0: 1_000, 1: -1_000}
+
+
+def test_only_a_change_of_the_distances_is_logged(tmp_path):
+    desk = Desk(tmp_path, HOLD.format("stop_loss=[0.05, 0.05, 0.02, np.nan][market.step]"), [100] * 4)
+    found = []
+    for step in range(4):
+        rows = desk.propose(step)
+        desk.decide(rows)
+        desk.fill()
+        found.append((bool(desk.trader.logged_distances(rows)), desk.state.stop_levels(0).stop_ticks))
+    assert found == [(True, 9_500), (False, 9_500), (True, 9_800), (True, None)]
+
+
+def test_a_stop_acts_while_a_sale_waits_for_its_limit_price(tmp_path):
+    answer = "Targets(ones * (not market.step), sizes=0.1, rebalance=False, stop_loss=0.05, limit_prices=150)"
+    assert Desk(tmp_path, answer, [100, 99, 95]).orders() == {0: 1_000, 2: -1_000}
+
+
+def test_a_strategy_without_enough_history_keeps_the_position_and_its_stop(tmp_path):
+    desk = Desk(tmp_path, HOLD.format("stop_loss=0.05"), [100, 99, 95])
+    desk.trade(0)
+    desk.trader._ensemble.only.history = 10_000
+    assert [desk.trade(1), desk.trade(2)] == [[0], [-1_000]]
+
+
+@pytest.mark.parametrize("distances", [Distances(1.0), Distances(-0.1), Distances(0, math.inf), Distances(math.nan)])
+def test_the_log_refuses_impossible_distances(distances, tmp_path):
+    desk = Desk(tmp_path, "ones", [100])
+    decisions = replace(batch(desk.propose(0)), distances=(distances,))
+    assert desk.state.apply(committed(1, encoded(decisions))).problem == "decisions are not well formed"
