@@ -19,7 +19,7 @@ TURNS_MAX: Final = 4
 """Maximum number of times that the gateways take over from each other, `TURN_S` apart, while none reaches the venue.
 
 They alternate because the venue may return for only one of them, and a broken standby must not stay active. Without a
-limit, the takeovers would postpone the halt of `kill_after_link_loss_s` indefinitely.
+limit, the takeovers would postpone the effect of `kill_after_link_loss_s` indefinitely.
 """
 
 
