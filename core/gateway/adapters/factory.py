@@ -54,7 +54,7 @@ def unchecked_connector(
 
         venue = CcxtVenue(local=lambda: own_venue_urls(session))
         if address is not None:
-            venue = CcxtVenue(address.exchange, address.sandbox)
+            venue = CcxtVenue.at(address)
         return CcxtConnector(venue, credentials, scale, chosen)
     is_fix = settings.gateway_protocol == "fix"
     port_file = session.venue_fix_port_file if is_fix else session.venue_port_file

@@ -26,6 +26,7 @@ from core.gateway.adapters.live_permit import has_permit
 from core.market.live.budget.names import exchange_at
 from core.market.live.exchange_address import parse_address
 from core.protocols.credentials import Credentials, CredentialsError, load_credentials
+from core.protocols.websocket import PATH
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, PASSPHRASE_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError
@@ -45,12 +46,12 @@ class VenueAddress:
     text: str
     """The address as the user gave it, and must type it to confirm."""
     host: str
-    """The host name; empty for ccxt, which knows the exchange's hosts."""
+    """The host name; empty if ccxt is given an exchange's id, because it knows that exchange's hosts."""
     port: int = 0
     path: str = ""
     tls: bool = False
     exchange: str = ""
-    """The exchange's id in ccxt; empty for other protocols."""
+    """The exchange's id in ccxt; empty if the address is a URL."""
     sandbox: bool = False
     """Whether the venue is a test network with play money."""
 
@@ -70,17 +71,33 @@ def venue_address(settings: Settings) -> VenueAddress | None:
     if not text:
         return None
     if settings.gateway_protocol == "ccxt":
+        if local := _local_exchange_address(text):
+            return local
         exchange, _, network = text.partition(":")
         if not exchange.isidentifier() or network not in ("", "sandbox"):
             raise ConfigError(
-                f"venue_address = {mask_url(text)!r}; ccxt expects EXCHANGE or EXCHANGE:sandbox, such as kraken"
+                f"venue_address = {mask_url(text)!r}; ccxt expects EXCHANGE or EXCHANGE:sandbox, such as kraken, or "
+                "ws://127.0.0.1:PORT for `tradetui exchange`"
             )
         try:
             ways_of(exchange, sandbox=network == "sandbox")
         except ValueError as error:
             raise ConfigError(f"venue_address = {mask_url(text)!r}: {error}") from None
         return VenueAddress(text, "", exchange=exchange, sandbox=network == "sandbox")
-    is_fix = settings.gateway_protocol == "fix"
+    return _parse_url(text, is_fix=settings.gateway_protocol == "fix")
+
+
+def _local_exchange_address(text: str) -> VenueAddress | None:
+    """Parse the URL of `tradetui exchange`, which is the only URL that ccxt accepts. Return None for any other text."""
+    try:
+        address = _parse_url(text, is_fix=False)
+    except ConfigError:
+        return None
+    is_local_exchange = address.is_loopback and not address.tls and address.path in ("", "/", PATH)
+    return address if is_local_exchange else None
+
+
+def _parse_url(text: str, *, is_fix: bool) -> VenueAddress:
     schemes = {"tcp": False, "tls": True} if is_fix else {"ws": False, "wss": True}
     try:
         parts = urlsplit(text)

@@ -19,6 +19,7 @@ import numpy as np
 from aiohttp.connector import Connection
 
 from core.market.live.budget.ccxt_budget import CcxtBudget, SharedThrottler
+from core.market.live.ccxt_local import LocalExchange
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT
 from core.market.live.responses import check_value_count, read_body
 from net.bounded import MIB, NESTING_MAX, LimitError, parse_json, shorten, size_text
@@ -38,11 +39,15 @@ def bounded_exchange(
     config: dict[str, Any],
     budget: CcxtBudget | None = None,
     is_direct: Callable[[str], bool] = lambda host: False,
+    *,
+    local: LocalExchange | None = None,
 ) -> Any:
     """Return the ccxt exchange `kind(config)` with size and rate limits. An oversized response raises LimitError.
 
     Hosts for which `is_direct` is true never use a proxy. Each WebSocket client gets the attributes `has_received`, and
     `is_expiring`, which is true once the exchange has announced that it will close the connection.
+
+    With `local`, the object connects to that exchange and to nothing else.
     """
 
     class Response(aiohttp.ClientResponse):
@@ -75,7 +80,7 @@ def bounded_exchange(
             self.own_session = True
         if self.session is not None:
             return
-        self.tcp_connector = ProxyConnector(is_direct, self.ssl_context)
+        self.tcp_connector = ProxyConnector(is_direct, self.ssl_context) if local is None else local.connector()
         self.session = aiohttp.ClientSession(connector=self.tcp_connector, response_class=Response)
 
     def client(self: Any, url: str) -> Any:
@@ -95,7 +100,10 @@ def bounded_exchange(
     if os.path.isfile(certificates := os.environ.get("SSL_CERT_FILE", "")):
         config = {"cafile": certificates, **config}
     methods = {"init_throttler": init_throttler, "open": open_session, "client": client}
-    return type(kind.__name__, (kind,), methods)(config)
+    exchange = type(kind.__name__, (kind,), methods)(config)
+    if local is not None:
+        local.redirect(exchange)
+    return exchange
 
 
 def _handle_message(client: Any, handle: Any, message: aiohttp.WSMessage) -> None:

@@ -14,6 +14,8 @@ from core.market.live.binance import SETTLED_MS
 from core.market.live.budget.ccxt_budget import PAUSE_S as PAUSE_S
 from core.market.live.budget.ccxt_budget import WAIT_S_MAX, CcxtBudget
 from core.market.live.ccxt_limits import bounded_exchange
+from core.market.live.ccxt_local import BINANCE_CLIENTS, LocalExchange
+from core.market.live.exchange_address import parse_address
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.link import cancel_all
 from core.market.live.pause import Pause
@@ -83,6 +85,38 @@ def spot_market(exchange: Any, name: str, quote: str = "") -> dict[str, Any]:
     raise UnknownSymbolError(f"{exchange.id} does not trade {name} on its spot market", name)
 
 
+def _local_exchange(exchange: str, address: str) -> LocalExchange:
+    if exchange not in BINANCE_CLIENTS:
+        raise SourceError(
+            f"market_address names a server of the Binance Spot API, which {exchange} does not use; to read that "
+            "server through ccxt, name the market binanceus"
+        )
+    try:
+        return LocalExchange(parse_address(address))
+    except ValueError as error:
+        raise SourceError(f"market_address: {error}") from None
+
+
+def _track_closed_bars(exchange: Any) -> None:
+    """Give `exchange` the attribute `closed_openings_ms`: the opening time of the latest closed bar, by market id.
+
+    ccxt drops the flag with which Binance's API marks a bar as closed. Bars of a second are streamed only once closed,
+    so waiting for the next one would miss every step. The attribute stays empty for other exchanges.
+    """
+    exchange.closed_openings_ms = {}
+    if exchange.id not in BINANCE_CLIENTS:
+        return
+    handle_ohlcv = exchange.handle_ohlcv
+
+    def handle_kline(client: Any, message: Mapping[str, Any]) -> None:
+        handle_ohlcv(client, message)
+        kline = message["k"]
+        if kline.get("x") is True and kline["s"] in exchange.markets_by_id:
+            exchange.closed_openings_ms[kline["s"]] = kline["t"]
+
+    exchange.handle_ohlcv = handle_kline
+
+
 class CcxtMarket:
     """The `core.market.live.source.MarketSource` for any exchange that ccxt can stream."""
 
@@ -93,14 +127,20 @@ class CcxtMarket:
         step: str = "1m",
         pause: Pause | None = None,
         facts: Mapping[str, Any] | None = None,
+        *,
+        address: str = "",
     ) -> None:
-        """`exchange` is ccxt's id. Raises SourceError if ccxt cannot stream from that exchange."""
+        """`exchange` is ccxt's id. Raises SourceError if ccxt cannot stream from that exchange.
+
+        `address` is the setting `market_address`: a server on this machine that replaces the exchange's own.
+        """
+        self._local = _local_exchange(exchange, address) if address else None
         self._library = ccxt_library()
         kind = getattr(self._library, exchange, None)
         if exchange not in self._library.exchanges or kind is None:
             raise SourceError(f"ccxt cannot stream from an exchange named {exchange!r}")
         self._kind = kind
-        self._budget = CcxtBudget(exchange)
+        self._budget = CcxtBudget(exchange if self._local is None else self._local.address.exchange)
         self._name = exchange
         self._traded = traded
         self._step = step
@@ -119,7 +159,10 @@ class CcxtMarket:
         # ccxt would open a connection for each symbol at exchanges that work like Binance.
         connections = 1 + (len(self._traded.symbols) if self._traded else 0) // _SYMBOLS_PER_CONNECTION
         options = {"defaultType": "spot", "streamLimits": {"spot": connections}}
-        return bounded_exchange(self._kind, {"newUpdates": True, "options": options}, self._budget)
+        config = {"newUpdates": True, "options": options}
+        exchange = bounded_exchange(self._kind, config, self._budget, local=self._local)
+        _track_closed_bars(exchange)
+        return exchange
 
     def _copy_exchange(self) -> Any:
         """Return a second ccxt object for the same markets, because each can hold only one connection per URL."""
@@ -257,7 +300,7 @@ class CcxtMarket:
         return OpenedBar(time_ms_of(row[0]), self._scale.bar(instrument, row[1:5], row[5] or 0))
 
     async def follow_bars(self, teller: BarTeller) -> None:
-        """See `MarketSource.follow_bars`. A bar is closed once the next one has begun.
+        """See `MarketSource.follow_bars`. A bar is closed once the exchange says so, or the next one has begun.
 
         If `teller` has a method `began`, it is called with the instrument and the opening time of each running bar.
         """
@@ -265,6 +308,7 @@ class CcxtMarket:
 
         async def follow(stream: _Stream, instrument: int, name: str) -> NoReturn:
             running: Sequence[Any] | None = None  # ccxt updates this row in place, even when it returns a different one
+            market_id = self.facts["markets"][instrument]["id"]
             while True:
                 # Waiting on an open stream sends nothing, so no pause applies to it.
                 rows = await self._call(lambda: stream.exchange.watch_ohlcv(name, self._step))
@@ -274,6 +318,9 @@ class CcxtMarket:
                     running = row if running is None or row[0] >= running[0] else running
                 if running is not None:
                     began(instrument, time_ms_of(running[0]))
+                    if stream.exchange.closed_openings_ms.get(market_id) == running[0]:
+                        teller.closed(instrument, self._opened(instrument, running))
+                        running = None
                 stream.delivered(instrument)
 
         await self._follow(follow, teller.heard)

@@ -15,6 +15,7 @@ from core.gateway.adapters.ccxt.connector import CcxtConnector
 from core.gateway.adapters.ccxt.exchange import CcxtVenue
 from core.gateway.gateway import Gateway
 from core.gateway.settings import GatewaySettings
+from core.market.live.exchange_address import parse_address
 from core.market.live.opening import source_of
 from core.market.live.timekeeping import keeping_time
 from core.model.orders import OrderRequest, TimeInForce, client_order_id
@@ -48,7 +49,7 @@ def test_orders_fill_while_the_clock_is_wrong_and_after_it_jumps(
             host, port = address.split(":")
             connector: Any = BinanceConnector(lambda: (host, int(port)), lambda: keys, scale, settings, replays=False)
             if protocol == "ccxt":
-                local = CcxtVenue(local=lambda: (f"http://{address}", f"ws://{address}"))
+                local = CcxtVenue(sandbox=False, address=parse_address(f"http://{address}"))
                 connector = CcxtConnector(local, lambda: keys, scale, settings)
             gateway: Gateway[Any] = Gateway(
                 settings,

@@ -30,7 +30,7 @@ from core.runtime.settings import load_settings
 from tests.support.market.kraken_stand_in import MINUTE_MS, PAIRS, Kraken, Row, running_kraken, set_kraken_addresses
 from tests.support.market.scripted_market import following
 from tests.support.paths import REPOSITORY
-from tests.support.venue.exchange_session import running_exchange, set_binance_addresses
+from tests.support.venue.exchange_session import running_exchange
 
 ccxt = pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
@@ -54,13 +54,10 @@ def keep_here(patch: pytest.MonkeyPatch, name: str, address: str, set_addresses:
 
 
 @pytest.mark.slow
-def test_a_session_has_the_bars_and_books_that_the_exchange_has(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_session_has_the_bars_and_books_that_the_exchange_has(tmp_path: Path) -> None:
     async def sitting() -> None:
         async with running_exchange(tmp_path, "--bar", "1s") as (_, address):
-            keep_here(monkeypatch, "binanceus", address, set_binance_addresses)
-            settings = load_settings(market="binanceus:AAPL/USD,KO/USD", step="1s")
+            settings = load_settings(market="binanceus:AAPL/USD,KO/USD", market_address=f"http://{address}", step="1s")
             opened = await asyncio.to_thread(settings.open_market)
             market = opened.market
             assert (market.traded.symbols, market.quote) == (("AAPL/USD", "KO/USD"), "USD")

@@ -10,6 +10,9 @@ from typing import Any
 
 import pytest
 
+from core.market.live.ccxt_limits import bounded_exchange
+from core.market.live.ccxt_local import LocalExchange
+from core.market.live.exchange_address import ExchangeAddress
 from core.protocols.credentials import load_credentials
 from core.venue.process import Venue
 from tests.support.venue.session import running_venue, venue_settings
@@ -25,19 +28,9 @@ async def connected(folder: Path, secret: str = "") -> AsyncIterator[tuple[Any, 
     """A ccxt exchange whose URLs are those of a running venue."""
     async with asyncio.timeout(60), running_venue(folder) as (venue, port):
         keys = load_credentials(venue_settings(folder).keys_file)
-        exchange = ccxt.binance(
-            {
-                "apiKey": keys.api_key,
-                "secret": secret or keys.secret,
-                "enableRateLimit": False,
-                "options": {"defaultType": "spot", "fetchMarkets": {"types": ["spot"]}, "fetchMargins": False},
-                "has": {"fetchCurrencies": False},
-            }
-        )
-        for name in ("public", "private"):
-            exchange.urls["api"][name] = f"http://127.0.0.1:{venue.rest_port}/api/v3"
-        exchange.urls["api"]["ws"]["ws-api"]["spot"] = f"ws://127.0.0.1:{port}/ws-api/v3"
-        exchange.urls["api"]["ws"]["spot"] = f"ws://127.0.0.1:{port}/ws"
+        config = {"apiKey": keys.api_key, "secret": secret or keys.secret, "enableRateLimit": False}
+        address = ExchangeAddress(f"http://127.0.0.1:{venue.rest_port}", f"ws://127.0.0.1:{port}")
+        exchange = bounded_exchange(ccxt.binance, config, local=LocalExchange(address))
         try:
             yield exchange, venue
         finally:

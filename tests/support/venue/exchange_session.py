@@ -10,6 +10,9 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from core.commands.exchange import load_exchange_market, open_exchange
+from core.market.live.ccxt_limits import bounded_exchange
+from core.market.live.ccxt_local import LocalExchange
+from core.market.live.exchange_address import parse_address
 from core.protocols.credentials import Credentials, load_credentials
 from core.venue.process import Venue
 from tui.cli.commands import build_parser
@@ -32,28 +35,9 @@ def keys_of(venue: Venue) -> Credentials:
 
 
 def ccxt_client(ccxt: Any, address: str, keys: Credentials) -> Any:
-    """ccxt's binance, which knows no other address."""
-    exchange = ccxt.binance(
-        {
-            "apiKey": keys.api_key,
-            "secret": keys.secret,
-            "options": {"defaultType": "spot", "fetchMarkets": {"types": ["spot"]}, "fetchMargins": False},
-            "has": {"fetchCurrencies": False},
-        }
-    )
-    set_binance_addresses(exchange, address)
-    return exchange
-
-
-def set_binance_addresses(exchange: Any, address: str) -> None:
-    """Have an exchange of ccxt that speaks as Binance does know one address alone, such as 127.0.0.1:41234."""
-    rest, ws = f"http://{address}/api/v3", f"ws://{address}"
-    urls = _everywhere(exchange.urls["api"], rest)
-    urls["ws"] = _everywhere(urls["ws"], f"{ws}/ws")
-    if "ws-api" in urls["ws"]:
-        urls["ws"]["ws-api"] = _everywhere(urls["ws"]["ws-api"], f"{ws}/ws-api/v3")
-    exchange.urls, exchange.hostname = {"api": urls}, "127.0.0.1"
-    refuse_other_addresses(exchange)
+    """Return ccxt's Binance client, confined to the exchange at `address`, such as 127.0.0.1:41234."""
+    config = {"apiKey": keys.api_key, "secret": keys.secret, "options": {"defaultType": "spot"}}
+    return bounded_exchange(ccxt.binance, config, local=LocalExchange(parse_address(f"http://{address}")))
 
 
 def refuse_other_addresses(exchange: Any) -> None:
@@ -69,7 +53,3 @@ def _addresses(value: Any) -> Iterator[str]:
     elif isinstance(value, dict | list | tuple | set):
         for each in value.values() if isinstance(value, dict) else value:
             yield from _addresses(each)
-
-
-def _everywhere(urls: Any, address: str) -> Any:
-    return {name: _everywhere(url, address) for name, url in urls.items()} if isinstance(urls, dict) else address

@@ -149,6 +149,8 @@ class CcxtConnector:
             raise ConnectorError(f"{self._venue.exchange} lists markets that cannot be read: {error!r}") from error
         self._exchange, self._handler = exchange, handler
         where = " (sandbox)" if self._venue.sandbox and not self.replays else ""
+        if self._venue.address is not None:
+            where = " (on this machine)"
         self.captions = (f"ccxt: {self._venue.exchange}{where}",)
         if any(watcher.done() for watcher in watchers):
             raise ConnectorError(f"{self._venue.exchange}: the order stream ended at once after it was opened")

@@ -19,15 +19,18 @@ from core.gateway.adapters.ccxt.dialects import dialect_of
 from core.gateway.adapters.ccxt.order_ids import ways_of
 from core.gateway.adapters.ccxt.refusals import code_of as code_of
 from core.gateway.adapters.ccxt.refusals import is_definite
+from core.gateway.adapters.live_venue import VenueAddress
 from core.gateway.connector import TOO_LATE, Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
 from core.market.live.budget.ccxt_budget import CcxtBudget
 from core.market.live.ccxt_limits import bounded_exchange
+from core.market.live.ccxt_local import LocalExchange
 from core.market.live.ccxt_market import MARKETS_TIMEOUT_S, ccxt_library, spot_market
+from core.market.live.exchange_address import ExchangeAddress, parse_address
 from core.market.live.source import SourceError
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
-from net.transport.loopback import is_loopback
+from net.transport.loopback import host_port, is_loopback
 from net.transport.proxy import proxy_failure
 
 _USUAL_WINDOW_MS: Final = 5_000
@@ -42,6 +45,15 @@ class CcxtVenue:
     """Whether to use the exchange's test network."""
     local: Callable[[], tuple[str, str]] | None = None
     """If set, returns the REST and WebSocket URLs of the session's own venue, which then stands in for Binance."""
+    address: ExchangeAddress | None = None
+    """If set, `tradetui exchange` at this loopback address stands in for Binance, and counts as an outside venue."""
+
+    @classmethod
+    def at(cls, address: VenueAddress) -> CcxtVenue:
+        """Return the outside venue that the setting `venue_address` names."""
+        if address.host:
+            return cls(sandbox=False, address=parse_address(f"http://{host_port(address.host, address.port)}"))
+        return cls(address.exchange, address.sandbox)
 
 
 def ccxt_pro() -> Any:
@@ -61,7 +73,7 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     try:
         ways = ways_of(venue.exchange, sandbox=venue.sandbox and venue.local is None)
         keys = credentials()
-        local = None if venue.local is None else venue.local()
+        local = _local_exchange(venue)
     except (RuntimeError, OSError, ValueError) as error:
         raise ConnectorError(str(error)) from error
     options = {
@@ -73,11 +85,11 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     config: dict[str, Any] = {"apiKey": keys.api_key, "secret": keys.secret, "options": options}
     config["password"] = keys.passphrase or None
     config["timeout"] = round(settings.answer_timeout_ms)
-    if local is not None:
-        options |= {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False}
-        config |= {"enableRateLimit": False, "has": {"fetchCurrencies": False}}
+    is_own_venue = venue.local is not None
+    if is_own_venue:
+        config["enableRateLimit"] = False
     # A loopback venue needs no --live, so bypass any proxy: the proxy's loopback may be on another machine.
-    exchange = bounded_exchange(kind, config, None if local is not None else _budget(venue), is_loopback)
+    exchange = bounded_exchange(kind, config, None if is_own_venue else _budget(venue), is_loopback, local=local)
     exchange.number = str
     dialect_of(venue.exchange).prepare(exchange)
     # ccxt 4.5.98 then returns the cost of a request to binance as text too, on which its throttle stalls.
@@ -90,19 +102,20 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
             f"ccxt cannot stream order updates from {venue.exchange}, and the gateway needs an order stream; choose "
             "another exchange"
         )
-    if local is not None:
-        rest, stream = local
-        for name in ("public", "private"):
-            exchange.urls["api"][name] = f"{rest}/api/v3"
-        exchange.urls["api"]["ws"]["ws-api"]["spot"] = f"{stream}/ws-api/v3"
-        exchange.urls["api"]["ws"]["spot"] = f"{stream}/ws"
-    elif venue.sandbox:
+    if venue.sandbox and local is None:
         exchange.set_sandbox_mode(True)
     return exchange
 
 
+def _local_exchange(venue: CcxtVenue) -> LocalExchange | None:
+    address = venue.address if venue.local is None else ExchangeAddress(*venue.local())
+    return None if address is None else LocalExchange(address)
+
+
 def _budget(venue: CcxtVenue) -> CcxtBudget:
     name = f"{venue.exchange}-sandbox" if venue.sandbox else venue.exchange
+    if venue.address is not None:  # A rehearsal must not use up the real exchange's limits, or pause its clients.
+        name = venue.address.exchange
     return _GatewayBudget(name, is_gateway=True, is_urgent=lambda: _CURRENT.get() is not None)
 
 
