@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 import tempfile
+import zlib
 from dataclasses import replace
 from decimal import Decimal, InvalidOperation
 from pathlib import Path
@@ -333,6 +334,8 @@ def _settings(arguments: argparse.Namespace, scale: MarketScale, folder: Path) -
             as_documented=True,
             commission=Commission(arguments.fees_in),
             price_band=PRICE_BAND,
+            # The folder of the keys outlasts a restart and a new key, as an account does.
+            uid_base=zlib.crc32(bytes(_keys_file(arguments.ed25519).parent.resolve())),
         ),
         injection=Injection(
             latency_ms=length_ms(arguments.latency),

@@ -147,6 +147,8 @@ class ExchangeSettings:
     """Largest factor between an order's price and the last price, either way (PERCENT_PRICE_BY_SIDE); 0: no limit."""
     market_lots_max: int = 0
     """Largest market order in lots (MARKET_LOT_SIZE); 0 uses the limit for other orders."""
+    uid_base: int = 0
+    """Added to an account's number to give its `uid`, so that two local exchanges do not report the same account."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -240,7 +240,7 @@ class Answers:
                 "requireSelfTradePrevention": False,
                 "preventSor": False,
                 "permissions": ["SPOT"],
-                "uid": account.owner,
+                "uid": settings.uid_base + account.owner,
             }
         return more | {
             "makerCommission": settings.fees.maker_ppm // 100,
