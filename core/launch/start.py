@@ -8,7 +8,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -239,8 +239,11 @@ def take_from_exchange(
     if not reads_account(settings):
         return settings, traded
     from core.gateway.adapters.preflight import settings_from
+    from core.launch.readiness import account_readiness
 
     view = view_exchange(settings, traded)
+    for text in account_readiness(view).accept():
+        say(text)
     taken = settings_from(view, settings)
     describe_account(view, taken, say)
     return taken, check_data(taken)
@@ -261,7 +264,8 @@ def view_exchange(settings: Settings, traded: Instruments | OpenedMarket) -> Exc
 
     async def look() -> ExchangeView:
         async with look_at(settings, symbols) as exchange:
-            return await exchange.view()
+            view = await exchange.view()
+            return replace(view, key_refusal=await exchange.key_refusal(view))
 
     try:
         view = asyncio.run(look())
@@ -354,6 +358,6 @@ def _opened(settings: Settings, say: Callable[[str], None] | None) -> OpenedMark
         raise ConfigError(f"--market {error}") from error
     if say is not None:
         where = "paper orders" if not settings.venue_address else f"orders to {mask_url(settings.venue_address)}"
-        say(f"{opened.market.spec.title}; {len(opened.history):,} steps of history; {where}")
+        say(f"{opened.market.spec.title}; {max(opened.bar_counts.values()):,} steps of history; {where}")
         _mention_unused_spread(settings, True, say)
     return opened

@@ -179,6 +179,13 @@ class MarketData:
     missing. A missing bar repeats the last close, or the first close if the instrument is not listed yet."""
     shift_ns: int = 0
     """What was added to the file's times, because they mark the start of each bar and not its end."""
+    first_rows: NDArray[np.int64] | None = None
+    """On a live market with a young symbol, the row of each instrument's first price; earlier rows are padding."""
+
+    @property
+    def first_priced_row(self) -> int:
+        """The first row at which any instrument has a price. It is 0 unless all symbols of a live market are young."""
+        return 0 if self.first_rows is None else int(self.first_rows.min())
 
     def listed(self, row: int) -> NDArray[np.bool_] | None:
         """Return whether each instrument has had a price by `row`, or None if all have."""
@@ -189,6 +196,8 @@ class MarketData:
 
     def listing_rows(self) -> NDArray[np.int64]:
         """Return the row of each instrument's first price."""
+        if self.first_rows is not None:
+            return self.first_rows
         if self.causes is None:
             return np.zeros(len(self.spec.instruments), np.int64)
         rows: NDArray[np.int64] = (self.causes == INACTIVE).sum(axis=0)

@@ -93,9 +93,10 @@ class Feed:
     def history(self) -> NDArray[np.float64]:
         """A C-order copy of the closes up to the current step, in the quote currency and oldest first.
 
-        It is float64 [instruments, history_rows]. Before the first step it holds the warm-up's closes.
+        It is float64 [instruments, history_rows]. Before the first step it holds the warm-up's closes. It has
+        fewer columns while no symbol of a live market is that old.
         """
-        return self._latest(self._columns).copy()
+        return self._latest(min(self._columns, self._row + 1 - self._data.first_priced_row)).copy()
 
     def windows(self, length: int = WINDOW_STEPS) -> NDArray[np.float64]:
         """Return the last `length` columns of `history`. Raises ValueError for a length outside 1..history_rows."""

@@ -41,7 +41,9 @@ class StepWriter:
         self._warn = warn
         self._last_unknown: dict[int, int] = {}
         if file.next_step == 0:
-            for symbol, count in zip(self._symbols, (~bars.known(0, bars.first)).sum(axis=0), strict=True):
+            known = bars.known(0, bars.first)
+            unknown_since_listing = (~known).sum(axis=0) - known.argmax(axis=0)
+            for symbol, count in zip(self._symbols, unknown_since_listing, strict=True):
                 if count:
                     warn(f"{symbol}: {count:,} bars from before the start are unknown, and have no prices in {NAME}")
 
@@ -77,10 +79,11 @@ async def keep_market(session: Session) -> None:
 
 
 async def _keep(session: Session, market: LiveMarket, source: MarketSource, pause: Pause) -> None:
-    events = market.data(session.market_folder).events
+    data = market.data(session.market_folder)
+    events = data.events
     assert isinstance(events, LiveBars)
     bars = events
-    file = MarketFile(session.directory / NAME, market, bars.marked(0, bars.first))
+    file = MarketFile(session.directory / NAME, market, bars.marked(data.first_priced_row, bars.first))
     listings = watch_listings(market, source, pause)
     feed = BarFeed(market, source, bars, lambda text: None, lambda: file.next_step, listings=listings)
     writer = StepWriter(market, bars, feed, file, lambda text: session.add_event(Severity.WARNING, "recorder", text))

@@ -35,6 +35,7 @@ from core.strategy.load import (
     FAULT_CHARACTERS_MAX,
     StrategyError,
     described,
+    history_need,
     history_of,
     is_of,
     load_strategy,
@@ -45,7 +46,7 @@ from core.strategy.load import (
 )
 from core.strategy.user import trial
 from core.strategy.user.answers import Answer, AnswerError, checked_answer
-from core.strategy.user.history import strict_window
+from core.strategy.user.history import PastBars, strict_window
 from core.strategy.user.listings.late_listings import LateListings, late_listings
 from core.strategy.user.result_watch import HISTORY_CHECK_STEPS, ResultWatch
 from core.strategy.user.state_watch import StateWatch, state_warning
@@ -223,6 +224,8 @@ class GuardedStrategy:
         """Set if some instrument has no price yet when trading starts."""
         self.is_warming_up = False
         """Whether the last step had fewer bars than the strategy's `history`."""
+        self._first_step: float = 0
+        """The first step at which every symbol of a live market is old enough for the strategy."""
         self._waited = 0
         """Number of steps at which there were fewer bars than `history`."""
         self.history = 0
@@ -268,7 +271,12 @@ class GuardedStrategy:
         )
 
     def warnings(self) -> Iterator[str]:
-        if self._waited:
+        if self._waited and self._first_step:
+            yield (
+                f"{self._source.name} was not called at {self._waited:,} of {self._steps:,} steps, because a symbol has"
+                " too short a history at the exchange; `tradetui doctor` with the same settings names the remedy"
+            )
+        elif self._waited:
             yield (
                 f"{self._source.name} was not called at {self._waited:,} of {self._steps:,} steps, because there were"
                 f" fewer bars than its history = {self.history}; lower `history` or use data that begins earlier"
@@ -324,6 +332,8 @@ class GuardedStrategy:
             return instance
 
         self.history = history_of(kind)
+        if isinstance(past := history._past, PastBars) and past.data is not None:
+            self._first_step = history_need(kind).first_step(past.data)
         self._parameters = parameters_of(kind, self._prefix)
         self.listings = late_listings(history, self.history)
         strategy = self.listings.start(kind, started, history) if self.listings else started(history)
@@ -398,7 +408,8 @@ class GuardedStrategy:
     def _signals(self, strategy: Strategy, question: Question, times: list[int]) -> Answer | None:
         """Call the strategy and validate its result, or return None while there are too few bars for it.
         The start and end of the call are appended to `times`."""
-        market = question.market._for_strategy(self.history, strict_window)
+        is_too_young = self._first_step > 0 and question.market.step < self._first_step
+        market = None if is_too_young else question.market._for_strategy(self.history, strict_window)
         self.is_warming_up = market is None
         if market is None:
             self._waited += 1

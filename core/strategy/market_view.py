@@ -76,7 +76,7 @@ def market_before(data: MarketData, bars: BarHistory, cash: float) -> Market:
     """Return the `Market` for `Strategy.start`: all data before the first trading step, identical on every node."""
     rows = data.layout.first_trading_row
     return Market(
-        data.closes(0, rows),
+        data.closes(data.first_priced_row, rows),
         data.spec.symbols,
         cash=cash,
         time_ns=int(data.ts_ns[rows - 1]),

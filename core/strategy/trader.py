@@ -104,7 +104,8 @@ class Trader:
         self._settings = settings
         self._state = state
         self._event = event
-        library = library_of(settings, data)
+        # A live market whose symbols are all young has no patterns, and a strategy that needs them is never called.
+        library = None if data.first_priced_row else library_of(settings, data)
         symbols = data.spec.symbols
         self._sentiment = SentimentAggregator(symbols)
         self._ensemble = Ensemble(strategies, settings.strategy_time_max_ms / 1e3, event)
@@ -128,13 +129,15 @@ class Trader:
         self._learn_not_before = 0.0
         self._memory_problem = ""
         self._captions: tuple[str, ...] = () if data.spec.has_depth or data.spec.is_live else (MODELLED_LIQUIDITY,)
-        if settings.patterns and (caption := hindsight(library, data)):
+        if settings.patterns and library is not None and (caption := hindsight(library, data)):
             self._captions += (caption,)
-        self._matcher = matcher.PatternMatcher(library, settings.band_steps, gpu=settings.gpu)
-        if self._matcher.on_gpu:
-            self._captions += (GPU_CAPTION,)
-        elif settings.gpu:
-            event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
+        self._matcher: matcher.PatternMatcher | None = None
+        if library is not None:
+            self._matcher = matcher.PatternMatcher(library, settings.band_steps, gpu=settings.gpu)
+            if self._matcher.on_gpu:
+                self._captions += (GPU_CAPTION,)
+            elif settings.gpu:
+                event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
         self._forecast: PatternForecast | None = None
         self._matched: tuple[StepPrices, DtwKernel] | None = None
         """What a follower made `_forecast` from."""
@@ -184,7 +187,7 @@ class Trader:
     @property
     def matched_patterns(self) -> int:
         """The number of patterns that each instrument is matched against at a step."""
-        return self._matcher.pattern_count if self._ensemble.needs("patterns") else 0
+        return self._matcher.pattern_count if self._matcher and self._ensemble.needs("patterns") else 0
 
     @property
     def is_loaded(self) -> bool:
@@ -318,7 +321,7 @@ class Trader:
 
     async def match_patterns(self, kernel: DtwKernel, tracer: CycleTracer) -> None:
         """Match the latest prices against the pattern library, if a strategy needs patterns."""
-        if not self._ensemble.needs("patterns"):
+        if self._matcher is None or not self._ensemble.needs("patterns"):
             return
         start_ns = perf_counter_ns()
         self._matched = None

@@ -7,14 +7,16 @@ import time
 
 from rich.console import Console
 
-from core.commands.doctor.venue import Finding, print_findings
+from core.commands.doctor.venue import Finding, print_findings, readiness_findings
+from core.launch.readiness import market_readiness
 from core.market.errors import MarketDataError
 from core.market.intervals import length_ms
 from core.market.live.exchange_clock import SKEW_LIMIT_MS, skew_text
 from core.market.live.live_market import LiveMarket, parse_market
 from core.market.live.opening import source_of
 from core.market.live.source import MarketSource, OpenedBar, SourceError
-from core.runtime.settings import Settings
+from core.runtime.settings import ConfigError, Settings
+from core.strategy.load import check_strategies
 
 LISTEN_S = 5.0
 SNAPSHOT_MS = 500
@@ -25,14 +27,14 @@ SHORTEST = "1s"
 
 def doctor_market(settings: Settings, console: Console) -> bool:
     """Check the exchange of `settings.market` and print a table. Return True if all its symbols can be traded now."""
-    title = f"tradetui doctor --market: {settings.market} {settings.market_address}".rstrip()
+    title = f"tradetui doctor --market: {settings.market} {settings.price_address}".rstrip()
     return print_findings(title, asyncio.run(_findings(settings)), console)
 
 
 async def _findings(settings: Settings) -> list[Finding]:
     choice, found = parse_market(settings.market), list[Finding]()
     try:
-        source = source_of(choice.exchange, settings.market_address, step=settings.step)
+        source = source_of(choice.exchange, settings.price_address, step=settings.step)
     except SourceError as error:
         return [("exchange", False, str(error))]
     try:
@@ -49,10 +51,14 @@ async def _findings(settings: Settings) -> list[Finding]:
         return found
     try:
         opened = await asyncio.to_thread(settings.open_market)
-    except MarketDataError as error:
+        needs = await asyncio.to_thread(check_strategies, settings)
+    except (MarketDataError, ConfigError) as error:
         return [*found, ("session", False, str(error))]
-    text = f"{len(opened.history):,} bars of {settings.step} of history are available, quoted in {opened.market.quote}"
-    return [*found, ("session", True, text), await _stream(opened.market, skew_ms)]
+    bars = max(opened.bar_counts.values())
+    text = f"{bars:,} bars of {settings.step} of history are available, quoted in {opened.market.quote}"
+    found.append(("session", True, text))
+    found += readiness_findings("session", market_readiness(settings, opened, needs))
+    return [*found, await _stream(opened.market, skew_ms)]
 
 
 async def _connection(source: MarketSource) -> tuple[Finding, float]:

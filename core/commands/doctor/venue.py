@@ -12,9 +12,10 @@ from rich.text import Text
 
 from core.gateway.adapters.factory import look_at
 from core.gateway.adapters.live_venue import why_kept_here
-from core.gateway.adapters.preflight import ExchangeLook, ExchangeView, clock_trouble
+from core.gateway.adapters.preflight import ExchangeLook, ExchangeView, clock_trouble, smallest_quantity
 from core.gateway.adapters.preflight_ccxt import CcxtLook
 from core.gateway.connector import ConnectorError
+from core.launch.readiness import Readiness, account_readiness
 from core.market.live.live_market import parse_market
 from core.market.load import load_market
 from core.market.symbol_rules import TRADING, SymbolRules
@@ -52,6 +53,12 @@ def print_findings(title: str, findings: Sequence[Finding], console: Console) ->
     return all(passed for _, passed, _ in findings)
 
 
+def readiness_findings(name: str, readiness: Readiness) -> list[Finding]:
+    """Return the refusals and warnings of a start as findings. A warning does not fail the check."""
+    refusals = [(name, False, text) for text in readiness.refusals]
+    return refusals + [(name, True, f"warning: {text}") for text in readiness.warnings]
+
+
 async def _findings(look: ExchangeLook | CcxtLook, settings: Settings) -> list[Finding]:
     try:
         async with look:
@@ -73,6 +80,7 @@ def _account(view: ExchangeView, settings: Settings) -> Iterator[Finding]:
     assets = dict.fromkeys([view.symbols[0].quote, *(rules.base for rules in view.symbols)])
     held = [f"{view.holding(asset).normalize():f} {asset}" for asset in assets if view.holding(asset)]
     yield "balances", bool(held), ", ".join(held) or f"none of {', '.join(assets)}"
+    yield from readiness_findings("account", account_readiness(view))
     if reason := why_kept_here(settings):
         yield "prices", False, reason
 
@@ -82,11 +90,15 @@ async def _symbol(look: ExchangeLook | CcxtLook, view: ExchangeView, rules: Symb
     name = rules.symbol
     if rules.status != TRADING:
         return name, False, f"not traded now ({rules.status})"
-    if not price:
+    if name in view.barred:
+        return name, False, "the account may not trade it"
+    limit = rules.nearest_price(1, price)
+    if not limit:
         return name, False, "the exchange reports no price, so no order can be tested"
     cash = view.holding(rules.quote)
-    limit, step = rules.nearest_price(1, price), rules.quantity.step or Decimal(1)
-    quantity = max(cash * ORDER_FRACTION / limit // step * step, rules.quantity.least)
+    step = rules.quantity.step or Decimal(1)
+    usual = cash * ORDER_FRACTION / limit // step * step
+    quantity = max(rules.largest_quantity(usual, limit), smallest_quantity(rules, limit))
     terms = f"{quantity.normalize():f} at {limit.normalize():f}"
     refused = rules.refusal(1, quantity, limit, price) or await look.test_order(name, "BUY", quantity, limit)
     if not refused and quantity * limit > cash:

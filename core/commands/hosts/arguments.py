@@ -54,6 +54,7 @@ def add_init_command(commands: Commands) -> None:
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import init_swarm
     from core.gateway.adapters.live_venue import why_kept_here
+    from core.launch.readiness import market_readiness
     from core.launch.start import check_data, reads_account, take_from_exchange
     from core.strategy.load import check_strategies
 
@@ -63,8 +64,11 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     settings = settings_of(arguments)
     if reason := why_kept_here(settings):
         raise ConfigError(reason)
-    check_strategies(settings)
-    settings, traded = take_from_exchange(settings, check_data(settings, say=say), say)
+    needs = check_strategies(settings)
+    traded = check_data(settings, say=say)
+    for text in market_readiness(settings, traded, needs).accept():
+        say(text)
+    settings, traded = take_from_exchange(settings, traded, say)
     if reads_account(settings):
         from core.commands.takeover.new_session import warn_of_positions
 

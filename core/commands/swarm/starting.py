@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from functools import partial
 from pathlib import Path
 
@@ -10,10 +11,15 @@ from rich.console import Console
 from core.commands.other_swarms import confirm_shared_account
 from core.gateway.adapters.live_venue import confirm_live
 from core.launch import start
+from core.launch.readiness import Readiness, market_readiness
 from core.market.spec import Instruments
+from core.model.records import Severity
+from core.runtime.registry.account import account_of
 from core.runtime.registry.stranded import refuse_occupied_folder
+from core.runtime.registry.swarms import known_swarms
 from core.runtime.settings import Settings
 from core.strategy.load import check_strategies
+from core.strategy.user.trial import UnloadableError
 
 
 def start_new_swarm(
@@ -25,20 +31,41 @@ def start_new_swarm(
     Raises ConfigError or SessionError.
     """
     say = partial(console.print, style="dim", highlight=False, markup=False)
-    check_strategies(settings)
+    readiness = Readiness()
+    try:
+        needs = check_strategies(settings)
+    except UnloadableError as error:
+        if not _may_take_over(settings):
+            raise
+        needs = []
+        readiness = Readiness(refusals=(str(error),))
     traded = start.check_data(settings, say=say, with_dates=True)
+    readiness += market_readiness(settings, traded, needs)
+    if readiness.refusals and not _may_take_over(settings):
+        readiness.accept()  # Refuse before the user is asked to confirm anything.
     confirm_live(settings, live)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded
     if not start.reads_account(settings):
         confirm_shared_account(settings, instruments.symbols, console)
         session = start.new_session(settings, directory, traded=traded, console=console)
+        for text in readiness.accept():
+            say(text, style="yellow")
+            session.add_event(Severity.WARNING, "session", text)
         return start.start_swarm(settings, owned=owned, session=session, live=live)
     # Imported late, because it loads the code of the nodes and the gateway.
     from core.commands.takeover.new_session import account_lock, create_successor
+    from core.commands.takeover.recognition import recognise_account
 
     if directory is not None:
         refuse_occupied_folder(directory)
     with account_lock(settings, say):
+        recognise_account(settings, instruments)
         confirm_shared_account(settings, instruments.symbols, console)
-        session = create_successor(settings, traded, directory=directory, console=console)
+        session = create_successor(settings, traded, directory=directory, console=console, readiness=readiness)
         return start.start_swarm(session.settings(), owned=owned, session=session, live=live)
+
+
+def _may_take_over(settings: Settings) -> bool:
+    """Return whether an earlier session traded at this venue. Only the exchange can tell whether on this account."""
+    account = account_of(settings, os.environ) if start.reads_account(settings) else None
+    return account is not None and any(each.account and each.account.venue == account.venue for each in known_swarms())

@@ -6,6 +6,7 @@ placed.
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -21,13 +22,14 @@ from core.gateway.adapters.live_venue import venue_address, venue_credentials
 from core.gateway.connector import SKEW_MS_MAX, ConnectorError
 from core.gateway.settings import GatewaySettings
 from core.market.live.responses import decimal_of, symbol_rules_of
-from core.market.symbol_rules import SymbolRules
+from core.market.symbol_rules import TRADING, SymbolRules
 from core.market.symbols import plain_symbol
 from core.protocols.websocket import PATH
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings
 
 TEST_ID: Final = "tt-test"
+_NOT_AUTHORISED: Final = (-1002, -2015)
 LOTS_ENOUGH: Final = 10_000_000
 """A lot size is small enough if the account can buy this many lots. Much smaller lots would overflow 64-bit cash."""
 
@@ -63,6 +65,12 @@ class ExchangeView:
     """`spot` or `margin`."""
     can_trade: bool
     balances: Mapping[str, Balance]
+    account_id: str = ""
+    """The exchange's own id of the account, which all its API keys share; empty if the exchange gives none."""
+    barred: tuple[str, ...] = ()
+    """The symbols for which the account is known to lack a permission."""
+    key_refusal: str = ""
+    """The exchange's error if it refused a test order because of the API key."""
 
     def holding(self, asset: str) -> Decimal:
         """Return the account's balance of an asset, including the amount locked by open orders."""
@@ -112,7 +120,9 @@ class ExchangeLook:
 
     async def view(self) -> ExchangeView:
         """Fetch the order rules, prices and account. Raises ConnectorError, for example for an unknown symbol."""
-        rules = await self._rules(self._symbols)
+        rows = await self._symbol_rows(self._symbols)
+        with reading("exchangeInfo"):
+            rules = [symbol_rules_of(row) for row in rows]
         account = await self._client.ask("account.status", {"omitZeroBalances": True})
         prices = [await self._price(symbol) for symbol in self._symbols]
         info = await self._client.ask("exchangeInfo", {"symbol": self._symbols[0]}, is_signed=False)
@@ -128,19 +138,20 @@ class ExchangeLook:
                 "spot" if account.get("accountType", "SPOT") == "SPOT" else "margin",
                 bool(account.get("canTrade", True)),
                 balances,
+                account_id=str(account.get("uid") or ""),
+                barred=tuple(row["symbol"] for row in rows if is_barred(row, account)),
             )
 
-    async def _rules(self, symbols: Sequence[str]) -> list[SymbolRules]:
+    async def _symbol_rows(self, symbols: Sequence[str]) -> list[Mapping[str, Any]]:
         """Fetch the order rules in one request, which uses as much of the rate limit as a request for one symbol."""
-        asked = {"symbols": list(symbols), "showPermissionSets": False}
-        reply = await self._client.reply("exchangeInfo", asked, is_signed=False)
+        reply = await self._client.reply("exchangeInfo", {"symbols": list(symbols)}, is_signed=False)
         if reply.get("status") != 200:
             if half := len(symbols) // 2:  # The exchange does not say which symbol it rejects.
-                return await self._rules(symbols[:half]) + await self._rules(symbols[half:])
+                return await self._symbol_rows(symbols[:half]) + await self._symbol_rows(symbols[half:])
             raise ConnectorError(f"the venue reports that it does not trade {symbols[0]} ({error_text(reply)})")
         with reading("exchangeInfo"):
             rows = {row["symbol"]: row for row in reply["result"]["symbols"]}
-            return [symbol_rules_of(rows[symbol]) for symbol in symbols]
+            return [rows[symbol] for symbol in symbols]
 
     async def _price(self, symbol: str) -> Decimal:
         reply = await self._client.reply("avgPrice", {"symbol": symbol}, is_signed=False)
@@ -149,6 +160,20 @@ class ExchangeLook:
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
         """Have the exchange validate an order without placing it. Return its objection; empty if there is none."""
+        reply = await self._test(symbol, side, quantity=quantity, price=price)
+        return "" if reply.get("status") == 200 else error_text(reply)
+
+    async def key_refusal(self, view: ExchangeView) -> str:
+        """Test one order, and return the exchange's error if the key may only read. Other objections are ignored."""
+        for rules, price in zip(view.symbols, view.prices, strict=True):
+            limit = rules.nearest_price(1, price)
+            if limit and rules.status == TRADING and rules.symbol not in view.barred:
+                reply = await self._test(rules.symbol, "BUY", quantity=smallest_quantity(rules, limit), price=limit)
+                with reading("order.test"):
+                    return error_text(reply) if reply.get("error", {}).get("code") in _NOT_AUTHORISED else ""
+        return ""
+
+    async def _test(self, symbol: str, side: str, *, quantity: Decimal, price: Decimal) -> Mapping[str, Any]:
         params = {
             "symbol": symbol,
             "side": side,
@@ -158,8 +183,7 @@ class ExchangeLook:
             "price": f"{price.normalize():f}",
             "newClientOrderId": TEST_ID,
         }
-        reply = await self._client.reply("order.test", params)
-        return "" if reply.get("status") == 200 else error_text(reply)
+        return await self._client.reply("order.test", params)
 
     async def commission(self, symbol: str) -> str:
         rates = result_of("account.commission", await self._client.reply("account.commission", {"symbol": symbol}))
@@ -167,6 +191,22 @@ class ExchangeLook:
             found = CommissionRates.of(rates)
         maker, taker = (float(found.rate(1, is_maker)) for is_maker in (True, False))
         return f"{maker:.4%} as maker, {taker:.4%} as taker{f', paid in {found.asset}' if found.asset else ''}"
+
+
+def is_barred(symbol: Mapping[str, Any], account: Mapping[str, Any]) -> bool:
+    """Return whether a Binance account lacks a permission for a symbol, given as its entry in `exchangeInfo`.
+
+    The account needs one permission of each of the symbol's sets. A test order does not check this.
+    """
+    held = set(account.get("permissions") or ())
+    return bool(held) and any(each and held.isdisjoint(each) for each in symbol.get("permissionSets") or ())
+
+
+def smallest_quantity(rules: SymbolRules, price: Decimal) -> Decimal:
+    """Return the smallest quantity that meets the symbol's minimum quantity and value at a positive `price`."""
+    step = rules.quantity.step or Decimal(1)
+    least = max(rules.quantity.least, rules.notional.least / price, step)
+    return math.ceil(least / step) * step
 
 
 def clock_trouble(view: ExchangeView) -> str:

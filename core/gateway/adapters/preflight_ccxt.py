@@ -12,7 +12,7 @@ from typing import Any, Final
 from core.gateway.adapters.ccxt.exchange import CcxtVenue, ccxt_pro, new_exchange, said, use_clock
 from core.gateway.adapters.ccxt.messages import rules_of
 from core.gateway.adapters.live_venue import venue_address, venue_credentials
-from core.gateway.adapters.preflight import Balance, ExchangeView
+from core.gateway.adapters.preflight import Balance, ExchangeView, is_barred
 from core.gateway.connector import SKEW_MS_MAX, ConnectorError
 from core.gateway.settings import GatewaySettings
 from core.market.live.ccxt_market import spot_market
@@ -34,7 +34,7 @@ class CcxtLook:
         address = venue_address(settings)
         if address is None:
             raise ConfigError("venue_address must name an exchange, such as okx:sandbox")
-        self._venue = CcxtVenue(address.exchange, address.sandbox)
+        self._venue = CcxtVenue.at(address)
         self._settings = settings
         self._symbols = tuple(symbols)
         self._markets: dict[str, dict[str, Any]] = {}
@@ -69,6 +69,8 @@ class CcxtLook:
         await exchange.load_markets()
         self._markets = {name: spot_market(exchange, name, QUOTE) for name in self._symbols}
         tickers = [await exchange.fetch_ticker(market["symbol"]) for market in self._markets.values()]
+        balance = await exchange.fetch_balance()
+        account = balance["info"] if exchange.id.startswith("binance") else {}
         return ExchangeView(
             skew_ms,
             tuple(rules_of(name, market) for name, market in self._markets.items()),
@@ -76,7 +78,9 @@ class CcxtLook:
             (),
             "spot",
             True,
-            _balances(await exchange.fetch_balance()),
+            _balances(balance),
+            account_id=str(account.get("uid") or ""),
+            barred=tuple(name for name, each in self._markets.items() if is_barred(each.get("info") or {}, account)),
         )
 
     async def _clock_skew_ms(self) -> float:
@@ -89,6 +93,10 @@ class CcxtLook:
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
         """Return no objection, because ccxt has no test orders."""
+        return ""
+
+    async def key_refusal(self, view: ExchangeView) -> str:
+        """Return no objection, because only a test order would show that a key may not trade."""
         return ""
 
     async def commission(self, symbol: str) -> str:

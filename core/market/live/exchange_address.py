@@ -12,6 +12,12 @@ from core.market.live.budget.names import exchange_at
 REST_ADDRESS: Final = "https://data-api.binance.vision"
 STREAM_ADDRESS: Final = "wss://data-stream.binance.vision"
 
+_SANDBOX_ADDRESSES: Final = {
+    "binance-sandbox": "https://testnet.binance.vision,wss://stream.testnet.binance.vision",
+    "binance-demo": "https://demo-api.binance.com,wss://demo-stream.binance.com",
+}
+"""Source: Binance Spot API documentation, "Testnet General Info" and "Demo Mode"."""
+
 REGION_BLOCKED: Final = 451
 REGION_BLOCKED_TEXT: Final = (
     "the exchange does not serve the region of this IP address (HTTP 451); use one that operates there, such as "
@@ -47,6 +53,12 @@ def parse_address(text: str) -> ExchangeAddress:
         if _exchange_of(address.requests) and _exchange_of(address.streams):
             return address
     raise ValueError("expected http://HOST:PORT or https://HOST, optionally followed by ,wss://HOST for the streams")
+
+
+def sandbox_market_address(venue_address: str) -> str:
+    """Return the address of the prices of the Binance sandbox at `venue_address`; empty for any other venue."""
+    exchange = "binance-sandbox" if venue_address == "binance:sandbox" else _exchange_of(venue_address)
+    return _SANDBOX_ADDRESSES.get(exchange, "")
 
 
 def _exchange_of(url: str) -> str:

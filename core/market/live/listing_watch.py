@@ -165,7 +165,7 @@ def watch_listings(
         return ListingWatch(symbols, partial(read_listings, source), on_problem=on_problem)
 
     async def reload(groups: list[list[str]]) -> dict[str, Listing]:
-        fresh = source_of(market.exchange, step=market.step, pause=pause)
+        fresh = source_of(market.exchange, market.address, step=market.step, pause=pause)
         try:
             return await read_listings(fresh, groups)
         finally:

@@ -15,7 +15,7 @@ from core.market.errors import DamagedMarketDataError
 from core.market.events import MarketData
 from core.market.intervals import length_ms
 from core.market.layout import HISTORY, Layout
-from core.market.live.live_bars import LiveBars
+from core.market.live.live_bars import UNKNOWN_VOLUME, LiveBars
 from core.market.spec import Instrument, Instruments, MarketSpec
 from core.market.symbols import distinct_symbols, plain_symbol
 from net.bounded import MIB, parse_json, read_bytes
@@ -23,7 +23,7 @@ from net.bounded import MIB, parse_json, read_bytes
 HISTORY_ROWS: Final = 1_000
 """Number of bars fetched from before step 0. All but the last 252 go to the pattern library."""
 HISTORY_LEAST: Final = 400
-"""Minimum number of past bars that an instrument needs in order to be traded."""
+"""Number of past bars that a pattern library needs. A symbol with fewer is young, and its history is padded."""
 INTERVALS_MS: Final = (1_000, 86_400_000)
 """The shortest and the longest step. Weeks and months are excluded because their definitions vary."""
 _ENDLESS: Final = 1 << 50
@@ -157,4 +157,17 @@ class LiveMarket:
         rows = history if since is None else np.concatenate([history, since])
         ends_ms = self.start_ms + np.arange(1 - len(history), len(rows) - len(history) + 1) * self.step_ms
         layout = Layout(_ENDLESS, len(history) - HISTORY, HISTORY)
-        return MarketData(self.spec, layout, ends_ms.astype(np.int64) * 1_000_000, LiveBars(rows))
+        firsts = first_rows(history)
+        return MarketData(
+            spec=self.spec,
+            layout=layout,
+            ts_ns=ends_ms.astype(np.int64) * 1_000_000,
+            events=LiveBars(rows),
+            first_rows=firsts if firsts.any() else None,
+        )
+
+
+def first_rows(history: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Return the row of each instrument's first known bar in `history`, int64 [rows, instruments, OHLCV]."""
+    rows: NDArray[np.int64] = (history[:, :, 4] != UNKNOWN_VOLUME).argmax(axis=0)
+    return rows

@@ -13,8 +13,9 @@ from numpy.typing import NDArray
 
 from core.market.choices import Wanted
 from core.market.errors import MarketDataError
+from core.market.live.history_need import BARS_MIN, BUILT_IN_NEED, HistoryNeed
 from core.market.live.live_bars import UNKNOWN_VOLUME, Bar
-from core.market.live.live_market import HISTORY_LEAST, HISTORY_ROWS, LiveMarket, MarketChoice, parse_step
+from core.market.live.live_market import HISTORY_LEAST, HISTORY_ROWS, LiveMarket, MarketChoice, first_rows, parse_step
 from core.market.live.pause import Pause
 from core.market.live.source import Listing, MarketSource, Page, SourceError
 from core.market.spec import Instruments
@@ -32,6 +33,12 @@ class OpenedMarket:
     market: LiveMarket
     history: NDArray[np.int64]
 
+    @property
+    def bar_counts(self) -> dict[str, int]:
+        """The number of past bars of each symbol, without the padding before a young symbol's first price."""
+        counts = len(self.history) - first_rows(self.history)
+        return dict(zip(self.market.traded.symbols, counts.tolist(), strict=True))
+
 
 def source_of(
     exchange: str,
@@ -48,21 +55,27 @@ def source_of(
         return BinanceMarket(address, traded, step, pause, facts)
     from core.market.live.ccxt_market import CcxtMarket
 
-    if address:
-        raise SourceError("the setting market_address only works with a host that serves the Binance Spot API")
-    return CcxtMarket(exchange, traded, step, pause, facts)
+    return CcxtMarket(exchange, traded, step, pause, facts, address=address() if callable(address) else address)
 
 
 def source_for(market: LiveMarket, pause: Pause | None = None) -> MarketSource:
     return source_of(market.exchange, market.address, market.traded, market.step, pause, market.facts)
 
 
-def open_market(choice: MarketChoice, address: str, step: str, wanted: Wanted) -> OpenedMarket:
-    """Fetch a market's listings and history. Safe to call inside an event loop. Raises MarketDataError."""
+def open_market(
+    choice: MarketChoice, address: str, step: str, wanted: Wanted, *, need: HistoryNeed | None = BUILT_IN_NEED
+) -> OpenedMarket:
+    """Fetch a market's listings and history. Safe to call inside an event loop.
+
+    Raises MarketDataError, also if the history does not meet `need`.
+    """
     name = f"{choice.exchange}:{','.join(choice.symbols)}"
     try:
         with ThreadPoolExecutor(1) as thread:
-            return thread.submit(asyncio.run, _open(choice, address, step, wanted)).result()
+            opened = thread.submit(asyncio.run, _open(choice, address, step, wanted)).result()
+        if need is not None and (shortage := need.shortage(opened.bar_counts, step)):
+            raise ValueError(shortage)
+        return opened
     except (SourceError, ValueError) as error:
         raise MarketDataError(name, str(error), "See docs/reference/markets.md") from error
 
@@ -98,8 +111,16 @@ async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
     finally:
         await source.close()
     history = [_history(market, listing, each) for listing, each in zip(listings, pages, strict=True)]
-    rows = min(map(len, history))
-    return OpenedMarket(market, np.stack([bars[-rows:] for bars in history], axis=1))
+    # A young symbol must not shorten the history of the others.
+    rows = min((len(bars) for bars in history if len(bars) >= HISTORY_LEAST), default=HISTORY_LEAST)
+    return OpenedMarket(market, np.stack([_padded(bars[-rows:], rows) for bars in history], axis=1))
+
+
+def _padded(bars: NDArray[np.int64], rows: int) -> NDArray[np.int64]:
+    """Extend `bars` backwards to `rows` with unknown bars that repeat the first close, as a recording does."""
+    close = bars[0, 3]
+    padding = np.tile((close, close, close, close, UNKNOWN_VOLUME), (rows - len(bars), 1))
+    return np.concatenate([padding, bars])
 
 
 def _traded(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
@@ -163,11 +184,13 @@ def _history(market: LiveMarket, listing: Listing, pages: Sequence[Page]) -> NDA
             confirmed.update(range(first, min(0, market.step_at(page.until_ms))))
     confirmed -= listed.keys()
     first = min((step for step, bar in listed.items() if bar and step >= -HISTORY_ROWS), default=0)
-    if -first < HISTORY_LEAST:
-        halted = f"; it is not traded now ({listing.obstacle}), so leave it out" if listing.obstacle else ""
+    if -first < BARS_MIN:
+        remedy = "choose a shorter --step, or leave it out"
+        if listing.obstacle:
+            remedy = f"it is not traded now ({listing.obstacle}), so leave it out"
         raise ValueError(
-            f"{listing.symbol} has too short a history at the exchange: {HISTORY_LEAST} steps of {market.step} are "
-            f"needed{halted}"
+            f"{listing.symbol} has too short a history at the exchange: every strategy needs {BARS_MIN} bars of "
+            f"{market.step}, and it has {-first}; {remedy}"
         )
     bars: list[Bar] = []
     for step in range(first, 0):

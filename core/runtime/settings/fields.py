@@ -56,7 +56,8 @@ class Settings(BaseSettings):
     """Bar length of the live market; the exchange must offer it: `1s`, `1m`, `1h`."""
     market_address: Annotated[str, Field(repr=False)] = ""
     """Binance-compatible server to read the live market from instead of the exchange: `http://HOST:PORT`, or
-    `https://HOST,wss://HOST` if requests and streams have different addresses."""
+    `https://HOST,wss://HOST` if requests and streams have different addresses. Through ccxt, it must be on this
+    machine. If orders go to Binance's testnet or Demo Mode, the default is that sandbox."""
     pace: str = "max"
     """Market steps per second: `max`, or a rate such as `1/s` or `20/s`."""
     cycles: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 0
@@ -137,7 +138,8 @@ class Settings(BaseSettings):
     venue_address: Annotated[str, Field(repr=False)] = ""
     """Outside venue to use instead of the embedded one: `wss://HOST:PORT/PATH` (binance), `tls://HOST:PORT` (fix),
     `ws://` or `tcp://` without encryption, `EXCHANGE` or `EXCHANGE:sandbox` (ccxt). A venue on another machine needs
-    `--live` and must be a sandbox or the exchange of `market`."""
+    `--live` and must be a sandbox or the exchange of `market`. With ccxt, `ws://127.0.0.1:PORT` names
+    `tradetui exchange`."""
     venue_keys: str = ""
     """JSON file of mode 0600 with the outside venue's keys (api_key, secret, and passphrase if needed); empty: use the
     environment variables TRADETUI_VENUE_API_KEY, TRADETUI_VENUE_API_SECRET and TRADETUI_VENUE_API_PASSPHRASE."""
@@ -185,7 +187,7 @@ class Settings(BaseSettings):
     clock_skew_max_ms: Annotated[float, Field(gt=0, le=60_000)] = 1_000.0
     """A node vetoes proposals whose time differs from its own clock by more than this."""
     kill_after_link_loss_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0
-    """Losing the venue for this many seconds triggers the kill switch; 0: trading only pauses."""
+    """Losing the venue for this many seconds switches entries off until `tradetui resume`; 0: trading only pauses."""
     fault_equivocate_node: Annotated[int, Field(ge=-1, le=9)] = -1
     """Injected fault: this node signs two contradictory Byzantine votes every second; -1: none."""
     fault_overlimit_node: Annotated[int, Field(ge=-1, le=9)] = -1
@@ -384,12 +386,24 @@ class Settings(BaseSettings):
             fine_ticks=is_current and not self.venue_address,
         )
 
+    @property
+    def price_address(self) -> str:
+        """`market_address` or, by default, that of the Binance sandbox that gets the orders, if there is one."""
+        from core.market.live.exchange_address import sandbox_market_address
+
+        if self.market_address or self.market.partition(":")[0].strip().lower() != "binance":
+            return self.market_address
+        return sandbox_market_address(self.venue_address)
+
     def open_market(self) -> OpenedMarket:
         """Fetch the instruments and history of `market` from its exchange. Raises MarketDataError."""
+        from core.market.live.history_need import BUILT_IN_NEED
         from core.market.live.live_market import parse_market
         from core.market.live.opening import open_market
 
-        return open_market(parse_market(self.market), self.market_address, self.step, self.wanted_units)
+        # A user's strategy can wait for its bars, and its need is known only once it has been loaded.
+        need = None if self.strategy else BUILT_IN_NEED
+        return open_market(parse_market(self.market), self.price_address, self.step, self.wanted_units, need=need)
 
     @property
     def band_steps(self) -> int:

@@ -66,7 +66,7 @@ class ExplainingTrader(Trader):
             said=self._view(leads=True),
             voices=self._ensemble.voices(),
             intent=intent,
-            neighbours=self._matcher.latest,
+            neighbours=self._matcher.latest if self._matcher else None,
             sentiment=self._sentiment.latest,
             trajectories=self._trajectories if uses_memory else None,
         )

@@ -38,11 +38,15 @@ timers."""
 _TIMERS: Final = {signal.SIGPROF: signal.ITIMER_PROF, signal.SIGALRM: signal.ITIMER_REAL}
 
 
-def run_trial(module: str, arguments: Sequence[str], sources: Sequence[StrategySource]) -> Generator[None, None, None]:
+class UnloadableError(ConfigError):
+    """A strategy's import failed in a way that a node survives, so a session could still apply its stops."""
+
+
+def run_trial(module: str, arguments: Sequence[str], sources: Sequence[StrategySource]) -> Generator[None, None, Any]:
     """Test-load the strategies in a child process that runs `module`, which must call `serve_trial`.
 
-    Yields repeatedly while the child runs; closing the generator kills it. Raises ConfigError if the child rejects a
-    strategy, crashes or times out.
+    Yields repeatedly while the child runs; closing the generator kills it. Returns the result of the child's check.
+    Raises ConfigError if the child rejects a strategy, crashes or times out.
     """
     request = {"arguments": arguments, "path": list(map(str, sys.path)), "limits_s": (IMPORT_CPU_MAX_S, IMPORT_MAX_S)}
     deadline_s = time.monotonic() + _START_MAX_S + len(sources) * IMPORT_MAX_S
@@ -74,8 +78,11 @@ def run_trial(module: str, arguments: Sequence[str], sources: Sequence[StrategyS
         cut = f"\n(only the first {PRINTED_BYTES_MAX:,} bytes are shown)\n" if len(printed) > PRINTED_BYTES_MAX else ""
         sys.stderr.write(printed[:PRINTED_BYTES_MAX].decode(errors="replace") + cut)
     refusal = state["refusal"] if "refusal" in state else _stopped(sources[state["importing"]], code, text)
+    if state.get("is_unloadable"):
+        raise UnloadableError(refusal)
     if refusal:
         raise ConfigError(refusal)
+    return state["result"]
 
 
 def _drain(pipe: IO[bytes], printed: bytearray) -> None:
@@ -100,8 +107,8 @@ def _stopped(source: StrategySource, code: int | None, stack: str) -> str:
     return f"--strategy: {place}: the import {what}"
 
 
-def serve_trial(check: Callable[..., None]) -> None:
-    """In the child: call `check(importing, *arguments)`, report its ConfigError if any, and exit.
+def serve_trial(check: Callable[..., object]) -> None:
+    """In the child: call `check(importing, *arguments)`, report its JSON result or its ConfigError, and exit.
 
     `check` calls `importing(index)` before it imports each strategy, which restarts the timers.
     """
@@ -122,11 +129,11 @@ def serve_trial(check: Callable[..., None]) -> None:
         signal.signal(number, signal.SIG_DFL)
         faulthandler.register(number, report, chain=True)
     try:
-        check(importing, *request["arguments"])
+        result = check(importing, *request["arguments"])
     except ConfigError as error:
-        write(refusal=str(error))
+        write(refusal=str(error), is_unloadable=isinstance(error, UnloadableError))
     else:
-        write(refusal="")
+        write(refusal="", result=result)
     with contextlib.suppress(OSError, ValueError):
         sys.stdout.flush()
     os._exit(0)  # threads that a strategy started must not keep the child alive

@@ -22,11 +22,11 @@ def _home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
 
 
-def said(folder: Path, market: str, step: str = "1s", *flags: str) -> tuple[bool, str]:
+def said(folder: Path, market: str, step: str = "1s", *flags: str, strategy: str = "") -> tuple[bool, str]:
     async def sitting() -> tuple[bool, str]:
         async with running_exchange(folder, "--bar", "1s", *flags) as (_, address):
             console = Console(width=200, record=True)
-            settings = load_settings(market=market, market_address=f"http://{address}", step=step)
+            settings = load_settings(market=market, market_address=f"http://{address}", step=step, strategy=strategy)
             passed = await asyncio.to_thread(doctor_market, settings, console)
             return passed, " ".join(console.export_text().split())
 
@@ -57,6 +57,15 @@ def test_what_would_be_refused_is_said(tmp_path: Path, market: str, step: str, r
     passed, text = said(tmp_path, market, step)
     assert not passed
     assert refusal in text
+
+
+@pytest.mark.slow
+def test_the_history_is_compared_with_the_need_of_the_strategy(tmp_path: Path) -> None:
+    file = tmp_path / "slow.py"
+    file.write_text("from tradetui import Strategy\nclass Slow(Strategy):\n    history = 200\n", encoding="utf-8")
+    passed, text = said(tmp_path, "binance:AAPL", "1s", "--from", "20", strategy=str(file))
+    assert not passed
+    assert re.search(r"REFUSED │ AAPL has too short a history.* the strategy needs 199", text), text
 
 
 @pytest.mark.slow

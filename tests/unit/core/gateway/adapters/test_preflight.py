@@ -182,3 +182,67 @@ def test_the_view_reports_the_account_type(tmp_path, monkeypatch, account_type, 
 
     with served(exchange):
         assert asyncio.run(view()).kind == kind
+
+
+def doctor_text(settings) -> str:
+    console = Console(width=300, record=True)
+    passed = doctor_venue(settings, console)
+    text = " ".join(console.export_text().split())
+    assert passed is ("REFUSED" not in text)
+    return text
+
+
+@pytest.mark.parametrize(("cash", "finding"), [("90", "buy 6 at 1 would pass"), ("4", "6 USD, the account has 4")])
+def test_doctor_tests_an_order_of_at_least_the_minimum_value(tmp_path, monkeypatch, cash, finding):
+    exchange = ScriptedExchange()
+    exchange.balances["USD"] = cash
+    exchange.filters.append({"filterType": "NOTIONAL", "minNotional": "5.5", "maxNotional": "9000000"})
+    with served(exchange):
+        assert finding in doctor_text(settings_at(exchange, tmp_path, monkeypatch))
+
+
+def test_a_symbol_needs_one_permission_of_each_set(tmp_path, monkeypatch):
+    exchange = ScriptedExchange()
+    sets = {"S0": [["SPOT", "TRD_GRP_004"]], "S1": [["SPOT", "TRD_GRP_004"], ["TRD_GRP_005"]]}
+
+    def exchange_info(asked):
+        info = exchange.exchange_info(asked)
+        for row in info["symbols"]:
+            if row["permissionSets"]:
+                row["permissionSets"] = sets[row["symbol"]]
+        return info
+
+    exchange.methods["exchangeInfo"] = exchange_info
+    exchange.methods["account.status"] = lambda asked: exchange.account(asked) | {"permissions": ["TRD_GRP_004"]}
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        assert "S1 │ REFUSED" in doctor_text(given)
+        with pytest.raises(ConfigError, match="permission to trade S1,"):
+            take_from_exchange(given, check_data(given), print)
+
+
+def test_a_key_that_may_only_read_starts_nothing(tmp_path, monkeypatch):
+    exchange = ScriptedExchange()
+    errors = [Refused(400, -1013, "Filter failure: NOTIONAL"), Refused(401, -2015, "Invalid API-key")]
+
+    def refuse(asked):
+        raise errors.pop(0)
+
+    exchange.methods["order.test"] = refuse
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        take_from_exchange(given, check_data(given), print)
+        with pytest.raises(ConfigError, match=r"-2015 Invalid API-key.*allow spot trading"):
+            take_from_exchange(given, check_data(given), print)
+    assert exchange.count("order.place") == 0
+
+
+def test_savings_of_a_traded_asset_get_a_warning(tmp_path, monkeypatch):
+    exchange = ScriptedExchange()
+    exchange.balances |= {"LDS0": "3", "LDS1": "0", "LDOTHER": "5"}
+    said: list[str] = []
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        take_from_exchange(given, check_data(given), said.append)
+        assert f"ok │ warning: {said[0]}" in doctor_text(given)
+    assert said[0].startswith("the account has S0 (LDS0) in Simple Earn; switch off Auto-Subscribe")

@@ -3,22 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
 
+from core.launch.readiness import market_readiness
 from core.market.choices import Wanted
 from core.market.errors import MarketDataError
 from core.market.live import opening
 from core.market.live.bar_feed import BarFeed
 from core.market.live.binance import BinanceMarket
+from core.market.live.history_need import HistoryNeed
 from core.market.live.live_bars import UNKNOWN_VOLUME, LiveBars
 from core.market.live.live_market import MarketChoice
 from core.market.live.source import Listing, OpenedBar, SourceError, UnknownSymbolError
 from core.market.spec import Instruments
+from core.runtime.settings import load_settings
+from core.strategy.market_view import BarHistory, market_before
+from core.strategy.patterns.library import build_library
 
 DAY_MS = 86_400_000
 TODAY_MS = 20_000 * DAY_MS
@@ -131,3 +138,41 @@ def test_a_request_about_a_removed_symbol_names_it(days: Days) -> None:
     days.statuses["BBB"] = "gone"
     with pytest.raises(UnknownSymbolError, match="no symbol BBB"):
         asyncio.run(days.bars(1, TODAY_MS, 1))
+
+
+def test_a_young_symbol_leaves_the_others_their_history_and_gives_no_patterns(days: Days, tmp_path: Path) -> None:
+    days.has_day = lambda day: day >= -260
+    found = opened()
+    assert found.bar_counts == {"AAA": 1_000, "BBB": 260}
+    found.market.save(tmp_path, found.history)
+    data = found.market.data(tmp_path)
+    assert market_before(data, BarHistory(data), 1.0).known.sum(axis=1).tolist() == [1_000, 260]
+    assert set(build_library(data).instrument.tolist()) == {0}
+    assert HistoryNeed(261, has_patterns=True).first_step(data) == 0
+    assert HistoryNeed(263, has_patterns=False).first_step(data) == 2
+
+
+def test_the_start_names_a_symbol_whose_window_is_padded(days: Days) -> None:
+    days.has_day = lambda day: day >= -29
+    settings = load_settings(market="binance:AAA,BBB", step="1d", strategy="own:Strategy")
+    (warning,) = market_readiness(settings, settings.open_market(), [HistoryNeed(30, has_patterns=False)]).accept()
+    assert warning.startswith("BBB has only 29 bars")
+    with pytest.raises(MarketDataError, match=r"29 bars of 1d, but the strategy needs 251.*leave out BBB"):
+        opened()
+
+
+@pytest.mark.parametrize(
+    ("declared", "has_patterns", "counts", "shortage"),
+    [
+        (6, False, (5, 5), "^$"),
+        (7, False, (9, 5), "BBB .* 5 bars of 1d, but the strategy needs 6 .* leave out BBB, or set `history = 6`"),
+        (0, False, (180, 180), "declares no `history` needs 251 .* --step, or set `history = 181`"),
+        (30, True, (399, 300), "pattern matching needs a symbol with 400"),
+        (800, True, (400, 400), "^$"),
+    ],
+)
+def test_a_refusal_names_the_need_and_the_remedy(
+    declared: int, has_patterns: bool, counts: tuple[int, int], shortage: str
+) -> None:
+    by_symbol = dict(zip(("AAA", "BBB"), counts, strict=True))
+    assert re.search(shortage, HistoryNeed(declared, has_patterns).shortage(by_symbol, "1d"))

@@ -72,3 +72,13 @@ def test_a_node_stops_an_endless_import(tmp_path: Path, monkeypatch: pytest.Monk
     strategy = guarded.GuardedStrategy(source, 1.0, lambda _, text: events.append(text))
     asyncio.run(strategy.start(None, {}, iter(())))  # type: ignore[arg-type]
     assert "mine.py, line 1: the import took more than 0.1 s of CPU time and was stopped" in events[0]
+
+
+def test_only_a_failed_import_lets_a_takeover_continue(tmp_path: Path) -> None:
+    with pytest.raises(trial.UnloadableError, match="'absent' is not installed"):
+        load.check_strategies(settings_with(tmp_path, "import absent\n"))
+    # This strategy would load in the nodes, and trade without the intended parameter.
+    loadable = settings_with(tmp_path, "from tradetui import Strategy\nclass Mine(Strategy): ...\n")
+    with pytest.raises(ConfigError, match="unknown parameter") as refusal:
+        load.check_strategies(loadable.model_copy(update={"strategy_parameters": "mistyped=1"}))
+    assert not isinstance(refusal.value, trial.UnloadableError)

@@ -1,0 +1,69 @@
+"""How many past bars a strategy needs on a live market, and what a young symbol or a fresh testnet lacks."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from core.market.events import MarketData
+from core.market.layout import HISTORY
+from core.market.live.live_market import HISTORY_LEAST
+
+BARS_MIN: Final = 3
+"""Past bars that every symbol needs, whatever the strategy: fewer give too few returns for a value at risk."""
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryNeed:
+    """The history without which a strategy must not be called."""
+
+    declared: int
+    """`Strategy.history`, which includes the current bar; 0 if the strategy declares none."""
+    has_patterns: bool
+
+    @property
+    def past_bars(self) -> int:
+        """The number of bars that each symbol needs before the current one."""
+        if self.has_patterns or not self.declared:
+            return max(self.declared, HISTORY) - 1
+        return self.declared - 1
+
+    def first_step(self, data: MarketData) -> float:
+        """Return the first step at which no needed bar is from before a live symbol's listing.
+
+        It is infinite if the strategy lacks its pattern library, which is built only at the session's start.
+        """
+        if data.first_rows is None:
+            return 0
+        if self.has_patterns and data.first_priced_row:
+            return math.inf
+        return max(0, int(data.first_rows.max()) + self.past_bars - data.layout.first_trading_row)
+
+    def shortage(self, counts: Mapping[str, int], step: str) -> str:
+        """Describe what is missing and the remedy; empty if nothing is. `counts` has each symbol's past bars."""
+        longest = max(counts.values())
+        if self.has_patterns and longest < HISTORY_LEAST:
+            return (
+                f"the market has too short a history at the exchange: {longest} bars of {step}, but pattern matching "
+                f"needs a symbol with {HISTORY_LEAST}; choose a shorter --step, or a --strategy without patterns"
+            )
+        # A session whose symbols all have `HISTORY_LEAST` bars starts, and its strategy waits for any further bars.
+        short = {symbol: count for symbol, count in counts.items() if count < min(self.past_bars, HISTORY_LEAST)}
+        if not short:
+            return ""
+        youngest = min(short, key=short.__getitem__)
+        remedies = ["choose a shorter --step"]
+        if len(short) < len(counts):
+            remedies.append(f"leave out {', '.join(short)}")
+        if not self.has_patterns:
+            remedies.append(f"set `history = {short[youngest] + 1}` or less in its class if it reads no more bars")
+        subject = "the strategy" if self.declared or self.has_patterns else "a strategy that declares no `history`"
+        return (
+            f"{youngest} has too short a history at the exchange: {short[youngest]} bars of {step}, but {subject} "
+            f"needs {self.past_bars} before the current one; {', or '.join(remedies)}"
+        )
+
+
+BUILT_IN_NEED: Final = HistoryNeed(declared=0, has_patterns=True)
