@@ -93,6 +93,8 @@ class SwarmClient(SwarmLink):
         super().__init__(session, **link)
         self._changing = asyncio.Lock()
         self._claim: Claim | None = None
+        self._wanted_trading: TradingState | None = None
+        """The trading state that this client requested last."""
 
     def _must_be_operator(self) -> None:
         if self.read_only:
@@ -181,13 +183,15 @@ class SwarmClient(SwarmLink):
         news = self._news
         await wait_until(lambda: news.dates.are_known() and news.has_heard(news.connected), DATES_TIMEOUT_S)
 
-    async def _ask_leader_until_taken(self, kind: Control, values: dict[str, Any]) -> Any:
+    async def _ask_leader_until_taken(
+        self, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S
+    ) -> Any:
         """Send a request to the leader, retrying while that is safe. Return its response, or else an error message."""
-        reply = await self.ask_leader(kind, values)
+        reply = await self.ask_leader(kind, values, timeout_s)
         deadline = time.monotonic() + PRESS_AGAIN_S
         while is_to_be_repeated(kind, reply) and time.monotonic() < deadline:
             await asyncio.sleep(0.2)
-            reply = await self.ask_leader(kind, values)
+            reply = await self.ask_leader(kind, values, timeout_s)
         return reply
 
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
@@ -196,6 +200,8 @@ class SwarmClient(SwarmLink):
         A read-only monitor omits the profile, because sampling slows the leader. Raises SessionError if no leader
         responds, or if another monitor is in control.
         """
+        if not self.read_only:  # The trace would lack the cycles of a leader that is out of reach for a moment.
+            await wait_until(lambda: self.snapshot().leader is not None, PRESS_AGAIN_S)
         before = self.snapshot()
         files = {"trace.json": (await asyncio.to_thread(chrome_trace, await self.trace())).encode()}
         if not self.read_only:
@@ -235,7 +241,7 @@ class SwarmClient(SwarmLink):
         from core.client.profile_rendering import render_in_child  # Most commands do not need pyinstrument.
 
         request = {"seconds": seconds, "raw": True}
-        reply = obeyed(await self.ask_leader(Control.PROFILE, request, timeout_s=seconds + 60))
+        reply = obeyed(await self._ask_leader_until_taken(Control.PROFILE, request, seconds + REPLY_TIMEOUT_S))
         # A node of an earlier release sends rendered files that hide our own code, so render its raw session again.
         samples: bytes = reply.get("samples", b"")
         samples = samples or await asyncio.to_thread(zlib.compress, reply["files"]["profile.pyisession"])
@@ -247,7 +253,7 @@ class SwarmClient(SwarmLink):
 
     async def time_spans(self, on: bool) -> str:
         """Turn the leader's span timers on or off; whole cycles are always timed. Raises SessionError."""
-        return str(obeyed(await self.ask_leader(Control.TIMERS, {"on": on}))["text"])
+        return str(obeyed(await self._ask_leader_until_taken(Control.TIMERS, {"on": on}))["text"])
 
     def _known_settings(self) -> Settings:
         return self._news.settings or Settings.model_construct()
@@ -262,6 +268,7 @@ class SwarmClient(SwarmLink):
         """
         self._must_be_operator()
         to_gateway = self._signed_trading(state, reason)
+        self._wanted_trading = state
         committing = asyncio.create_task(self._commit_trading(state, reason))
 
         async def tell(gateway: int) -> Any:
@@ -299,7 +306,7 @@ class SwarmClient(SwarmLink):
         """Have the leader commit a change of the trading state, and return its response.
 
         If a newer, less strict change overtakes this change, it is signed and sent again. The gateway has already
-        applied the stricter state, so the swarm must not appear to be trading.
+        applied the stricter state, so the swarm must not appear to be trading. A later request of this client stands.
         """
         await self._hear_dates()
         deadline = time.monotonic() + PRESS_AGAIN_S
@@ -308,6 +315,8 @@ class SwarmClient(SwarmLink):
                 reply = await self._ask_leader_until_taken(Control.TRADING, self._signed_trading(state, reason))
                 while isinstance(reply, dict) and reply.get("overtaken") and time.monotonic() < deadline:
                     await asyncio.sleep(0.2)
+                    if self._wanted_trading is not state:
+                        break
                     reply = await self._ask_leader_until_taken(Control.TRADING, self._signed_trading(state, reason))
         except TimeoutError:
             return f"not committed within {COMMIT_S:g} s; the swarm may lack a quorum"

@@ -15,9 +15,17 @@ from net.transport.endpoint import Endpoint
 REPLY_TIMEOUT_S = 60.0
 
 REPEATABLE: Final = frozenset(
-    {Control.EPOCH, Control.SET_TOGGLES, Control.TRADING, Control.LIMITS, Control.PARAMETERS, Control.CONDITION}
+    {
+        Control.EPOCH,
+        Control.SET_TOGGLES,
+        Control.TRADING,
+        Control.LIMITS,
+        Control.PARAMETERS,
+        Control.CONDITION,
+        Control.PROFILE,
+    }
 )
-"""Idempotent requests, which are repeated if the response was lost."""
+"""Requests that are safe to execute twice, and so are repeated if the response was lost."""
 
 
 class NotTaken(str):
@@ -95,7 +103,7 @@ def with_field(name: str, reply: Any) -> dict[str, Any]:
 
 
 def is_to_be_repeated(kind: Control, reply: Any) -> bool:
-    """Return whether to retry a request: it was not accepted, or it is idempotent and its response was lost."""
+    """Return whether to retry a request: it was not accepted, or it is repeatable and its response was lost."""
     if isinstance(reply, LinkLost):
         return kind in REPEATABLE
     return isinstance(reply, NotTaken) or (isinstance(reply, dict) and bool(reply.get("again")))

@@ -133,6 +133,10 @@ class ControlClaims:
         return "nobody is in control" if self.holder is None else f"{self.holder} is in control"
 
 
+class ProfilerBusyError(ValueError):
+    """Another profile is being taken, perhaps for a monitor that has lost its link and now repeats the request."""
+
+
 class LoopProfiler:
     """Profiles the node's event loop at an operator's request."""
 
@@ -149,10 +153,10 @@ class LoopProfiler:
     async def sample(self, seconds: float) -> dict[str, Any]:
         """Profile the loop; return the packed `samples`, the count of `decisions`, and the `toggles` at the start.
 
-        Raises ValueError if busy.
+        Raises ProfilerBusyError.
         """
         if self._profiling:
-            raise ValueError("cannot start profiling: this node is already being profiled")
+            raise ProfilerBusyError("cannot start profiling: this node is already being profiled")
         self._profiling = True
         try:
             before = self._state.decisions_committed
@@ -231,6 +235,8 @@ class OperatorCommands:
         """Execute a request on `Channel.CONTROL` and send the response."""
         try:
             reply = await self._obey(sender, message.kind, unpack(message.body) if message.body else {})
+        except ProfilerBusyError as error:
+            reply = {"text": f"refused: {error}", "refused": True, "again": True}
         except (ValueError, KeyError, TypeError) as error:
             reply = {"text": f"refused: {error}", "refused": True}
         self.endpoint.send(sender, application(Channel.CONTROL, Control.REPLY, reply, request_id=message.request_id))

@@ -20,6 +20,7 @@ TIMEOUT_S = 180
 SWARM_SCREENS = ("2 compare", "3 swarm", "4 orders", "5 profile", "6 cycle", "7 signals", "1 monitor")
 PROGRAM_SCREENS = ("2 compare", "5 profile", "6 cycle", "1 monitor")
 CYCLES_SHOWN = r"[1-9][\d,]* (cycles so far|timed cycles)"
+NOTIFICATION_LINE = r"▌ (\S[^│\n]*)"
 KITTY_CAPITAL_K = "\x1b[57441;2u\x1b[107;2;75u"
 """Shift, and then k with it, as the kitty keyboard protocol reports them."""
 BOT = """import time
@@ -68,9 +69,26 @@ def _open(tradetui: Path, *words: str) -> Terminal:
     return Terminal([str(tradetui), *words], env={"PYTHONPATH": "", "TRADETUI_HOME": str(Path("home").resolve())})
 
 
-def _expect(terminal: Terminal, pattern: str) -> None:
-    waited_s = terminal.pump(TIMEOUT_S, lambda text: bool(re.search(pattern, text)))
-    assert waited_s is not None, f"the screen never showed {pattern!r}:\n{terminal.text()}"
+def _expect(terminal: Terminal, pattern: str, *, is_shown: bool = True) -> None:
+    """Wait until `pattern` appears or disappears. A failure lists the notices, which expire long before the timeout."""
+    notices: dict[str, str] = {}
+
+    def is_as_expected(text: str) -> bool:
+        for notice in _notices_in(text):
+            notices.setdefault(re.sub(r"[\d\s]+", "", notice), notice)  # A changed figure is not a new notice.
+        return bool(re.search(pattern, text)) == is_shown
+
+    if terminal.pump(TIMEOUT_S, is_as_expected) is None:
+        problem = "never showed" if is_shown else "kept showing"
+        lines = [f"the screen {problem} {pattern!r}:", terminal.text(), "Notices meanwhile:", *notices.values()]
+        raise AssertionError("\n".join(lines))
+
+
+def _notices_in(screen: str) -> list[str]:
+    """Return the lines of notifications, and the top and bottom lines, which hold alerts and responses to keys."""
+    lines = screen.splitlines()
+    notifications = re.findall(NOTIFICATION_LINE, screen)
+    return [line.strip() for line in (*lines[:2], *notifications, *lines[-2:])]
 
 
 def _press(terminal: Terminal, key: str, pattern: str) -> None:
@@ -103,7 +121,7 @@ def _trade(tradetui: Path, quit_key: str) -> None:
         _press(terminal, "4", r"(buy|sell) .* filled")
         _press(terminal, KITTY_CAPITAL_K * 2, "HALTED")
         terminal.send(b"RR")
-        assert terminal.pump(TIMEOUT_S, lambda text: "HALTED" not in text) is not None, terminal.text()
+        _expect(terminal, "HALTED", is_shown=False)
         _press(terminal, "q", "keep trading")
         _exit_with(terminal, quit_key)
 

@@ -63,7 +63,7 @@ class Swarm:
         client._identity = Identity(OPERATOR_ID, OPERATOR)
         client._news.dates = SwarmDates(wall_clock_ns=lambda: self.now_ns)
         monkeypatch.setattr(client, "_ask", self.ask)
-        monkeypatch.setattr(client, "ask_leader", lambda kind, values: self.ask(0, kind, values))
+        monkeypatch.setattr(client, "ask_leader", lambda *request: self.ask(0, *request))
         for node in range(4):
             told = report(node, told_ns=self.now_ns, signed_ns=self.state.signed_ns)
             client._news.hear(node, Telemetry.STATUS, told)
@@ -124,6 +124,21 @@ def test_a_halt_that_another_change_overtook_is_signed_again(swarm: Swarm, monke
         assert len(asked) == 2
 
     asyncio.run(work())
+
+
+def test_a_delayed_halt_does_not_undo_the_same_monitors_resume(swarm: Swarm, monkeypatch: pytest.MonkeyPatch) -> None:
+    client = swarm.monitor(monkeypatch)
+    ask = client._ask_leader_until_taken
+
+    async def resume_first(kind: Control, values: dict[str, Any]) -> Any:
+        monkeypatch.setattr(client, "_ask_leader_until_taken", ask)
+        await client.change_trading(ACTIVE, "a test")
+        return await ask(kind, values)
+
+    monkeypatch.setattr(client, "_ask_leader_until_taken", resume_first)
+    answer = asyncio.run(client.change_trading(HALTED, "a test"))
+    assert answer.swarm == "superseded by a newer change: trading is active"
+    assert swarm.gate.state is swarm.state.trading is ACTIVE
 
 
 def test_one_node_cannot_push_the_dates_ahead(swarm: Swarm) -> None:
