@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 import numpy as np
@@ -19,8 +20,9 @@ from core.strategy.step.basis import Basis
 FETCHED_MAX: Final = 100_000
 """Most missed steps per instrument that are fetched from the exchange."""
 PAGE_BARS: Final = 1_000
-FETCH_TIMEOUT_S: Final = 30.0
+FETCH_TIMEOUT_S: Final = 10.0
 """Longest time for which fetching may delay the next step."""
+REQUESTS_AT_ONCE: Final = 4
 RECENT_STEPS: Final = 200
 """The feed fetches the bars of at least this many recent steps by itself."""
 
@@ -30,6 +32,58 @@ def extremes_of(closes: Mapping[int, list[int]] | None, proposals: NDArray[np.vo
     if not closes:
         return ()
     return tuple(pick(closes.get(at, [0])) for at in proposals["instrument"].tolist() for pick in (max, min))
+
+
+@dataclass(slots=True)
+class FetchedCloses:
+    """One instrument's result of `fetch_closes`."""
+
+    closes: dict[int, int] = field(default_factory=dict)
+    """Closes in ticks, by step."""
+    problem: str = ""
+    """Why the older closes are missing; empty if every request succeeded."""
+
+
+async def fetch_closes(
+    source: MarketSource, market: LiveMarket, steps: Mapping[int, range]
+) -> dict[int, FetchedCloses]:
+    """Fetch the closes of each instrument's `steps`, for at most `FETCH_TIMEOUT_S` in all.
+
+    The newest closes come first, because exchanges refuse or drop old bars. The instruments take turns.
+    """
+    found = {at: FetchedCloses() for at in steps}
+    turns = asyncio.Semaphore(REQUESTS_AT_ONCE)
+
+    async def fetch(at: int) -> None:
+        left = steps[at][-FETCHED_MAX:]
+        try:
+            async with asyncio.timeout(FETCH_TIMEOUT_S):
+                while left:
+                    async with turns:
+                        found[at].closes |= await _fetch_page(source, market, at=at, steps=left[-PAGE_BARS:])
+                    left = left[:-PAGE_BARS]
+        except (SourceError, TimeoutError) as error:
+            found[at].problem = str(error) or "the requests timed out"
+
+    await asyncio.gather(*map(fetch, steps))
+    return found
+
+
+async def _fetch_page(source: MarketSource, market: LiveMarket, *, at: int, steps: range) -> dict[int, int]:
+    closes: dict[int, int] = {}
+    first = steps.start
+    while first < steps.stop:
+        page = await source.bars(at, market.opening_ms(first), steps.stop - first)
+        found = {market.step_at(each.opening_ms): each.bar[3] for each in page.bars if each.has_prices}
+        closes |= {step: close for step, close in found.items() if step in steps}
+        # An exchange may return fewer bars, or search fewer steps, than were requested.
+        if found and max(found) >= first:
+            first = max(found) + 1
+        elif page.searched_ms:
+            first = max(first + 1, market.step_at(page.searched_ms))
+        else:
+            break
+    return closes
 
 
 class MissedBars:
@@ -64,31 +118,17 @@ class MissedBars:
         """Fetch the missed closes that are too old for the feed. `closes` reports those that could not be fetched."""
         gaps = self._gaps(step)
         self._fetched = {at: closes for at, closes in self._fetched.items() if at in gaps}
-        old = {at: max(first, self._asked_until.get(at, first), step - FETCHED_MAX) for at, first in gaps.items()}
-        if not (old := {at: first for at, first in old.items() if first < step - RECENT_STEPS}):
+        unasked = {at: range(max(first, self._asked_until.get(at, first)), step) for at, first in gaps.items()}
+        old = {at: steps for at, steps in unasked.items() if len(steps) > RECENT_STEPS}
+        if not old:
             return
-        try:
-            async with asyncio.timeout(FETCH_TIMEOUT_S):
-                for at, first in old.items():
-                    await self._fetch(at, first, step)
-        except (SourceError, TimeoutError) as error:
-            self._event(Severity.WARNING, f"cannot fetch the missed bars: {str(error) or 'the requests timed out'}")
+        for at, fetched in (await fetch_closes(self._source, self._market, old)).items():
+            closes = self._fetched.get(at, {}) | fetched.closes
+            self._fetched[at] = {missed: close for missed, close in closes.items() if missed >= step - FETCHED_MAX}
+            if fetched.problem:
+                symbol = self._market.traded.symbols[at]
+                self._event(Severity.WARNING, f"cannot fetch the missed bars of {symbol}: {fetched.problem}")
         self._asked_until |= dict.fromkeys(old, step)
-
-    async def _fetch(self, at: int, first: int, stop: int) -> None:
-        closes, market = self._fetched.setdefault(at, {}), self._market
-        while first < stop and len(closes) < FETCHED_MAX:
-            count = min(PAGE_BARS, stop - first)
-            page = await self._source.bars(at, market.opening_ms(first), count)
-            found = {market.step_at(each.opening_ms): each.bar[3] for each in page.bars if each.has_prices}
-            closes |= found
-            # An exchange may return fewer bars, or search fewer steps, than were requested.
-            if found and max(found) >= first:
-                first = max(found) + 1
-            elif page.searched_ms:
-                first = max(first + 1, market.step_at(page.searched_ms))
-            else:
-                first += count
 
     def closes(self, step: int, traded: Callable[[int], bool], basis: Basis | None = None) -> dict[int, list[int]]:
         """Return the missed closes in ticks, oldest first, of each held instrument that is `traded` at `step`.

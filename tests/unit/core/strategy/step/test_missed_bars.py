@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 import pytest
 
-from core.market.live.source import Page
+from core.market.live.source import Page, SourceError
 from core.model.proposals import Reason, Side, bar_rows
 from core.state.machine import SwarmState
 from core.strategy.step.missed_bars import MissedBars
@@ -94,5 +95,32 @@ def test_a_quiet_period_longer_than_a_page_hides_no_later_close() -> None:
         await missed.fetch(2_500)
         expected = [true_bar(step, 0)[3] for step in range(1, 2_500) if exchange.has_bar(step, 0)]
         assert missed.closes(2_500, lambda _: True) == {0: expected}
+
+    run_virtually(main())
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_unavailable_old_bars_hide_neither_newer_closes_nor_those_of_another_symbol(hangs: bool) -> None:
+    class ForgetfulExchange(BadDayExchange):
+        async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
+            if instrument == 0 and self.market.step_at(from_ms) < 100:
+                await asyncio.sleep(3_600 if hangs else 0)
+                raise SourceError("too long ago")
+            return await super().bars(instrument, from_ms, count)
+
+    async def main() -> None:
+        exchange = ForgetfulExchange("1s", steps_ago=3_000)
+        feed, bars = exchange.feed()
+        state = holding_the_first()
+        state.portfolio.transfer(1, 10, 0, 100)
+        events: list[str] = []
+        missed = MissedBars(exchange.market, feed.source, bars, state, lambda _, text: events.append(text))
+        await asyncio.wait_for(missed.fetch(1_100), 11)
+        (warning,) = events
+        assert exchange.market.traded.symbols[0] in warning
+        assert missed.closes(1_100, lambda _: True) == {
+            0: [true_bar(step, 0)[3] for step in range(100, 1_100)],
+            1: [true_bar(step, 1)[3] for step in range(1, 1_100)],
+        }
 
     run_virtually(main())
