@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from core.commands.asking import can_ask
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import plain
 from core.runtime.registry.account import account_of, stored_account
@@ -101,20 +102,17 @@ def confirm_shared_account(
 
 
 def confirm_shared_restart(session: Session, settings: Settings, console: Console) -> None:
-    """Call `confirm_shared_account` for a stored session."""
+    """Check that a stored session's key belongs to its account, and call `confirm_shared_account`."""
+    from core.launch.start import reads_account
+
+    if reads_account(settings):
+        # Imported late, because it loads the code of the nodes and the gateway.
+        from core.commands.takeover.recognition import check_resumed_account
+
+        check_resumed_account(session, settings, lambda text: _warn(text, console))
     instruments = session.instruments() if settings.venue_address else None
     symbols = () if instruments is None else instruments.symbols
     confirm_shared_account(settings, symbols, console, own=session)
-
-
-def can_ask() -> bool:
-    """Return whether somebody sees a question and can answer it. Reading would suspend a shell's background job."""
-    if sys.stdin is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
-        return False
-    try:
-        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()
-    except OSError:  # The terminal has no job control.
-        return True
 
 
 def _warn(text: str, console: Console) -> None:

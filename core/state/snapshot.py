@@ -341,6 +341,8 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     opening = read_opening(session)
     # The latest tracks and the previous ones are the same.
     state.tracks = PositionTracks.from_row((*opening.tracks, *opening.tracks), len(spec.instruments))
+    state.exits = UnfinishedExits(opening.exits)
+    state.shortfalls = Shortfalls(opening.shortfalls)
     if opening.trading_change:
         change = decode_trading(opening.trading_change)
         state.trading = change.state

@@ -11,7 +11,10 @@ from decimal import Decimal
 from typing import Final
 
 import numpy as np
+from msgspec.structs import replace
+from numpy.typing import NDArray
 
+from core.commands.takeover.positions import PositionConverter
 from core.gateway.connector import VenueUpdate
 from core.gateway.guard import GuardError, requests_in
 from core.gateway.holdings import Holdings
@@ -22,6 +25,7 @@ from core.market.live.market_file import NAME, read_steps
 from core.market.symbols import plain_symbol
 from core.model.orders import FINAL, TRANSFER, OrderRequest
 from core.model.proposals import is_absent
+from core.model.records import OrderState
 from core.model.scale import scale_of
 from core.report.node_book import NodeBook
 from core.report.orders.sources import OrderSources, Report, order_sources
@@ -31,6 +35,7 @@ from core.runtime.session.takeover import Position, read_opening, read_takeover
 from core.state.entries import DecisionBatch, decode
 from core.state.handover import request_of
 from core.state.portfolio import Fill
+from core.state.shortfalls import Shortfall
 from core.state.signed_changes import STRICTNESS, TradingChange, TradingState
 from core.state.snapshot import session_genesis
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
@@ -81,14 +86,17 @@ class FinalBooks:
         self.unsent: set[str] = set()
         """The open orders that never reached the journal, into which a gateway writes each order before sending it."""
         self.last_filled: OrderRequest | None = None
+        self.last_filled_venue_id = 0
         self.last_fill_ms = 0
         self._reported_trades: set[tuple[str, int]] = set()
+        self._booked_lots: Counter[str] = Counter()
+        """The lots of each order that has not ended in the reports so far."""
         self._fractions = Holdings()
         self._read_journal(sources)
         for report in sources.reports():
             self._read_report(report)
         for batch in self._unmarked_batches(sources.books):
-            self._track_stopped_out(batch)
+            self._track_without_orders(batch)
 
     def _adopted_at_start(self) -> list[int]:
         takeover = read_takeover(self.session)
@@ -115,6 +123,7 @@ class FinalBooks:
                 self.open_orders.setdefault(request.client_order_id, request)
             if order.cumulative_quantity:
                 self.last_filled = request
+                self.last_filled_venue_id = order.venue_order_id
             if request.index > self._state.applied_index:
                 beyond_log[request.index] = request
         for index in sorted(beyond_log):
@@ -138,10 +147,20 @@ class FinalBooks:
             return
         for batch in map(decode, payloads_of(log.undecided[request.epoch, request.index][-1])):
             if isinstance(batch, DecisionBatch) and batch.bars is not None:
-                priced = ~is_absent(batch.bars)
-                closes = batch.bars["close"][priced].tolist()
-                positions = self._state.portfolio.positions.tolist()
-                self._state.tracks.decided(batch.proposals[priced].tolist(), closes, positions)
+                self._track(batch, ~is_absent(batch.bars))
+
+    def _track(self, batch: DecisionBatch, is_wanted: NDArray[np.bool_]) -> None:
+        assert batch.bars is not None
+        state = self._state
+        rows = batch.proposals[is_wanted].tolist()
+        state.tracks.decided(rows, batch.bars["close"][is_wanted].tolist(), state.portfolio.positions.tolist())
+        state.shortfalls.decided(rows)
+        for row in is_wanted.nonzero()[0].tolist():
+            at = batch.proposals["instrument"].item(row)
+            if batch.missed:
+                state.tracks.widen(at, *batch.missed[2 * row : 2 * row + 2])
+            if batch.distances:
+                state.tracks.set_distances(at, batch.distances[row])
 
     def _unmarked_batches(self, logs: list[NodeBook]) -> Iterator[DecisionBatch]:
         """Yield the decisions that most logs hold but none has marked as committed, oldest first."""
@@ -160,25 +179,25 @@ class FinalBooks:
             if isinstance(content, DecisionBatch):
                 yield content
 
-    def _track_stopped_out(self, batch: DecisionBatch) -> None:
-        """Record the signals of stopped-out symbols. A change ends the stop, but leaves no order in the journal."""
+    def _track_without_orders(self, batch: DecisionBatch) -> None:
+        """Record what leaves no order in the journal: a moved stop, or the end of a signal that kept a symbol flat."""
         if batch.bars is None:
             return
-        tracks = self._state.tracks.latest
-        positions = self._state.portfolio.positions.tolist()
-        stopped = [at for at, stop in enumerate(tracks.stops) if stop and tracks.steps[at] < batch.step]
-        flat = [at for at in stopped if not positions[at]]
-        is_wanted = np.isin(batch.proposals["instrument"], flat) & ~is_absent(batch.bars)
-        closes = batch.bars["close"][is_wanted].tolist()
-        self._state.tracks.decided(batch.proposals[is_wanted].tolist(), closes, positions)
+        steps = self._state.tracks.latest.steps
+        undecided = [at for at, step in enumerate(steps) if step < batch.step]
+        is_new = np.isin(batch.proposals["instrument"], undecided) & ~is_absent(batch.bars)
+        self._track(batch, is_new)
 
     def _read_report(self, report: Report) -> None:
         at = report.instrument
         is_logged = report.sequence <= self._state.last_report
+        lacks_shortfall = not (is_logged and self._state.logs_stops)
         if report.name == TRANSFER:
             lots = report.price_ticks
             self._held_lots[at] += lots
             self._adopted_lots[at] = max(0, self._adopted_lots[at] + lots)
+            if lots and lacks_shortfall:
+                self._state.shortfalls.transferred(at, lots, held_after=self._held_lots[at])
             if not is_logged:
                 self._state.portfolio.transfer(at, lots=lots, cash=-report.fee_quanta, price=self._mark(at))
             return
@@ -198,10 +217,22 @@ class FinalBooks:
             self._count(fill, report.ts_ns)
             if not is_logged:
                 self._state.portfolio.apply([fill])
+        if report.state in FINAL:
+            booked_lots = self._booked_lots.pop(report.name, 0)
+            if lacks_shortfall and report.state == OrderState.FILLED and report.terms is not None:
+                _, side, ordered_lots, _, _ = report.terms
+                self._note_filled(at, side, ordered_lots - booked_lots)
+
+    def _note_filled(self, at: int, side: int, unbooked_lots: int) -> None:
+        shortfalls = self._state.shortfalls
+        if not self._state.logs_stops:  # Under these rules, the order has replaced whatever was withdrawn.
+            shortfalls.transferred(at, shortfalls.drained.get(at, 0), held_after=self._held_lots[at])
+        shortfalls.filled(at, commission_lots=max(0, unbooked_lots) if side > 0 else 0)
 
     def _count(self, fill: Fill, ts_ns: int) -> None:
         at = fill.instrument
         lots = fill.side * fill.quantity
+        self._booked_lots[fill.client_order_id] += fill.quantity
         self._held_lots[at] += lots
         self._adopted_lots[at] = max(0, min(self._adopted_lots[at], self._held_lots[at]))
         self.last_fill_ms = max(self.last_fill_ms, ts_ns // 1_000_000)
@@ -228,44 +259,33 @@ class FinalBooks:
                 )
                 self._count(fill, trade.ts_ns)
                 self._state.portfolio.apply([fill])
+        if update.state is OrderState.FILLED:
+            unbooked_lots = request.quantity_lots - self._booked_lots[request.client_order_id]
+            self._note_filled(request.instrument, request.side, unbooked_lots)
 
     @property
     def cash(self) -> Decimal:
         return self._state.portfolio.cash * self.scale.quantum.step
 
     def positions(self) -> dict[str, Position]:
-        """Return, by symbol, the open positions and the triggered stops."""
+        """Return, by symbol, the open positions and those that must stay flat."""
         found = {symbol: self._position(at) for at, symbol in enumerate(self._symbols)}
-        return {symbol: each for symbol, each in found.items() if each.amount or each.stop}
+        return {symbol: each for symbol, each in found.items() if each.amount or each.stays_flat}
 
     def _position(self, at: int) -> Position:
-        tracks = self._state.tracks.latest
-        tick = self.scale.ticks[at].step
-        lot = self.scale.lots[at].step
-        lots: int = self._state.portfolio.positions.item(at)
-        entry_price = Decimal(str(self._state.portfolio.average_price(at))) * tick
-        was_decided = tracks.closes[at] > 0
-        # The tracks show a position only from the first decision after its fill.
-        is_tracked = tracks.sides[at] * lots > 0
-        entry_step = tracks.entry_steps[at] if is_tracked else tracks.steps[at]
+        state = self._state
+        tracks = state.tracks.latest
+        shortfall = state.shortfalls.by_instrument.get(at, Shortfall())
+        if not state.logs_stops and tracks.signals[at] <= 0:
+            shortfall = Shortfall()
+        converter = PositionConverter(self.scale, self._market, state.portfolio)
+        position = converter.to_position(at, tracks, shortfall=shortfall, mark_ticks=self._mark(at))
         adopted_lots = 0 if self._settings.existing_holdings == "keep" else self._adopted_lots[at]
-        return Position(
-            amount=lots * lot,
-            entry_price=entry_price,
-            close=self._mark(at) * tick,
-            high=tracks.highs[at] * tick if is_tracked else entry_price,
-            low=tracks.lows[at] * tick if is_tracked else entry_price,
-            adopted=max(0, min(adopted_lots, lots)) * lot,
-            unfilled=(tracks.targets[at] - lots) * lot if was_decided else Decimal(0),
-            signal=tracks.signals[at],
-            stop=tracks.stops[at],
-            entered_ms=self._closing_ms(entry_step) if was_decided else 0,
-            decided_ms=self._closing_ms(tracks.steps[at]) if was_decided else 0,
-            weight_ppm=tracks.weights_ppm[at],
+        return replace(
+            position,
+            adopted=max(Decimal(0), min(adopted_lots * self.scale.lots[at].step, position.amount)),
+            distances=position.distances if state.logs_stops else None,
         )
-
-    def _closing_ms(self, step: int) -> int:
-        return 0 if self._market is None else self._market.closing_ms(step)
 
     def _mark(self, at: int) -> int:
         return int(self._state.marks[at]) or self._close_before_start(at)
@@ -308,7 +328,9 @@ class FinalBooks:
         state = self._state
         gateway = state.generations.current.gateway
         gate = TradingGate(state.trading_signers, gateway, self.session.directory / gateway_name(gateway) / "trading")
-        is_outdated = 0 < gate.pressed_ns < state.trading_pressed_ns
+        # A halt without a timestamp always applies. The `reduce` for a lost venue has that of the last `resume`, or 0.
+        is_dated = gate.pressed_ns > 0 or gate.state is TradingState.REDUCING
+        is_outdated = is_dated and gate.pressed_ns < state.trading_pressed_ns
         is_stricter = STRICTNESS[gate.state] > STRICTNESS[state.trading] and not is_outdated
         was_resumed = gate.state is TradingState.ACTIVE and gate.pressed_ns > state.trading_pressed_ns
         was_renewed = gate.state is state.trading and gate.pressed_ns > state.trading_pressed_ns

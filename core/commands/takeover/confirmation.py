@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from rich.console import Console
 
-from core.commands.other_swarms import can_ask
+from core.commands.asking import can_ask
 from core.commands.takeover.inheritance import Inheritance, Legacy, figure
 from core.gateway.adapters.preflight import ExchangeView
 from core.runtime.consoles import remarks

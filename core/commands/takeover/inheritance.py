@@ -13,9 +13,11 @@ from core.formats import amount_decimals, format_amount
 from core.gateway.adapters.preflight import ExchangeView, Holding, starting_settings, usable_cash, usable_holdings
 from core.market.symbols import plain_symbol
 from core.model.records import Severity
-from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_TAKEOVERS
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_STOPS, RULES_OF_TAKEOVERS
 from core.runtime.session.takeover import Position
 from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_source import strategy_sources
+from core.state.shortfalls import DRAINED_PERCENT
 from core.state.signed_changes import STRICTNESS, TradingState
 
 
@@ -57,6 +59,14 @@ def merged(first: Position | None, second: Position) -> Position:
     return replace(larger, amount=amount, entry_price=cost / amount, adopted=first.adopted + second.adopted)
 
 
+def _with_withdrawal(position: Position, amount: Decimal, held_after: Decimal) -> Position:
+    """Count `amount` as withdrawn, or as returned if it is negative, as `Shortfalls.transferred` does in a session."""
+    withdrawn = max(Decimal(0), position.withdrawn + amount)
+    is_drained = withdrawn > 0 and 100 * withdrawn >= DRAINED_PERCENT * (held_after + withdrawn)
+    unfilled = position.unfilled + withdrawn - position.withdrawn
+    return replace(position, withdrawn=withdrawn, is_drained=is_drained, unfilled=unfilled)
+
+
 class Inheritance:
     """The settings, positions, trading state and daily loss of a new session, with notices that explain them."""
 
@@ -93,7 +103,25 @@ class Inheritance:
         self.flattens_own_holdings = False
         """Whether an inherited `flatten` would sell more than the earlier sessions left."""
         self._announce_flatten()
-        self._announce_first_check()
+
+    @property
+    def has_stops(self) -> bool:
+        """Whether the new session takes over a position with a stop that it can act on."""
+        held = [each for symbol, each in self.positions.items() if self.is_sellable(symbol, each.amount)]
+        return not self.why_no_stops and any(each.stop or any(each.distances or ()) for each in held)
+
+    @property
+    def why_no_stops(self) -> str:
+        """Why the new session cannot keep an inherited stop; empty if it can."""
+        if self.settings.rules < RULES_OF_STOPS:
+            return f"that needs rules = {RULES_OF_STOPS}"
+        if not self._has_one_strategy:
+            return "stops need a session with exactly one strategy of your own"
+        return ""
+
+    @property
+    def _has_one_strategy(self) -> bool:
+        return len(strategy_sources(self.settings.strategy)) == 1
 
     def note(self, text: str) -> None:
         self.notices.append((Severity.INFO, text))
@@ -145,14 +173,17 @@ class Inheritance:
             )
             if legacy.needs_confirmation:
                 self.unconfirmed.append((legacy.name, symbol, position.amount))
-        elif position.stop and legacy.was_interrupted:
-            self.note(f"{symbol} was stopped out in session {legacy.name}, and stays flat until its signal changes")
-        elif position.amount:
+        elif position.stop:
+            outcome = "and stays flat until its signal changes"
+            if not self._has_one_strategy:
+                outcome = "but this session has no stops, and may buy it again"
+            self.note(f"{symbol} was stopped out in session {legacy.name}, {outcome}")
+        elif not position.is_drained:
+            if not position.amount:
+                return
             # Dust must neither delay the next entry nor lend it an old high.
             price = self._prices[symbol] or position.close
             position = replace(position, signal=0, stop=0, high=price, low=price, entered_ms=0, decided_ms=0)
-        else:
-            return
         self.positions[symbol] = merged(self.positions.get(symbol), position)
         if not legacy.capital:
             self._cost_without_cash += (position.amount - position.adopted) * position.entry_price
@@ -172,6 +203,11 @@ class Inheritance:
                 f"session {legacy.name} left {figure(position.amount)} {symbol}, but the account holds only "
                 f"{figure(amount)}; the rest was sold or withdrawn"
             )
+        is_wanted = position.signal > 0 and not position.stop and not is_disowned
+        if missing and is_wanted and self.is_sellable(symbol, position.amount):
+            position = _with_withdrawal(position, missing, held_after=amount)
+        elif held > position.amount and self.settings.existing_holdings != "keep":
+            position = _with_withdrawal(position, position.amount - held, held_after=held)
         self._release_capital(legacy, symbol, amount=missing - position.adopted, price=position.close)
         adopted = max(Decimal(0), position.adopted - missing)
         if adopted and self.settings.existing_holdings == "keep":
@@ -224,17 +260,6 @@ class Inheritance:
                 text += f", including {figure(own)} that no session left"
                 self.flattens_own_holdings = True
             self.warn(text)
-
-    def _announce_first_check(self) -> None:
-        """Warn that no stop protects the inherited positions until a long first bar closes."""
-        held = {symbol for symbol, each in self.positions.items() if self.is_sellable(symbol, each.amount)}
-        if self.restriction.state is TradingState.HALTED or held.issubset(self.restriction.closing):
-            return
-        if self.settings.market and not self.settings.step.endswith("s"):
-            self.warn(
-                f"stops are first checked when the current {self.settings.step} bar closes, even those that were "
-                "reached while no swarm ran; `tradetui flatten` closes a position now"
-            )
 
     def _price_text(self, symbol: str, price: Decimal) -> str:
         tick = self._rules[symbol].price.step

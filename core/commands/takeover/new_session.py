@@ -16,14 +16,17 @@ from rich.console import Console
 from core.commands.takeover.confirmation import confirm_flatten, confirmed_inheritance
 from core.commands.takeover.opening import Conversion
 from core.commands.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
+from core.commands.takeover.recognition import recognise_account
 from core.gateway.adapters.live_venue import confirm_holdings
 from core.launch import early_supervisor
+from core.launch.readiness import Readiness, account_readiness
 from core.launch.start import check_data, describe_account, prune_old_sessions, view_exchange
 from core.market.spec import Instruments
 from core.market.symbols import plain_symbol
 from core.model.records import Severity
 from core.runtime.home import unnamed_session_directory
 from core.runtime.registry.account import Account, account_of
+from core.runtime.registry.account_keys import record_id
 from core.runtime.registry.index import index_folder, register
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.session.takeover import commit, pending
@@ -45,9 +48,11 @@ def _account(settings: Settings) -> Account:
 
 @contextlib.contextmanager
 def account_lock(settings: Settings, say: Callable[[str], None]) -> Iterator[None]:
-    """Let one command at a time start a session on an account. Raises SessionError if another takes too long."""
-    account = _account(settings)
-    name = hashlib.sha256(f"{account.venue} {account.key_fingerprint}".encode()).hexdigest()[:32]
+    """Let one command at a time start a session on an account. Raises SessionError if another takes too long.
+
+    The lock covers the whole venue, because it is not yet known which keys belong to the account.
+    """
+    name = hashlib.sha256(_account(settings).venue.encode()).hexdigest()[:32]
     file = index_folder() / f"{name}.lock"
     with contextlib.ExitStack() as stack:
         # Without a writable home directory there is no index either, so `create_successor` takes nothing over.
@@ -55,7 +60,7 @@ def account_lock(settings: Settings, say: Callable[[str], None]) -> Iterator[Non
             file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             deadline_s = time.monotonic() + LOCK_WAIT_S
             if (lock := try_lock_file(file)) is None:
-                say("waiting for another command that is starting a session on this account")
+                say("waiting for another command that is starting a session at this venue")
             while lock is None:
                 if time.monotonic() > deadline_s:
                     raise SessionError(f"another command still locks {file}; answer its question or end it, then retry")
@@ -66,7 +71,12 @@ def account_lock(settings: Settings, say: Callable[[str], None]) -> Iterator[Non
 
 
 def create_successor(
-    settings: Settings, traded: Instruments | OpenedMarket, directory: Path | None, console: Console
+    settings: Settings,
+    traded: Instruments | OpenedMarket,
+    directory: Path | None,
+    console: Console,
+    *,
+    readiness: Readiness | None = None,
 ) -> Session:
     """Print what the session takes over, and create it. Hold `account_lock` until its swarm has started.
 
@@ -78,6 +88,8 @@ def create_successor(
     swarms = settled_swarms_on(account, set(map(plain_symbol, instruments.symbols)), say)
     viewed_s = time.time()
     view = view_exchange(settings, traded)
+    with contextlib.suppress(OSError):  # `register_or_warn` reports a home directory that cannot be written.
+        record_id(account, view.account_id)
     predecessors = Predecessors(account, settings, view=view, say=say)
     predecessors.collect(swarms, [plain_symbol(each.symbol) for each in view.symbols])
     if predecessors.balances_final_s > viewed_s:
@@ -87,7 +99,8 @@ def create_successor(
     inheritance = confirmed_inheritance(
         settings, view, predecessors.legacies, keeper=predecessors.keeper, console=console
     )
-    for text in predecessors.warnings:
+    checks = (readiness or Readiness()) + account_readiness(view)
+    for text in (*checks.accept(has_stops=inheritance.has_stops), *predecessors.warnings):
         inheritance.warn(text)
     settings = inheritance.settings
     describe_account(view, settings, say)
@@ -102,7 +115,7 @@ def create_successor(
     try:
         with pending(session):
             create_session(settings, session.directory, traded)
-        takeover = Conversion(session, inheritance).takeover()
+        takeover = Conversion(session, inheritance, view.clock_skew_ms).takeover()
         _show(inheritance.notices[shown:], console)
         if predecessors.cessions:
             register(session)  # Later sessions must find the positions even if this one never starts.
@@ -129,6 +142,7 @@ def _show(notices: list[tuple[Severity, str]], console: Console) -> None:
 def warn_of_positions(settings: Settings, traded: Instruments | OpenedMarket, say: Callable[[str], None]) -> None:
     """Name the positions of the account's earlier sessions, for a multi-host swarm, which takes none over."""
     account = _account(settings)
+    recognise_account(settings, traded if isinstance(traded, Instruments) else traded.market.traded)
     if not (swarms := swarms_on(account)):
         return
     predecessors = Predecessors(account, settings, view=view_exchange(settings, traded), say=say)

@@ -5,28 +5,50 @@ from __future__ import annotations
 import secrets
 import time
 from decimal import Decimal
+from typing import Final
 
+import numpy as np
 from msgspec.structs import replace
 
 from core.commands.takeover.books import day_of
+from core.commands.takeover.downtime import Downtime
 from core.commands.takeover.inheritance import Inheritance, figure
+from core.commands.takeover.positions import PositionConverter
 from core.formats import amount_decimals, format_amount
+from core.market.live.live_bars import LiveBars
 from core.market.symbols import plain_symbol
-from core.model.rules import RULES_OF_TAKEOVERS
+from core.model.proposals import Reason
+from core.model.rules import RULES_OF_STOPS, RULES_OF_TAKEOVERS
 from core.model.scale import scale_of
+from core.model.stops import levels_of
 from core.runtime.session import OPERATOR_ID, Session
 from core.runtime.session.market import live_market, market_data
 from core.runtime.session.takeover import Opening, Position, Takeover
+from core.state.exits import DueExit
 from core.state.position_tracks import Tracks
 from core.state.signed_changes import TradingState, encode_trading, sign_flatten, sign_trading
 from core.state.snapshot import starting_portfolio
 from net.identity import Identity
 
+_EXIT_NAMES: Final[dict[int, str]] = {
+    Reason.STOP_LOSS: "stop-loss",
+    Reason.TAKE_PROFIT: "take-profit",
+    Reason.TRAILING_STOP: "trailing stop",
+}
+
+
+def _without_shortfall(position: Position) -> Position:
+    """Return the position with a target that no longer includes its commission and its withdrawals."""
+    missing = min(max(position.unfilled, Decimal(0)), position.commission + position.withdrawn)
+    unfilled = position.unfilled - missing
+    return replace(position, unfilled=unfilled, commission=Decimal(0), withdrawn=Decimal(0), is_drained=False)
+
 
 class Conversion:
     """Builds the takeover record of a session that has just been created with the inheritance's settings."""
 
-    def __init__(self, session: Session, inheritance: Inheritance) -> None:
+    def __init__(self, session: Session, inheritance: Inheritance, clock_skew_ms: float) -> None:
+        self._clock_skew_ms = clock_skew_ms
         self._session = session
         self._inheritance = inheritance
         self._settings = session.settings()
@@ -35,6 +57,7 @@ class Conversion:
         self._scale = scale_of(self._data.spec)
         self._symbols = [plain_symbol(name) for name in self._scale.instruments]
         self._portfolio = starting_portfolio(self._settings, self._data.spec)
+        self._converter = PositionConverter(self._scale, self._market, self._portfolio)
         positions = inheritance.positions
         self._positions = {at: positions[symbol] for at, symbol in enumerate(self._symbols) if symbol in positions}
 
@@ -42,10 +65,10 @@ class Conversion:
         """Return the record, and add whatever does not fit the session to the inheritance's notices."""
         opening = Opening()
         if self._settings.rules >= RULES_OF_TAKEOVERS:
-            opening = self._with_day_loss(Opening(tracks=self._tracks(), trading_change=self._trading_change()))
+            opening = self._with_day_loss(self._opening())
         elif self._positions or self._inheritance.day_losses:
             self._inheritance.warn(
-                f"highs, triggered stops and the day's loss are not taken over: that needs rules = {RULES_OF_TAKEOVERS}"
+                f"highs, stops and the day's loss are not taken over: that needs rules = {RULES_OF_TAKEOVERS}"
             )
         return Takeover(
             token=secrets.token_hex(16),
@@ -63,7 +86,9 @@ class Conversion:
             rest = position.amount - self._portfolio.positions.item(at) * self._scale.lots[at].step
             if self._inheritance.is_sellable(symbol, rest):
                 adopted = min(rest, position.adopted)
-                remainders[symbol] = replace(position, amount=rest, adopted=adopted, unfilled=Decimal(0), stop=0)
+                remainders[symbol] = replace(
+                    _without_shortfall(position), amount=rest, adopted=adopted, unfilled=Decimal(0), stop=0
+                )
             lot = self._scale.order_step(at)
             if self._inheritance.is_sellable(symbol, position.amount % lot):
                 self._inheritance.warn(
@@ -72,37 +97,89 @@ class Conversion:
                 )
         return remainders
 
-    def _tracks(self) -> tuple[tuple[int, ...], ...]:
-        if not self._positions:
-            return ()
-        tracks = Tracks._make(map(list, Tracks.undecided(len(self._symbols))))
-        for at, position in self._positions.items():
-            lots: int = self._portfolio.positions.item(at)
-            if not lots and not position.stop:
-                continue
-            tracks.steps[at] = self._step_until(position.decided_ms)
-            tracks.closes[at] = self._ticks(at, position.close)
-            tracks.signals[at] = position.signal
-            tracks.stops[at] = position.stop
-            tracks.weights_ppm[at] = position.weight_ppm
-            if position.signal > 0 and not position.stop:
-                tracks.targets[at] = max(0, lots + int(position.unfilled / self._scale.lots[at].step))
-            if lots:
-                entry = round(self._portfolio.average_price(at))
-                tracks.sides[at] = 1
-                tracks.entry_steps[at] = self._step_until(position.entered_ms)
-                tracks.highs[at] = self._ticks(at, position.high) if position.amount else entry
-                tracks.lows[at] = self._ticks(at, position.low) if position.amount else entry
-        return tracks.to_rows()
+    def _opening(self) -> Opening:
+        held = self._held_after_downtime()
+        tracks = Tracks.undecided(len(self._symbols))
+        exits = []
+        shortfalls = []
+        for at, position in (self._positions | held).items():
+            kept = self._supported(position)
+            tracks = tracks.replaced([at], self._converter.to_tracks(at, kept))
+            if at in held and position.stop:
+                sale = DueExit(at, side=-1, lots=self._portfolio.positions.item(at), reason=position.stop)
+                exits.append((0, *sale))  # No lot is kept.
+                self._announce_sale(sale)
+            elif at in held:
+                self._announce_levels(at, position, tracks.highs[at])
+            if (shortfall := self._converter.to_shortfall(at, kept)).lots:
+                shortfalls.append((at, *map(int, shortfall)))
+            if kept.is_drained:
+                self._inheritance.warn(
+                    f"{figure(kept.withdrawn)} {self._symbols[at]} have left the account, and are not bought again "
+                    "until the signal changes or you run `tradetui resume`"
+                )
+        return Opening(
+            tracks=tracks.to_rows() if self._positions else (),
+            trading_change=self._trading_change(),
+            exits=tuple(exits) if self._sells_at_once else (),
+            shortfalls=tuple(shortfalls),
+        )
 
-    def _ticks(self, at: int, price: Decimal) -> int:
-        return max(1, self._scale.ticks[at].count_nearest(price))
+    @property
+    def _sells_at_once(self) -> bool:
+        return self._market is not None and self._settings.rules >= RULES_OF_STOPS
 
-    def _step_until(self, time_ms: int) -> int:
-        """Return the last step before the session's start whose bar had closed by `time_ms`."""
-        if self._market is None or not time_ms:
-            return -1
-        return min(-1, self._market.step_at(time_ms) - 1)
+    def _held_after_downtime(self) -> dict[int, Position]:
+        """Return the positions that can be sold, as they are after the closes that no swarm has decided."""
+        held = {
+            at: each
+            for at, each in self._positions.items()
+            if self._portfolio.positions.item(at) and self._inheritance.is_sellable(self._symbols[at], each.amount)
+        }
+        if self._market is None:
+            return held
+        bars = self._data.events
+        assert isinstance(bars, LiveBars)
+        history = np.where(bars.known(0, bars.first), bars.closes(0, bars.first), 0)
+        now_ms = round(time.time() * 1e3 + self._clock_skew_ms)
+        return Downtime(self._market, history, now_ms=now_ms, warn=self._inheritance.warn).replay(held)
+
+    def _supported(self, position: Position) -> Position:
+        """Return the position without what this session's strategies or rules cannot have."""
+        if self._inheritance.why_no_stops:
+            position = replace(position, distances=None)
+        return position if self._settings.rules >= RULES_OF_STOPS else _without_shortfall(position)
+
+    def _announce_sale(self, sale: DueExit) -> None:
+        amount = figure(sale.lots * self._scale.lots[sale.instrument].step)
+        when = "at once" if self._sells_at_once else "at its first close, if its strategy has stops"
+        if self._inheritance.restriction.state is TradingState.HALTED:
+            when = "only after `tradetui reduce` or `tradetui resume`, because trading is halted"
+        self._inheritance.warn(
+            f"{self._symbols[sale.instrument]} has reached its {_EXIT_NAMES[sale.reason]}: this session will sell "
+            f"{amount} {when}"
+        )
+
+    def _announce_levels(self, at: int, position: Position, high_ticks: int) -> None:
+        inheritance = self._inheritance
+        symbol = self._symbols[at]
+        if position.distances is None:
+            outcome = inheritance.why_no_stops or "it has none until the strategy sets one at a close"
+            inheritance.warn(f"any stop of {symbol} is lost, because the earlier session did not log stops; {outcome}")
+            return
+        entry = self._portfolio.average_price(at)
+        levels = levels_of(side=1, entry=entry, best=high_ticks, distances=position.distances)
+        named = {levels.stop_reason: levels.stop_ticks, Reason.TAKE_PROFIT: levels.take_profit_ticks}
+        tick = self._scale.ticks[at].step
+        exits = " and ".join(
+            f"its {_EXIT_NAMES[reason]} at {figure(ticks * tick)}" for reason, ticks in named.items() if ticks
+        )
+        if not exits:
+            return
+        if inheritance.why_no_stops:
+            inheritance.warn(f"{symbol} loses {exits}: {inheritance.why_no_stops}")
+        else:
+            inheritance.note(f"{symbol} keeps {exits}")
 
     def _trading_change(self) -> bytes:
         restriction = self._inheritance.restriction

@@ -23,6 +23,7 @@ from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
 from core.market.symbols import plain_symbol
 from core.model.phase import RunState
 from core.runtime.registry.account import Account, stored_account
+from core.runtime.registry.account_keys import same_account
 from core.runtime.registry.overlap import last_stopped_at
 from core.runtime.registry.swarms import Activity, KnownSwarm, known_swarms
 from core.runtime.session import Session, SessionError
@@ -211,10 +212,12 @@ class Predecessors:
 
     def _warn_of_other_keys(self, symbols: Collection[str]) -> None:
         for swarm in last_stopped_at(self._account.venue, symbols):
-            if not swarm.may_be_on(self._account):
+            assert swarm.account is not None
+            if not swarm.may_be_on(self._account) and same_account(swarm.account, self._account) is None:
                 self.warnings.append(
-                    f"nothing is taken over from session {swarm.name}, because it used another API key. If that is the "
-                    f"same account, stop this swarm, and run `tradetui start {swarm.name}` with the new key"
+                    f"nothing is taken over from session {swarm.name}, because it used another API key, and no order "
+                    "of it was found on this account. If that is the same account, stop this swarm, and run "
+                    f"`tradetui start {swarm.name}` with the new key"
                 )
 
     def _examine(self, earlier: _Earlier, available: set[str], wanted: set[str]) -> None:
@@ -265,9 +268,9 @@ class Predecessors:
         return later.keeps_holdings() and earlier.keeps_holdings() and read_takeover(earlier.session) is not None
 
     def _is_on_account(self, earlier: _Earlier, owned: set[str]) -> bool:
-        """Return whether the session used this account. Unless it began with this key, its orders are the proof."""
+        """Return whether the session used this account. Unless its first key is known to, its orders are the proof."""
         account = earlier.swarm.account
-        if account is not None and account.is_same(self._account):
+        if account is not None and same_account(account, self._account):
             return True
         if not owned:
             return False

@@ -54,9 +54,14 @@ class OrderLookup:
         requests = list(self._books.open_orders.values())
         if self._books.last_filled is not None:
             requests.insert(0, self._books.last_filled)
+        if not requests:
+            return False
         async with self._connected(requests):
             for request in requests:
-                if await self._connector.query(request) is not None:
+                update = await self._connector.query(request)
+                # Twin swarms on two accounts could make the same decision, and so choose the same client order id.
+                known_id = self._books.last_filled_venue_id if request is self._books.last_filled else 0
+                if update is not None and known_id in (0, update.venue_order_id):
                     return True
         return False
 

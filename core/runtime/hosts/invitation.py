@@ -13,6 +13,7 @@ import msgspec
 from core.market.shipped import SHIPPED_MARKETS
 from core.runtime.masking import mask_url
 from core.runtime.session import Session, SessionError
+from core.runtime.session.takeover import TAKEOVER
 from core.runtime.settings import URL_SETTINGS, Settings
 from net.bounded import MIB, size_text
 from net.identity import Identity, IdentityError, Roster, RosterEntry, verify_signature
@@ -26,7 +27,7 @@ INVITATION_BYTES_MAX: Final = 512 * MIB
 _MAGIC: Final = b"tradetui invitation 1\n"
 _BANNER_BYTES_MAX: Final = 65_536
 """Maximum length of text before the invitation, such as a login banner printed by `ssh HOST tradetui invite`."""
-SESSION_FILES: Final = ("instruments.json", "strategy", "market")
+SESSION_FILES: Final = ("instruments.json", "strategy", "market", TAKEOVER)
 
 
 class Input(msgspec.Struct, frozen=True):

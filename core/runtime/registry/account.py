@@ -23,7 +23,7 @@ UNKNOWN_VENUE: Final = "an unknown venue"
 
 
 class Account(msgspec.Struct, frozen=True):
-    """An account at an outside venue. Two API keys of one account count as two accounts."""
+    """An account at an outside venue, named by one of its API keys. `account_keys` compares different keys."""
 
     venue: str
     """The exchange's id in ccxt, whatever the protocol, such as `binance` or `okx-sandbox`; otherwise `host:port`."""
@@ -31,7 +31,7 @@ class Account(msgspec.Struct, frozen=True):
     """A hash of the API key, to which the secret does not contribute. Empty if the key is unknown."""
 
     def is_same(self, other: Account) -> bool:
-        """Return whether both are certainly the same account."""
+        """Return whether both have the same venue and the same, known key."""
         return self == other and bool(self.key_fingerprint)
 
     def may_be_same(self, other: Account) -> bool:
@@ -83,7 +83,7 @@ def _stored_settings(session: Session) -> _VenueSettings | None:
 
 
 def _venue(settings: Settings | _VenueSettings) -> str:
-    if settings.gateway_protocol == "ccxt":
+    if settings.gateway_protocol == "ccxt" and "://" not in settings.venue_address:
         return settings.venue_address.lower().rstrip(":").replace(":", "-")
     try:
         address = urlsplit(settings.venue_address)

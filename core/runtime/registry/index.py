@@ -76,11 +76,24 @@ def describe(session: Session, environment: Mapping[str, str], started_ns: int, 
 
 def register(session: Session, supervisor_pid: int = 0) -> None:
     """Record durably that the session starts now, with the API key that this process would use. Raises OSError."""
-    entry = _with_earlier_keys(session, describe(session, os.environ, time.time_ns(), supervisor_pid))
+    _write_entry(_with_earlier_keys(session, describe(session, os.environ, time.time_ns(), supervisor_pid)))
+    _prune()
+
+
+def add_account(session: Session, account: Account) -> None:
+    """Record that a session's orders were found on `account`, as if it had been resumed there. Raises OSError."""
+    described = describe(session, {}, started_ns=0)
+    entry = _read_entry(_file_of(described))
+    if entry is None or entry.is_replaced:
+        entry = described
+    if account not in entry.resumed_on:
+        _write_entry(msgspec.structs.replace(entry, resumed_on=(*entry.resumed_on, account)[-RESUMED_KEYS_KEPT:]))
+
+
+def _write_entry(entry: Entry) -> None:
     index_folder().mkdir(parents=True, exist_ok=True, mode=0o700)
     # Unlike msgspec, `json` can store a path that is not valid UTF-8.
     replace_shared_file(_file_of(entry), json.dumps(msgspec.to_builtins(entry)).encode(), 0o600)
-    _prune()
 
 
 def _with_earlier_keys(session: Session, entry: Entry) -> Entry:

@@ -10,6 +10,7 @@ from typing import Final
 from core.market.symbols import plain_symbol
 from core.runtime.plain_text import plain
 from core.runtime.registry.account import UNKNOWN_VENUE, Account
+from core.runtime.registry.account_keys import same_account
 from core.runtime.registry.index import roster_digest
 from core.runtime.registry.swarms import Activity, KnownSwarm, active_swarms, known_swarms
 from core.runtime.session import Session, SessionError
@@ -53,7 +54,7 @@ def find_overlaps(account: Account | None, symbols: Iterable[str], own: Session 
         may_share_account = swarm.may_be_on(account) or swarm.account.venue == UNKNOWN_VENUE
         if may_share_symbols and may_share_account:
             in_use = (swarm.account, *swarm.resumed_on)[-1]
-            is_certain = bool(shared) and account.is_same(in_use) and swarm.activity is Activity.RUNNING
+            is_certain = bool(shared and same_account(account, in_use)) and swarm.activity is Activity.RUNNING
             found.append(Overlap(swarm, shared, is_certain))
     return found
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from core.runtime.home import sessions_root, trusted_directories
 from core.runtime.registry.account import Account
+from core.runtime.registry.account_keys import same_account
 from core.runtime.registry.index import Entry, describe, read_entries
 from core.runtime.registry.processes import SwarmProcesses, directory_run_by, scan_processes
 from core.runtime.session import Session
@@ -48,8 +49,12 @@ class KnownSwarm:
     keeps_holdings: bool = False
 
     def may_be_on(self, account: Account) -> bool:
-        """Return whether any start of the session may have used `account`."""
-        return account in self.resumed_on or (self.account is not None and self.account.may_be_same(account))
+        """Return whether the session may have traded on `account`, with any of that account's known keys."""
+        if self.account is None:
+            return False
+        if (is_same := same_account(self.account, account)) is not None and self.account.venue == account.venue:
+            return is_same
+        return self.account.may_be_same(account) or any(same_account(each, account) for each in self.resumed_on)
 
     @property
     def is_in_home(self) -> bool:

@@ -22,6 +22,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from core.model.stops import Distances
 from core.runtime.errors import SessionError
 from core.runtime.session.directory import JSON_BYTES_MAX, DamagedSessionError, Session
 from core.runtime.session.use import exclusive
@@ -39,7 +40,7 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     """A position and the state of its stops, independent of any session's ticks, lots and steps."""
 
     amount: Decimal
-    """Units of the base asset; 0 if only a triggered stop is left."""
+    """Units of the base asset; 0 if the position is gone, but `stays_flat`."""
     entry_price: Decimal
     close: Decimal
     """The last price at which the session valued the position."""
@@ -58,12 +59,25 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     """Closing time of the last bar at which the stops were checked; 0 if unknown."""
     weight_ppm: int = 0
     """The weight at the last rebalance by `Weights`, in millionths of equity; otherwise 0."""
+    distances: Distances | None = None
+    """None if the session's log has no stops, as before version 6 of the rules."""
+    interval: str = ""
+    """The length of the session's bars, such as `1h`; empty if it is unknown."""
+    commission: Decimal = Decimal(0)
+    """This field and the next two are those of `core.state.shortfalls.Shortfall`, in units of the base asset."""
+    withdrawn: Decimal = Decimal(0)
+    is_drained: bool = False
+
+    @property
+    def stays_flat(self) -> bool:
+        """Whether nothing may be bought while the signal lasts, even if nothing is held."""
+        return bool(self.stop) or self.is_drained
 
 
 class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """What a session's state starts with besides its settings, in that session's units."""
 
-    tracks: tuple[tuple[int, ...], ...] = ()
+    tracks: tuple[tuple[int | float, ...], ...] = ()
     """For each instrument, the fields of `core.state.position_tracks.Tracks`. Earlier bars have negative steps."""
     trading_change: bytes = b""
     """An encoded halt, or a change to reducing, signed by this session's first operator."""
@@ -73,6 +87,10 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The equity from which that day's loss is measured."""
     day_loss_quanta: int = 0
     """That day's loss up to the last close before step 0."""
+    exits: tuple[tuple[int, ...], ...] = ()
+    """The rows of `core.state.exits.UnfinishedExits`: the triggered stops, which sell as soon as the swarm runs."""
+    shortfalls: tuple[tuple[int, ...], ...] = ()
+    """The rows of `core.state.shortfalls.Shortfalls`."""
 
 
 class Takeover(msgspec.Struct, frozen=True, kw_only=True):

@@ -3,25 +3,37 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
+import json
 import os
 import shutil
 import signal
 from collections.abc import Callable
 from decimal import Decimal
 from pathlib import Path
+from unittest import mock
 
 import pytest
+from rich.console import Console
 
+from core.commands.other_swarms import confirm_shared_restart
+from core.commands.takeover.recognition import recognise_account
+from core.commands.takeover.settling import OrderLookup
+from core.gateway.adapters.preflight import ExchangeLook
 from core.gateway.order_desk import OrderDesk
 from core.protocols.credentials import load_credentials
 from core.report.verify import verify
+from core.runtime.hosts.invitation import invitation_to
 from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
+from core.runtime.private_file import write_private
+from core.runtime.registry.account import account_of
 from core.runtime.registry.index import index_folder
+from core.runtime.registry.overlap import find_overlaps
 from core.runtime.session import Session, SessionError
-from core.runtime.session.takeover import read_opening
+from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening
 from core.runtime.settings import parse_holdings
 from core.state.signed_changes import TradingState
-from tests.support.virtual.account import virtual_account, write_prices
+from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until
 
@@ -91,14 +103,14 @@ def test_a_trailing_stop_keeps_its_high_through_a_crash_and_an_edit(tmp_path: Pa
             assert second.snapshot().positions[0].average_price == pytest.approx(entry_price, abs=0.005)
             await account.trade_bars(second)
             assert await account.balance("AAA") == about(KEPT)
-            await account.shut_down(second)
+            await account.stop(second)
             assert verify(second.session).findings == []
 
             with pytest.raises(SessionError, match="session-2 has taken over"):
                 await account.resume(first.session)
             third = await account.start()
             await account.trade_bars(third)
-            assert await account.balance("AAA") == about(KEPT), "a reboot must not undo the stop"
+            assert await account.balance("AAA") == about(KEPT), "a restart must not undo the stop"
 
     asyncio.run(trade())
 
@@ -129,16 +141,136 @@ def test_unchanged_weights_keep_drifting_in_a_new_session(tmp_path: Path) -> Non
     asyncio.run(trade())
 
 
-def test_a_stop_that_was_reached_between_two_sessions_sells_on_another_bar_length(tmp_path: Path) -> None:
+async def until_sold(account: VirtualAccount) -> None:
+    async with asyncio.timeout(20):
+        while await account.balance("AAA") != about(KEPT):
+            await asyncio.sleep(0.5)
+
+
+@pytest.mark.ci_cases("daily bars")
+@pytest.mark.parametrize("successor", ["daily bars", "second", "resumed"])
+def test_a_stop_that_was_passed_while_no_swarm_ran_sells_at_the_start(tmp_path: Path, successor: str) -> None:
+    """The price has recovered by then, and the strategy fails."""
+    model = tmp_path / "distance.txt"
+    model.write_text("0.05")
+
     async def trade() -> None:
-        async with account_with(tmp_path, (100, *[90] * 4, 100)) as account:
-            first = await account.start(strategy=strategy(tmp_path, "stop_loss=0.05"))
+        async with account_with(tmp_path, (100, 100, 90, 100)) as account:
+            options = f"stop_loss=float(__import__('pathlib').Path({str(model)!r}).read_text())"
+            first = await account.start(strategy=strategy(tmp_path, options))
             await account.trade_bars(first)
             assert await account.balance("AAA") > KEPT + 90
             await account.crash(first)
-            account.machine.suspend(8 * 3_600)
-            await account.trade_bars(await account.start(step="2h"))
-            assert await account.balance("AAA") == about(KEPT)
+            model.write_text("")
+            account.machine.suspend(4.5 * 3_600)
+            if successor == "resumed":
+                second = await account.resume(first.session)
+            else:
+                if successor == "second":
+                    await account.create()  # It leaves a stop that has triggered and not sold.
+                second = await account.start(step="1d" if successor == "daily bars" else "1h")
+                assert "AAAUSDT has reached its stop-loss: this session will sell" in account.printed
+            await until_sold(account)
+            await account.stop(second)
+            assert verify(second.session).findings == []
+
+    asyncio.run(trade())
+
+
+def test_the_start_names_the_last_stop_and_what_becomes_of_it(tmp_path: Path) -> None:
+    """The last bar moves the stop without an order, and no log has marked its entry as committed."""
+
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 110, 120)) as account:
+            file = strategy(tmp_path, "trailing_stop=0.05 if market.closes[0, -1] > 105 else 0.5")
+            first = await account.start(strategy=file, toggles="optimised,m=raft")
+            await account.trade_bars(first, 2)
+            await account.crash(first)
+            account.machine.suspend(1.5 * 3_600)
+            second = await account.create()
+            assert "AAAUSDT keeps its trailing stop at 114\n" in account.printed
+            assert TAKEOVER in invitation_to(second, mock.MagicMock()).files, "a joining node needs the same state"
+            await account.create(strategy=None)
+            assert "AAAUSDT loses its trailing stop at 114: stops need" in account.printed
+
+    asyncio.run(trade())
+
+
+def test_a_restart_replaces_neither_a_commission_nor_coins_that_have_left(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            first = await account.start(market=BOTH, rules=5)
+            await account.trade_bars(first)
+            await account.stop(first)
+            await account.trade_by_hand("BBBUSDT", -int(await account.balance("BBB")))
+            before = await account.balance("USDT")
+            await account.create(market=BOTH)
+            assert "any stop of AAAUSDT is lost" in account.printed
+            third = await account.start(market=BOTH)
+            assert "BBBUSDT have left the account" in account.printed
+            await account.trade_bars(third)
+            assert await account.balance("USDT") == before
+            await third.client.change_trading(TradingState.ACTIVE, "")
+            await account.trade_bars(third)
+            assert await account.balance("BBB") > 90
+
+    asyncio.run(trade())
+
+
+def add_key(account: VirtualAccount, file: Path, owner_offset: int = 0) -> str:
+    """Give the exchange another key, of the same account unless `owner_offset` is set."""
+    keys = account.venue.api._keys
+    _, owner = next(iter(keys.values()))
+    if owner_offset:
+        account.venue.exchange.open_account(owner + owner_offset, 10**9, now_ms=0)
+    write_private(file, json.dumps({"api_key": file.stem, "secret": "the-secret"}))
+    keys[file.stem] = load_credentials(file), owner + owner_offset
+    return str(file)
+
+
+@pytest.mark.ci_cases("id", "orders")
+@pytest.mark.parametrize("proof", ["id", "id through ccxt", "orders", "orders through ccxt", "orders of release 0.4"])
+def test_a_new_key_takes_over_and_another_accounts_key_does_not(tmp_path: Path, proof: str, monkeypatch) -> None:
+    if "ccxt" in proof:
+        pytest.importorskip("ccxt")
+    view = ExchangeLook.view
+
+    async def view_without_id(look: ExchangeLook):
+        return dataclasses.replace(await view(look), account_id="")
+
+    if proof.startswith("id"):
+        monkeypatch.delattr(OrderLookup, "is_same_account")
+    else:
+        monkeypatch.setattr(ExchangeLook, "view", view_without_id)
+
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            first = await account.start()
+            await account.trade_bars(first)
+            beside = account.settings(venue_keys=add_key(account, tmp_path / "beside.json"))
+            await asyncio.to_thread(recognise_account, beside, first.session.instruments())
+            assert [each.is_certain for each in find_overlaps(account_of(beside, {}), ["AAAUSDT"])] == [True]
+            await account.stop(first)
+            owner = first.session
+            if "release" in proof:
+                shutil.rmtree(tmp_path / "home" / "accounts")
+                (first.session.directory / TAKEOVER).unlink()
+            else:
+                owner = await account.create()  # The position's owner now has no order of its own.
+
+            foreign = add_key(account, tmp_path / "foreign.json", owner_offset=1)
+            await account.create(venue_keys=foreign)
+            assert not read_handed_over(owner).claims
+            protocol = "ccxt" if "ccxt" in proof else "binance"
+            last = await account.create(venue_keys=add_key(account, tmp_path / "new.json"), gateway_protocol=protocol)
+            assert taken(last) == about(await account.balance("AAA") - KEPT)
+            assert taken(last) > 90
+            if proof == "id":
+                await asyncio.to_thread(confirm_shared_restart, last, beside, Console(quiet=True))
+                with pytest.raises(SessionError, match="belongs to another account"):
+                    await asyncio.to_thread(
+                        confirm_shared_restart, last, account.settings(venue_keys=foreign), Console()
+                    )
 
     asyncio.run(trade())
 
@@ -175,6 +307,7 @@ def test_a_halt_and_the_daily_loss_pass_through_a_session_that_never_came_up(tmp
             await first.rest()
             equity = first.snapshot().equity
             await account.shut_down(first)
+            account.machine.suspend(10)  # A new session's history leaves out a bar that has only just closed.
             await account.create()
 
             third = await account.start(market=BOTH, daily_loss_fraction_max=0.005)

@@ -6,6 +6,7 @@ import io
 from decimal import Decimal
 
 import pytest
+from msgspec.structs import replace
 from rich.console import Console
 
 from core.commands.takeover import confirmation
@@ -72,11 +73,11 @@ def test_invested_capital_may_exceed_the_accounts_cash() -> None:
 
 
 @pytest.mark.parametrize("was_interrupted", [True, False])
-def test_a_halt_and_a_finished_stop_outlive_only_an_interrupted_session(was_interrupted: bool) -> None:
+def test_a_finished_stop_outlives_every_session_and_a_halt_only_an_interrupted_one(was_interrupted: bool) -> None:
     halt = Restriction(TradingState.HALTED, "by hand")
     found = inherit(left(0, stop=Reason.STOP_LOSS.value, restriction=halt, was_interrupted=was_interrupted))
     assert (found.restriction == halt) is was_interrupted
-    assert bool(found.positions) is was_interrupted
+    assert found.positions["AAAUSDT"].stop == Reason.STOP_LOSS
     assert any("halted (by hand)" in text for _, text in found.notices)
 
 
@@ -162,7 +163,20 @@ def test_an_inherited_flatten_asks_only_before_it_sells_other_holdings(monkeypat
         confirmation.confirm_flatten(inherit(legacy), console)
 
 
-@pytest.mark.parametrize(("step", "amount", "warns"), [("1d", 100, True), ("1d", 0, False), ("1s", 100, False)])
-def test_the_start_says_that_stops_wait_for_a_long_bar(step: str, amount: int, warns: bool) -> None:
-    found = inherit(left(amount), market="binance:AAAUSDT", market_address="http://127.0.0.1:9", step=step)
-    assert any("stops are first checked" in text for _, text in found.notices) == warns
+@pytest.mark.parametrize(
+    ("amount", "before", "choice", "after", "is_drained"),
+    [
+        pytest.param(610, 0, "keep", 10, False, id="a small part"),
+        pytest.param(700, 0, "keep", 100, True, id="a large part"),
+        pytest.param(640, 40, "keep", 80, True, id="two parts"),
+        pytest.param(500, 100, "trade", 0, False, id="returned"),
+        pytest.param(500, 100, "keep", 100, True, id="the owner's coins"),
+    ],
+)
+def test_transfers_between_two_sessions_count_towards_the_shortfall(amount, before, choice, after, is_drained) -> None:
+    legacy = left(amount)
+    missing = Decimal(before)
+    position = replace(legacy.positions["AAAUSDT"], withdrawn=missing, unfilled=missing, is_drained=before == 100)
+    legacy.positions["AAAUSDT"] = position
+    found = inherit(legacy, existing_holdings=choice).positions["AAAUSDT"]
+    assert (found.withdrawn, found.unfilled, found.is_drained) == (after, after, is_drained)

@@ -15,6 +15,7 @@ from core.commands.takeover.new_session import warn_of_positions
 from core.commands.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
 from core.launch.start import new_session
 from core.launch.sweep_run import SweepSpec
+from core.market.spec import Instruments
 from core.runtime.registry.account import account_of
 from core.runtime.registry.index import register
 from core.runtime.session import SessionError
@@ -121,7 +122,7 @@ def test_a_swarm_on_several_hosts_warns_only_if_there_are_earlier_sessions(setti
     monkeypatch.setattr("core.commands.takeover.new_session.view_exchange", mock.MagicMock())
     monkeypatch.setattr(predecessors, "read_books", mock.Mock(side_effect=OSError("unreadable log")))
     said = []
-    warn_of_positions(settings, mock.sentinel.traded, said.append)
+    warn_of_positions(settings, Instruments(("AAA/USDT",), 0.01, 1.0), said.append)
     assert not said
     session = earlier(settings, tmp_path / "a")
     warn_of_positions(settings, session.instruments(), said.append)

@@ -1,0 +1,98 @@
+"""Converts between a session's state and the `Position` that passes to the next session, in both directions."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from decimal import Decimal
+
+from core.market.live.live_market import LiveMarket
+from core.model.scale import MarketScale
+from core.model.stops import NO_DISTANCES
+from core.runtime.session.takeover import Position
+from core.state.portfolio import Portfolio
+from core.state.position_tracks import Tracks
+from core.state.shortfalls import Shortfall
+
+
+@dataclass(frozen=True, slots=True)
+class PositionConverter:
+    """Converts positions from and to one session's ticks, lots and steps."""
+
+    scale: MarketScale
+    market: LiveMarket | None
+    """None on recorded prices."""
+    portfolio: Portfolio
+
+    def to_position(self, at: int, tracks: Tracks, *, shortfall: Shortfall, mark_ticks: int) -> Position:
+        """Return the position of instrument `at` at the end of the session."""
+        tick = self.scale.ticks[at].step
+        lot = self.scale.lots[at].step
+        lots: int = self.portfolio.positions.item(at)
+        entry_price = Decimal(str(self.portfolio.average_price(at))) * tick
+        was_decided = tracks.closes[at] > 0
+        # The tracks show a position only from the first decision after its fill.
+        is_tracked = tracks.sides[at] * lots > 0
+        entry_step = tracks.entry_steps[at] if is_tracked else tracks.steps[at]
+        return Position(
+            amount=lots * lot,
+            entry_price=entry_price,
+            close=mark_ticks * tick,
+            high=tracks.highs[at] * tick if is_tracked else entry_price,
+            low=tracks.lows[at] * tick if is_tracked else entry_price,
+            unfilled=(tracks.targets[at] - lots) * lot if was_decided else Decimal(0),
+            signal=tracks.signals[at],
+            stop=tracks.stops[at],
+            entered_ms=self._closing_ms(entry_step) if was_decided else 0,
+            decided_ms=self._closing_ms(tracks.steps[at]) if was_decided else 0,
+            weight_ppm=tracks.weights_ppm[at],
+            distances=tracks.distances[at],
+            interval="" if self.market is None else self.market.step,
+            commission=shortfall.commission_lots * lot,
+            withdrawn=shortfall.transferred_lots * lot,
+            is_drained=shortfall.is_drained,
+        )
+
+    def to_tracks(self, at: int, position: Position) -> Tracks:
+        """Return the tracks of the single instrument `at` at the start of the session."""
+        lots: int = self.portfolio.positions.item(at)
+        if not (lots or position.stays_flat):
+            return Tracks.undecided(1)
+        target = 0
+        if position.signal > 0 and not position.stop:
+            target = max(0, lots + int(position.unfilled / self.scale.lots[at].step))
+        high = low = round(self.portfolio.average_price(at)) if lots else 0
+        if lots and position.amount:
+            high = self._ticks(at, position.high)
+            low = self._ticks(at, position.low)
+        return Tracks(
+            steps=[self._step_until(position.decided_ms)],
+            closes=[self._ticks(at, position.close)],
+            signals=[position.signal],
+            targets=[target],
+            stops=[position.stop],
+            sides=[1 if lots else 0],
+            entry_steps=[self._step_until(position.entered_ms) if lots else 0],
+            highs=[high],
+            lows=[low],
+            weights_ppm=[position.weight_ppm],
+            drifting_since=[0],  # This session has made no rebalance yet.
+            distances=[position.distances or NO_DISTANCES],
+        )
+
+    def to_shortfall(self, at: int, position: Position) -> Shortfall:
+        """Return the shortfall, rounded up, so that a larger lot leaves nothing to be bought again."""
+        lot = self.scale.lots[at].step
+        return Shortfall(math.ceil(position.commission / lot), math.ceil(position.withdrawn / lot), position.is_drained)
+
+    def _ticks(self, at: int, price: Decimal) -> int:
+        return max(1, self.scale.ticks[at].count_nearest(price))
+
+    def _closing_ms(self, step: int) -> int:
+        return 0 if self.market is None else self.market.closing_ms(step)
+
+    def _step_until(self, time_ms: int) -> int:
+        """Return the last step before the session's start whose bar had closed by `time_ms`."""
+        if self.market is None or not time_ms:
+            return -1
+        return min(-1, self.market.step_at(time_ms) - 1)
