@@ -187,6 +187,19 @@ class CheckNotices:
         return [checks.text]
 
 
+class StrategyFailures:
+    """Reports the first failure of each of the user's strategies. The run's last lines count all of them."""
+
+    def __init__(self) -> None:
+        self._reported: set[str] = set()
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        faults = {each.name: each.fault for node in snapshot.nodes for each in node.strategies if each.fault}
+        new = [name for name in faults if name not in self._reported]
+        self._reported.update(new)
+        return [plain(f"{name} failed, and gives no signals while it does: {faults[name]}") for name in new]
+
+
 class ProcessErrors:
     """Reports the errors in the session's event log, such as a node that died. Each is reported once."""
 
@@ -305,6 +318,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         trouble = MarketTrouble()
         waits = WaitNotices()
         checks = CheckNotices()
+        failures = StrategyFailures()
         errors = ProcessErrors(swarm.session)
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
@@ -318,7 +332,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
                 progress.console.print(text, style="yellow")
             for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
                 progress.console.print(text, style="yellow", markup=False)
-            for text in errors.lines(snapshot):
+            for text in (*failures.lines(snapshot), *errors.lines(snapshot)):
                 progress.console.print(text, style="yellow", markup=False, highlight=False)
             for each in instruments_out(snapshot):
                 if each.is_notable and (text := plain(f"{each.symbol} is {each.state}: {each.reason}")) not in reported:

@@ -38,3 +38,15 @@ def test_it_ends_at_once_only_when_the_gateway_has_reported_every_decided_order(
     booked = SimpleNamespace(orders_open=0, step=0)
     assert polls_until_settled(2, [(1, 1, 0), (2, 1, 0), (2, 2, 0)], booked) == 3
     assert polls_until_settled(2, [(1, 1, 0)], booked) >= 2
+
+
+def test_a_failing_strategy_is_reported_once_while_the_run_goes_on():
+    failures = run.StrategyFailures()
+
+    def lines(fault):
+        node = SimpleNamespace(strategies=[SimpleNamespace(name="Mine", fault=fault)])
+        return failures.lines(SimpleNamespace(nodes=[node, node]))
+
+    assert lines("") == []
+    assert lines("ValueError") == ["Mine failed, and gives no signals while it does: ValueError"]
+    assert lines("KeyError") == []

@@ -46,7 +46,7 @@ def test_a_strategy_gives_no_signals_until_its_history_exists(tmp_path: Path, da
     strategy, signals = run_strategy(file, markets_at(data, range(3)))
     assert signals == [None, None, [1.0]]
     assert (
-        "no position at 2 of 3 steps, because there were fewer bars than its history = 493"
+        "not called at 2 of 3 steps, because there were fewer bars than its history = 493"
         in strategy.status.warnings[0]
     )
 
