@@ -66,6 +66,10 @@ OVERDUE_MS: Final = 30_000
 OUTAGE_MS: Final = 15_000
 OUTAGE_STEPS_MIN: Final = 3
 """Minimum of `OUTAGE_MS`, in steps. A step without bars is decided only that soon after the last decided step."""
+HELD_WAIT_MS_MAX: Final = 20_000
+"""Longest wait for a held instrument's long bar, from the step's first bar. It outlasts a request that times out."""
+HELD_WAIT_SHARE: Final = 1 / 12
+"""The fraction of a step that applies instead of `HELD_WAIT_MS_MAX`, if it is shorter."""
 _OLD_RULES: Final = (
     "one symbol's missing bar stops all trading under this session's rules; run `tradetui members rules`"
 )
@@ -206,22 +210,51 @@ class LivePrices(Prices):
     def _has_states(self) -> bool:
         return self._state.rules >= RULES_OF_INSTRUMENT_STATES
 
-    async def _until_settled(self, step: int, closing_ms: int, also: Collection[int] = ()) -> bool:
-        if self._has_states:
-            return await self._feed.until_settled(step, closing_ms, also)
-        return await self._feed.until(step, closing_ms)
+    async def _until_settled(self, step: int, closing_ms: int, priced: Collection[int] | None = None) -> bool:
+        """Wait until no more bars of `step` are expected. Return False if some still are at `closing_ms`.
+
+        A follower passes the instruments that the leader has `priced`.
+        """
+        if not self._has_states:
+            return await self._feed.until(step, closing_ms)
+        if not await self._feed.until_settled(step, closing_ms, priced or ()):
+            return False
+        until_ms = min(closing_ms, self._held_deadline_ms(step))
+        return await self._feed.until_true(lambda: not self._awaits_held_bar(step, priced), until_ms)
+
+    def _held_deadline_ms(self, step: int) -> int:
+        """Return the Unix time until which `step` waits for the bars of held instruments, or 0 if it does not."""
+        first_bar_ms = self._feed.punctuality.first_bar_ms(step)
+        if first_bar_ms is None or self._market.step_ms < LONG_BAR_MS:
+            return 0
+        return first_bar_ms + min(round(self._market.step_ms * HELD_WAIT_SHARE), HELD_WAIT_MS_MAX)
+
+    def _awaits_held_bar(self, step: int, among: Collection[int] | None = None) -> bool:
+        """Return whether `step` still waits for a held instrument, whose stop could otherwise act only a bar later."""
+        if self._feed.now_ms() >= self._held_deadline_ms(step) or self._feed.has(step):
+            return False
+        positions = self._state.portfolio.positions
+        instruments = self._instruments if among is None else among
+        return any(positions[at] and self._own_cause(step, at) is Cause.NO_BAR for at in instruments)
 
     def _patience_ms(self, step: int) -> int:
         """Return the Unix time until which this node waits for a step's first bar before it turns to its peers."""
         return self._market.closing_ms(step) + min(self._market.step_ms // 2, LATE_MS_MAX)
 
     def _is_outage(self, step: int) -> bool:
-        """Return whether `step` is expected to have no bars: all instruments are halted, or the last step had none."""
+        """Return whether `step` is expected to have no bars: all instruments are halted, or the last step had none.
+
+        The latter does not count for long bars. A step is decided only once, and its stops must act when the link
+        returns.
+        """
+        if not self._has_states:
+            return False
         # Only the clock shows that such a step has ended. Deciding a future step would stop trading until that step.
         is_near = step <= self._agreed.newest_step + max(OUTAGE_STEPS_MIN, OUTAGE_MS // self._market.step_ms)
+        if all(map(self.listed_cause, self._instruments)):
+            return is_near or self.source.clock.is_known
         had_none = step > self._started_at + 1 and self._feed.punctuality.deadline_ms(step - 1) is None
-        is_all_halted = all(map(self.listed_cause, self._instruments))
-        return self._has_states and ((is_near or self.source.clock.is_known) if is_all_halted else is_near and had_none)
+        return is_near and had_none and self._market.step_ms < LONG_BAR_MS
 
     def prepare(self, step: int) -> None:
         """Let the trader read up to `step`, including any bars that have arrived since the last call.
@@ -313,7 +346,7 @@ class LivePrices(Prices):
         return self._market.closing_ms(step)
 
     def has_bars(self, step: int) -> bool:
-        return step <= self._feed.newest_closed() and self._feed.is_settled(step)
+        return step <= self._feed.newest_closed() and self._feed.is_settled(step) and not self._awaits_held_bar(step)
 
     def all_bars(self, step: int) -> NDArray[np.void]:
         return self._rows(step, step)

@@ -36,7 +36,7 @@ REQUESTED_STEP_MS_MIN: Final = 15_000
 """Minimum step length that leaves time to wait for a bar that has to be requested."""
 FIRST_RETRY_MS: Final = 600
 RETRY_MS_MAX: Final = 30_000
-"""Longest back-off between requests. For steps over two minutes, the limit is a quarter of a step."""
+"""Longest back-off between requests. While other instruments get their bars, it can grow to a quarter of a step."""
 PATIENCE_MS: Final = 60_000
 """How long a bar may be missing from the exchange's responses before the feed stops waiting for it."""
 GRACE_MS_MAX: Final = 5_000
@@ -66,6 +66,8 @@ class Gap:
     """The time since which requests have returned no bars; None if they are not stalled."""
     begun: int = -1
     """The latest step in which the stream showed a trade before the bar had closed."""
+    is_in_outage: bool = False
+    """Whether the latest request was in vain while no other instrument had the missing bar either."""
     _hurried: int = -1
     _retry_ms: int = FIRST_RETRY_MS
 
@@ -82,7 +84,16 @@ class Gap:
             self._hurried = step
             self.restart()
 
-    def back_off(self, now_ms: int) -> None:
+    def end_outage(self) -> None:
+        """Make the next request due at once, if an outage was the reason for the back-off."""
+        if self.is_in_outage:
+            self.due_ms = 0
+            self._retry_ms = FIRST_RETRY_MS
+
+    def back_off(self, now_ms: int, *, is_outage: bool) -> None:
+        self.is_in_outage = is_outage
+        if is_outage:  # The step is still undecided, so every stop waits for this request.
+            self._retry_ms = min(self._retry_ms, RETRY_MS_MAX)
         self.due_ms = now_ms + self._retry_ms
         self._retry_ms = min(3 * self._retry_ms, max(RETRY_MS_MAX, self.step_ms // 4))
 
@@ -128,6 +139,10 @@ class Punctuality:
     def deadline_ms(self, step: int) -> int | None:
         """Return when the wait for a step's bars ends; None until the first has arrived."""
         return self._steps[step][0] if step in self._steps else None
+
+    def first_bar_ms(self, step: int) -> int | None:
+        """Return when the wait for a step's other bars began; None until the first has arrived."""
+        return self._steps[step][0] - self._grace_ms if step in self._steps else None
 
     def is_awaited(self, step: int, instrument: int) -> bool:
         before = (self._steps.get(earlier) for earlier in range(step - PROBATION_STEPS, step))
@@ -206,6 +221,7 @@ class BarFeed:
         if self.problem:
             self._event("receiving prices again" if self.problem != CONNECTING else "receiving prices")
             self.problem = ""
+            self._end_outage()
 
     def closed(self, instrument: int, opened: OpenedBar) -> None:
         step = self._step_of(opened)
@@ -388,6 +404,13 @@ class BarFeed:
                 return False
         return True
 
+    async def until_true(self, condition: Callable[[], bool], until_ms: int) -> bool:
+        """Wait until `condition` holds, checking it whenever bars arrive. Return False if `until_ms` passes first."""
+        while not condition():
+            if not await self._wait(until_ms):
+                return False
+        return True
+
     async def _wait(self, until_ms: int) -> bool:
         """Wait for the next change, at most until `until_ms`. Return False if that time had already passed."""
         left_s = (until_ms - self.now_ms()) / 1e3
@@ -461,11 +484,16 @@ class BarFeed:
             if isinstance(error, UnknownSymbolError) and self.listings is not None:
                 self.listings.delisted(instrument)
             if not error.wait_s:
-                gap.back_off(self.now_ms())
-                if any(other.first > gap.first for other in self._gaps):  # only this symbol is failing
+                is_behind = self._is_behind_others(gap)
+                # A request that was sent during an outage can time out after it, which says nothing about the symbol.
+                if is_behind and not gap.is_in_outage:
                     gap.stall(self.now_ms(), last + 1)
+                gap.back_off(self.now_ms(), is_outage=not is_behind)
         else:
             now_ms, gained = self.now_ms(), self._advance(instrument).first - missing
+            if gained and gap.is_in_outage:
+                gap.is_in_outage = False
+                self._end_outage()
             if gained >= FULL_PAGE_ROWS:
                 gap.restart()
             elif gained:
@@ -473,12 +501,20 @@ class BarFeed:
                 gap.restart(0 if is_streamed or self._market.step_ms > LATE_MS else now_ms + UNHURRIED_MS)
                 gap.examined = max(gap.examined, last + 1)
             else:
-                gap.back_off(now_ms)
+                gap.back_off(now_ms, is_outage=not self._is_behind_others(gap))
                 gap.stall(now_ms, last + 1)
         finally:
             del self._requests[instrument]
         self._advance(instrument)
         self._changed.set()
+
+    def _is_behind_others(self, gap: Gap) -> bool:
+        return any(other.first > gap.first for other in self._gaps)
+
+    def _end_outage(self) -> None:
+        """Request all missing bars now, because a step waits only briefly once its first bar has arrived."""
+        for gap in self._gaps:
+            gap.end_outage()
 
     def _anchor(self, instrument: int, missing: int) -> int:
         """Return the last step with a trade before step `missing`. A request for the missing bar should start there.

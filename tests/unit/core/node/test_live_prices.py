@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import numpy as np
 import pytest
@@ -395,3 +395,57 @@ def test_a_leader_whose_clock_falls_behind_the_log_does_not_trade_a_step_again()
         assert await leader.prices.next_step() == decided.step + 1
 
     play(script)
+
+
+def hold_both(swarm: Swarm) -> None:
+    for node in swarm.nodes:
+        node.state.portfolio.positions[:2] = 1
+
+
+async def trade_through_outage(swarm: Swarm, closes: int, ends_s: tuple[float, float]) -> list[Decided]:
+    """Miss `closes` closes. Each instrument's requests work again `ends_s` after the last, but the stream does not."""
+    exchange = swarm.exchange
+    await asyncio.sleep(1)
+    await swarm.decide(await swarm.leader.prices.next_step())
+    exchange.is_streaming = False
+    exchange.failing = {0, 1}
+    last_close_s = exchange.market.closing_ms(exchange.step + closes - 1) / 1e3
+    for instrument, end_s in enumerate(ends_s):
+        asyncio.get_running_loop().call_at(last_close_s + end_s, exchange.failing.remove, instrument)
+    return await swarm.trade(closes)
+
+
+def play_long_bars(script: Callable[[Swarm], Awaitable[Any]]) -> None:
+    """Run `script` just before the first close of five-minute bars, with a position in both instruments."""
+
+    async def main() -> None:
+        swarm = Swarm("5m", NEWEST_RULES)
+        hold_both(swarm)
+        await swarm.trade(1)
+        await script(swarm)
+
+    # Polling ten times per second would take most of the test's time.
+    with patch("core.market.live.bar_feed.LOOK_S", 1.0), patch("core.market.live.listing_watch.CHECK_S", 10.0):
+        run_virtually(main())
+
+
+@pytest.mark.parametrize(("closes", "ends_s"), [(1, (85, 85)), (2, (85, 85)), (1, (3, 11))])
+def test_a_long_bar_is_traded_whole_soon_after_an_outage(closes: int, ends_s: tuple[float, float]) -> None:
+    async def script(swarm: Swarm) -> None:
+        (decided,) = await trade_through_outage(swarm, closes, ends_s)
+        assert decided.ordered == [0, 1]
+        assert decided.delay_ms / 1e3 < max(ends_s) + 32
+
+    play_long_bars(script)
+
+
+def test_a_long_bar_waits_for_a_held_instrument_every_time_but_not_for_ever() -> None:
+    async def script(swarm: Swarm) -> None:
+        swarm.exchange.delays_ms[1] = 12_000
+        assert [each.ordered for each in await swarm.trade(2)] == [[0, 1]] * 2
+        swarm.exchange.delays_ms[1] = 100_000
+        (decided,) = await swarm.trade(1)
+        assert decided.ordered == [0]
+        assert decided.delay_ms < 21_000
+
+    play_long_bars(script)
