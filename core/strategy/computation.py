@@ -12,7 +12,7 @@ from core.strategy.ensemble import Said
 from core.strategy.inputs import StepPrices
 from core.strategy.step.basis import Basis
 from core.strategy.step.books import Books
-from core.strategy.step.stops import changed_distances
+from core.strategy.stops import changed_distances
 from net.frozen import dataclass
 
 

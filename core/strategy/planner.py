@@ -31,8 +31,8 @@ from core.strategy.step.books import Books
 from core.strategy.step.cash import CashRules
 from core.strategy.step.exits import closing_parts, cut_to
 from core.strategy.step.orders import HEADROOM, Orders, Plan
-from core.strategy.step.stops import distances_in, triggered_stops
 from core.strategy.step.weights import Allocation, Costs, Rebalancer
+from core.strategy.stops import distances_in, triggered_stops
 from core.strategy.user.answers import Options, Rebalancing
 from net.frozen import dataclass
 

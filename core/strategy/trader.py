@@ -59,8 +59,8 @@ from core.strategy.step.basis import Basis
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.exits import RefusedExits, closing_parts
 from core.strategy.step.orders import Plan
-from core.strategy.step.step_feed import StepFeed
-from core.strategy.step.stops import changed_distances
+from core.strategy.step_feed import StepFeed
+from core.strategy.stops import changed_distances
 from core.strategy.user.answers import constant
 from core.tracing.tracer import CycleTracer
 
