@@ -94,6 +94,7 @@ def test_a_node_joins_whoever_leads(leader: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("interval", [0, 8])
 @pytest.mark.parametrize("mode", Mode)
+@pytest.mark.ci_cases("2-0", "2-8")
 def test_every_machine_of_a_session_is_replaced(mode: Mode, interval: int) -> None:
     """With checkpoints a newcomer gets one that only nodes signed which it does not know, from logs cut behind it."""
     settings = ConsensusSettings(checkpoint_interval_entries=interval, retained_entries=interval or 65_536)

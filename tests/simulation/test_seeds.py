@@ -149,6 +149,20 @@ def first_seed_that_finds(bug: str, limit: int, patch: pytest.MonkeyPatch) -> in
 
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", QUICK_BUGS)
+@pytest.mark.ci_cases(
+    "Raft quorum minus one",
+    "believe the epoch of a certificate",
+    "fast: ignore reports",
+    "forget votes on restart",
+    "hear members only (Raft)",
+    "keep the lease in a transfer",
+    "let critical entries pass",
+    "order behind a switch",
+    "switch whenever it was signed",
+    "switch without looking at the signature",
+    "take a change of any type",
+    "trust any certificate",
+)
 def test_a_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     assert first_seed_that_finds(bug, 40, monkeypatch) is not None
 

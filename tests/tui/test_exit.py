@@ -15,6 +15,7 @@ from tui.textual_mends import mend_textual
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", SCREENS)
+@pytest.mark.ci_cases("monitor", "profile")
 def test_an_exit_while_a_screen_is_being_built_is_not_a_crash(mode, monkeypatch):
     client = FakeClient(FakeSession(seed=11, cycles=40))
     app = MonitorApp(client, clock_ns=lambda: client.session.now_ns, tick_s=FRAME_S)

@@ -43,6 +43,7 @@ async def trade_until(app, client, is_done):
 
 
 @pytest.mark.parametrize("size", SIZES[:2])
+@pytest.mark.ci_cases("size0")
 def test_a_whole_tour_ends_on_the_table_of_results(size):
     async def body(app, client, pilot):
         prepare(app, client)

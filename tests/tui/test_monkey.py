@@ -71,6 +71,7 @@ def play(presses: int, seed: int, sizes: bool) -> Unleavable:
 @pytest.mark.slow
 @pytest.mark.parametrize("key", ["pageup", "pagedown"])
 @pytest.mark.parametrize("opens", ["q", "ctrl+p"])
+@pytest.mark.ci_cases("ctrl+p-pagedown", "q-pageup")
 def test_page_keys_in_a_list_before_its_first_layout(key, opens):
     async def session():
         swarm = FakeSession(seed=1, cycles=5)
@@ -95,6 +96,7 @@ def test_page_keys_in_a_list_before_its_first_layout(key, opens):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("opens", ["q", "ctrl+p"])
+@pytest.mark.ci_cases("q")
 def test_an_option_list_in_a_window_of_no_width(opens):
     async def session():
         swarm = FakeSession(seed=1, cycles=5)

@@ -80,7 +80,7 @@ def failing_sales(folder: Path) -> dict[str, Any]:
         ("optimised", "ccxt"),
     ],
 )
-@pytest.mark.ci_cases("b,c,o,m=auto-fix", "optimised-ccxt")
+@pytest.mark.ci_cases("optimised-ccxt")
 def test_a_swarm_cuts_purchases_like_the_backtest_when_sales_fail(tmp_path: Path, toggles: str, protocol: str) -> None:
     if protocol == "ccxt":
         pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
@@ -249,6 +249,7 @@ def test_a_halt_withdraws_a_waiting_purchase(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("flattens", [False, True])
+@pytest.mark.ci_cases("True")
 def test_reduce_and_flatten_withdraw_a_waiting_purchase_until_resume(tmp_path: Path, flattens: bool) -> None:
     async def trade() -> None:
         async with holding_bbb(tmp_path) as (account, swarm):

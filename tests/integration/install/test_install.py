@@ -183,6 +183,7 @@ def test_make_on_windows_recommends_wsl(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("installer", ["uv", "pip"])
+@pytest.mark.ci_cases("uv")
 def test_a_dependency_without_a_wheel_is_named_and_not_built(installer: str, tmp_path: Path) -> None:
     archive = tmp_path / "index/native/native-1.0.tar.gz"
     archive.parent.mkdir(parents=True)

@@ -140,7 +140,7 @@ def test_a_resting_leader_is_replaced_within_the_election_timeout(tmp_path: Path
     assert asyncio.run(fail_over()) < ELECTION_TIMEOUT_MAX_S + 0.05
 
 
-@pytest.mark.events_max(60_000, "the swarm must come to rest first")
+@pytest.mark.full  # In CI, a standby takes over at rest in `test_between_bars.py`.
 def test_a_standby_takes_over_as_fast_at_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def takeover_s(swarm: VirtualSwarm) -> float:
         active = next(each.name for each in swarm.snapshot().gateways if each.state == "active")

@@ -30,6 +30,7 @@ ALIKE = {"1.9.1"}
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", [NEWEST, *(pytest.param(each, marks=pytest.mark.prove) for each in BETWEEN)])
+@pytest.mark.full  # It repeats tests that CI runs with the locked version.
 def test_the_transport_runs_on_another_known_version(version: str, tmp_path: Path) -> None:
     packages = (f"aioquic=={version}", "pylsqpack>=1.1.1,<2")
     uv("pip", "install", "--python", sys.executable, "--no-deps", "--target", tmp_path, *packages)

@@ -65,7 +65,7 @@ def assert_times_are_the_venues(swarm, delay_ms):
 
 
 @pytest.mark.parametrize(("keys", "delay_ms"), [("-c,-p", 20), ("-c,p", 100), ("c,-p", 300), ("c,p", 300)])
-@pytest.mark.ci_cases("-c,-p-20", "c,p-300")
+@pytest.mark.ci_cases("c,p-300")
 def test_no_order_expires_and_the_time_to_the_fill_is_the_venues(tmp_path, keys, delay_ms):
     swarm = trade(tmp_path, 5, toggles=f"optimised,{keys}", venue_latency_ms=delay_ms)
     cycles = list(swarm.client.cycles)

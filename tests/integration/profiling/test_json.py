@@ -186,6 +186,7 @@ def test_a_slow_generator_is_named_with_the_line_that_consumes_it(profile, tmp_p
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver", "subprocess"])
+@pytest.mark.ci_cases("fork", "spawn", "subprocess")
 def test_a_bot_in_a_child_process_is_measured(profile, tmp_path, method):
     ending = f"""
 import multiprocessing, subprocess

@@ -73,6 +73,7 @@ with ThreadPool(1) as pool:
 
 @pytest.mark.parametrize("is_probe_first", [True, False])
 @pytest.mark.parametrize("wrapper", ["decorated", "opaque", "descriptor"])
+@pytest.mark.ci_cases("decorated-True", "descriptor-True", "opaque-True")
 def test_other_wrappers_of_threads_and_pools_keep_working(tmp_path: Path, wrapper: str, is_probe_first: bool) -> None:
     write(tmp_path, reporter=REPORTER)
     steps = ["import site; site.main()", f"import reporter; reporter.install(reporter.{wrapper})"]

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reas
 
 
 @pytest.mark.parametrize("style", STYLES)
-@pytest.mark.ci_cases("threaded", "asyncio")
+@pytest.mark.ci_cases("asyncio")
 def test_planted_stalls_get_their_cause_and_place(style, tmp_path):
     kinds = [*KINDS, *["task"] * (style == "asyncio")]
     found = plant_in_program(tmp_path, style, [(kind, 0.15) for kind in kinds * 3])

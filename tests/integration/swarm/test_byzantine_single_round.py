@@ -90,6 +90,7 @@ def test_a_cycle_takes_three_message_delays_and_fills_sooner(tmp_path: Path) -> 
     assert sum(each.orders_sent for each in near) == pytest.approx(sum(each.orders_sent for each in before), rel=0.1)
 
 
+@pytest.mark.full  # In CI, `agreement/test_lying_leader.py` checks the orders of both kinds of round.
 def test_a_strategy_gets_the_same_orders_in_one_round_as_in_two(tmp_path: Path) -> None:
     strategy = str(REPOSITORY / "docs/examples/moving_averages.py")
     _, one = trade(tmp_path / "one", cycles=25, toggles=ONE_ROUND, strategy=strategy)

@@ -96,7 +96,7 @@ def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_
     asyncio.run(run())
 
 
-@pytest.mark.events_max(90_000, "four nodes catch up in turn")
+@pytest.mark.full  # In CI, `hosts/test_changing_members.py` replaces all four nodes.
 def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tmp_path: Path) -> None:
     """Two in each mode. In the end a node joins that knows none of the members, of a log whose beginning is gone."""
 

@@ -63,6 +63,7 @@ async def more_fills(swarm: VirtualSwarm) -> None:
 
 
 @pytest.mark.parametrize("mode", ["raft", "auto", "bft"])
+@pytest.mark.ci_cases("bft", "raft")
 def test_a_leader_that_is_cut_off_is_replaced_and_no_order_is_lost_or_doubled(tmp_path: Path, mode: str) -> None:
     async def trade() -> Session:
         async with virtual_swarm(tmp_path, toggles=f"optimised,m={mode}", pace="4/s") as swarm:

@@ -24,7 +24,7 @@ class Weekly(Strategy):
 
 @pytest.mark.slow
 @pytest.mark.virtual
-@pytest.mark.events_max(90_000, "an experiment needs six replicates")
+@pytest.mark.full  # In CI, `released/test_outputs.py` runs an experiment on a swarm.
 def test_parallel_orders_shorten_the_mean_cycle_and_the_time_to_the_fill(tmp_path):
     strategy = tmp_path / "weekly.py"
     strategy.write_text(WEEKLY, encoding="utf-8")

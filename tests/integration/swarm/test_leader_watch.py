@@ -223,8 +223,7 @@ def test_outages_and_pauses_depose_nobody(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("toggles", ["b,o,m=bft", "b,o,c,m=bft"])
-@pytest.mark.ci_cases("b,o,c,m=bft")
-@pytest.mark.events_max(110_000, "it must outlast the leader's deadlines")
+@pytest.mark.full  # In CI, `agreement/test_wasted_steps.py` has a slow venue.
 def test_a_slow_venue_deposes_nobody(tmp_path: Path, toggles: str) -> None:
     async def trade() -> None:
         async with virtual_swarm(tmp_path, venue_latency_ms=3_000, **RECORDING | {"toggles": toggles}) as swarm:

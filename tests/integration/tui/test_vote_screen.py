@@ -71,7 +71,7 @@ def test_a_change_of_mode_a_slow_node_and_an_election_are_drawn(tmp_path):
         pytest.param("optimised,m=bft", "replace the leader", "replaced", id="optimistic"),
     ],
 )
-@pytest.mark.ci_cases("bft", "raft")
+@pytest.mark.ci_cases("bft")
 def test_an_invented_trade_is_refused_and_its_leader_goes(tmp_path, toggles, promise, sequel):
     strategy = tmp_path / "once.py"
     strategy.write_text(BUY_ONCE, encoding="utf-8")

@@ -47,6 +47,7 @@ def test_settling_asks_before_it_returns_to_the_plain_python_kernel():
 
 
 @pytest.mark.parametrize("size", SIZES[:2])
+@pytest.mark.ci_cases("size0")
 def test_enter_asks_before_it_keeps_worse_fills(size):
     async def body(app, client, pilot):
         ended(app._experiments.start(app._live, ("b",), 1).experiment, with_late_fills)

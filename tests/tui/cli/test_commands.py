@@ -407,6 +407,7 @@ def test_a_strategy_is_blamed_only_for_its_own_failure(
 @pytest.mark.parametrize(
     ("word", "unbuffered"), [("backtest", ""), ("--version", ""), ("--version", "1"), ("--help", ""), ("--help", "1")]
 )
+@pytest.mark.ci_cases("--help-1", "--version-", "backtest-")
 def test_results_on_a_full_disk_fail_with_one_message(tmp_path: Path, word: str, unbuffered: str) -> None:
     command = backtest_command(tmp_path, "pass") if word == "backtest" else [sys.executable, "-m", "tui.entry", word]
     environment = os.environ | {"TRADETUI_HOME": str(tmp_path), "PYTHONUNBUFFERED": unbuffered}

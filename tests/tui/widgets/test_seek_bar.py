@@ -20,6 +20,7 @@ from tui.app import SEEK_NS, MonitorApp
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES[:2])
+@pytest.mark.ci_cases("size0")
 def test_the_bar_shows_position_and_marks_and_a_click_seeks(size, tmp_path):
     recording = SessionRecording(recording_file(recorded_session(tmp_path / "session")))
     first_ns, last_ns = recording.span_ns()

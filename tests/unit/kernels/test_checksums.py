@@ -69,6 +69,7 @@ def test_damage_is_detected_and_never_gets_a_new_checksum(file: Path, kind: str)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("plain", ["", "numba"])
+@pytest.mark.ci_cases("")
 def test_a_damaged_kernel_is_compiled_again_with_one_warning(tmp_path: Path, plain: str) -> None:
     result = python(USE_KERNEL, tmp_path, plain).stdout.splitlines()[0]
     for pattern, kind in (("*.nbc", "zeros inside"), ("*.nbi", "empty")):

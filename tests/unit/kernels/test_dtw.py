@@ -226,7 +226,7 @@ WAYS = {each.name: each.environment for each in OTHERS} | {"none": {"TRADETUI_PL
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", WAYS)
-@pytest.mark.ci_cases("AVX2")
+@pytest.mark.full  # It compiles the same kernels again for other processors.
 def test_other_instructions_compute_the_same(name: str, tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-c", FORCED],

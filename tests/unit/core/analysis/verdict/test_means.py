@@ -31,7 +31,7 @@ def trading(start, count, wait_ms, every=1):
 @pytest.mark.slow
 @pytest.mark.parametrize("load", sized(["changing"], full=[*loads.BUSY_PROCESSES, loads.SLOWED_HOST]))
 @pytest.mark.parametrize("row", loads.ROWS)
-@pytest.mark.ci_cases("whole cycle-changing", "to the fill-changing")
+@pytest.mark.ci_cases("to the fill-changing")
 def test_the_intervals_of_a_key_without_effect_contain_one_at_every_moment(load, row):
     cycles = loads.recorded_cycles(load)
     covered = [loads.coverage(cycles, row, after) for after in loads.CYCLES_AFTER]

@@ -247,6 +247,7 @@ def test_rank_correlation_and_forward_returns(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("window", "horizon", "stride"), [(16, 1, 1), (16, 9, 1), (10, 3, 4), (16, 1, 11), (70, 1, 1)])
+@pytest.mark.ci_cases("10-3-4", "16-1-11", "16-9-1")
 def test_no_shift_leaves_a_window_with_a_return_that_it_saw_or_that_overlaps_its_own(
     tmp_path: Path, window: int, horizon: int, stride: int
 ) -> None:

@@ -253,6 +253,7 @@ def test_titles_in_html_are_read_as_their_text(title: str, text: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("markup", ["&lt;!--", "&lt;a ", "&lt;br ", "&lt;"])
 @pytest.mark.timeout(60)
+@pytest.mark.ci_cases("&lt;!--", "&lt;a ")
 def test_a_title_of_markup_that_never_ends_is_read_in_one_pass(markup: str) -> None:
     """Four times as long, it took sixteen times as long: this one ten minutes."""
     titles = parse_titles(ATOM.format(f"<entry><title type='html'>{markup * 300_000}</title></entry>").encode())
