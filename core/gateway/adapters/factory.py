@@ -51,10 +51,11 @@ def unchecked_connector(
     if settings.gateway_protocol == "ccxt":
         from core.gateway.adapters.ccxt.connector import CcxtConnector
         from core.gateway.adapters.ccxt.exchange import CcxtVenue
+        from core.gateway.adapters.preflight_ccxt import ccxt_venue
 
         venue = CcxtVenue(local=lambda: own_venue_urls(session))
         if address is not None:
-            venue = CcxtVenue.at(address)
+            venue = ccxt_venue(address)
         return CcxtConnector(venue, credentials, scale, chosen)
     is_fix = settings.gateway_protocol == "fix"
     port_file = session.venue_fix_port_file if is_fix else session.venue_port_file

@@ -11,17 +11,26 @@ from typing import Any, Final
 
 from core.gateway.adapters.ccxt.exchange import CcxtVenue, ccxt_pro, new_exchange, said, use_clock
 from core.gateway.adapters.ccxt.messages import rules_of
-from core.gateway.adapters.live_venue import venue_address, venue_credentials
+from core.gateway.adapters.live_venue import VenueAddress, venue_address, venue_credentials
 from core.gateway.adapters.preflight import Balance, ExchangeView, is_barred
 from core.gateway.connector import SKEW_MS_MAX, ConnectorError
 from core.gateway.settings import GatewaySettings
 from core.market.live.ccxt_market import spot_market
+from core.market.live.exchange_address import parse_address
 from core.market.live.source import SourceError
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings
+from net.transport.loopback import host_port
 
 QUOTE: Final = "USD"
 """The default quote currency, for a symbol that does not include one. The gateway's connector uses the same."""
+
+
+def ccxt_venue(address: VenueAddress) -> CcxtVenue:
+    """Return the outside venue that the setting `venue_address` names, for the preflight check and for the gateway."""
+    if address.host:
+        return CcxtVenue(sandbox=False, address=parse_address(f"http://{host_port(address.host, address.port)}"))
+    return CcxtVenue(address.exchange, address.sandbox)
 
 
 class CcxtLook:
@@ -34,7 +43,7 @@ class CcxtLook:
         address = venue_address(settings)
         if address is None:
             raise ConfigError("venue_address must name an exchange, such as okx:sandbox")
-        self._venue = CcxtVenue.at(address)
+        self._venue = ccxt_venue(address)
         self._settings = settings
         self._symbols = tuple(symbols)
         self._markets: dict[str, dict[str, Any]] = {}

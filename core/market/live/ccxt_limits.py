@@ -19,7 +19,7 @@ import numpy as np
 from aiohttp.connector import Connection
 
 from core.market.live.budget.ccxt_budget import CcxtBudget, SharedThrottler
-from core.market.live.ccxt_local import LocalExchange
+from core.market.live.ccxt_local import BINANCE_CLIENTS, LocalExchange
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT
 from core.market.live.responses import check_value_count, read_body
 from net.bounded import MIB, NESTING_MAX, LimitError, parse_json, shorten, size_text
@@ -27,6 +27,9 @@ from net.transport.proxy_connector import ProxyConnector
 
 UNPACKED_BYTES_MAX: Final = 16 * MIB
 """Maximum unpacked size of a WebSocket message that the exchange compresses at the application level."""
+BINANCE_PING_MS: Final = 8_000
+"""Interval between pings to Binance's API. ccxt drops a connection after two missed pongs, so with its own interval of
+three minutes, a stream that died in an outage would hold up prices and stops long after the network is back."""
 _SHUTDOWN: Final = '"serverShutdown"'
 _SHUTDOWN_LENGTH_MAX: Final = 200
 _DEPTH_CHANGES: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
@@ -101,6 +104,8 @@ def bounded_exchange(
         config = {"cafile": certificates, **config}
     methods = {"init_throttler": init_throttler, "open": open_session, "client": client}
     exchange = type(kind.__name__, (kind,), methods)(config)
+    if exchange.id in BINANCE_CLIENTS:
+        exchange.streaming = exchange.streaming | {"keepAlive": BINANCE_PING_MS}
     if local is not None:
         local.redirect(exchange)
     return exchange

@@ -13,8 +13,9 @@ from aiohttp.test_utils import RawTestServer
 from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
-from core.gateway.adapters.ccxt.exchange import CcxtVenue, new_exchange
+from core.gateway.adapters.ccxt.exchange import new_exchange
 from core.gateway.adapters.live_venue import needs_leave, venue_address
+from core.gateway.adapters.preflight_ccxt import ccxt_venue
 from core.gateway.settings import GatewaySettings
 from core.market.live.listing_watch import watch_listings
 from core.market.live.opening import source_for, source_of
@@ -23,7 +24,7 @@ from core.protocols.credentials import Credentials
 from core.runtime.registry.account import account_of
 from core.runtime.settings import ConfigError, load_settings
 from tests.support.market.scripted_market import following
-from tests.support.venue.exchange_session import refuse_other_addresses, running_exchange
+from tests.support.venue.exchange_session import ccxt_client, refuse_other_addresses, running_exchange
 
 ccxt = pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
@@ -89,7 +90,7 @@ def test_no_url_redirect_or_proxy_leads_to_another_server(monkeypatch: pytest.Mo
             monkeypatch.setenv("http_proxy", str(other.make_url("/")))
             monkeypatch.setenv("no_proxy", "")
             settings = load_settings(gateway_protocol="ccxt", venue_address=f"ws://127.0.0.1:{local.port}")
-            venue = CcxtVenue.at(venue_address(settings))
+            venue = ccxt_venue(venue_address(settings))
             async with new_exchange(venue, lambda: Credentials("key", "secret"), GatewaySettings(Path())) as exchange:
                 refuse_other_addresses(exchange)
                 with pytest.raises(ccxt.NetworkError):
@@ -101,6 +102,27 @@ def test_no_url_redirect_or_proxy_leads_to_another_server(monkeypatch: pytest.Mo
             assert ports_reached == [local.port]
 
     asyncio.run(stray())
+
+
+@pytest.mark.slow
+def test_a_stream_that_stops_responding_to_pings_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.market.live.ccxt_limits.BINANCE_PING_MS", 20)
+
+    async def stay_silent(request: web.BaseRequest) -> web.WebSocketResponse:
+        stream = web.WebSocketResponse(autoping=False)
+        await stream.prepare(request)
+        async for _ in stream:
+            pass
+        return stream
+
+    async def watch() -> None:
+        async with asyncio.timeout(60), RawTestServer(stay_silent) as server:
+            address = f"127.0.0.1:{server.port}"
+            async with ccxt_client(ccxt, address, Credentials("key", "secret")) as exchange:
+                with pytest.raises(ccxt.RequestTimeout, match="ping-pong"):
+                    await exchange.watch(f"ws://{address}/ws", "anything")
+
+    asyncio.run(watch())
 
 
 def test_the_local_exchange_needs_no_permission_and_is_one_account_under_both_protocols() -> None:

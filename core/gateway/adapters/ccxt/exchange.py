@@ -19,18 +19,17 @@ from core.gateway.adapters.ccxt.dialects import dialect_of
 from core.gateway.adapters.ccxt.order_ids import ways_of
 from core.gateway.adapters.ccxt.refusals import code_of as code_of
 from core.gateway.adapters.ccxt.refusals import is_definite
-from core.gateway.adapters.live_venue import VenueAddress
 from core.gateway.connector import TOO_LATE, Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
 from core.market.live.budget.ccxt_budget import CcxtBudget
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_local import LocalExchange
 from core.market.live.ccxt_market import MARKETS_TIMEOUT_S, ccxt_library, spot_market
-from core.market.live.exchange_address import ExchangeAddress, parse_address
+from core.market.live.exchange_address import ExchangeAddress
 from core.market.live.source import SourceError
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
-from net.transport.loopback import host_port, is_loopback
+from net.transport.loopback import is_loopback
 from net.transport.proxy import proxy_failure
 
 _USUAL_WINDOW_MS: Final = 5_000
@@ -47,13 +46,6 @@ class CcxtVenue:
     """If set, returns the REST and WebSocket URLs of the session's own venue, which then stands in for Binance."""
     address: ExchangeAddress | None = None
     """If set, `tradetui exchange` at this loopback address stands in for Binance, and counts as an outside venue."""
-
-    @classmethod
-    def at(cls, address: VenueAddress) -> CcxtVenue:
-        """Return the outside venue that the setting `venue_address` names."""
-        if address.host:
-            return cls(sandbox=False, address=parse_address(f"http://{host_port(address.host, address.port)}"))
-        return cls(address.exchange, address.sandbox)
 
 
 def ccxt_pro() -> Any:
