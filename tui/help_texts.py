@@ -105,8 +105,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
     ),
     "Act": (
         Key("K K", "kill switch",
-            "kill switch (press twice within 5 seconds): immediately stop sending orders and cancel open ones. Any"
-            " operator can use it, even while another is in control", "halt"),
+            "kill switch (press twice within 5 seconds): immediately stop sending orders and cancel open ones. Stops"
+            " are then off too. Any operator can use it, even while another is in control", "halt"),
         Key("R R", "resume trading",
             "resume trading (press twice), like `tradetui resume`. Any operator can use it, even while another is in"
             " control", "resume"),
@@ -337,16 +337,25 @@ SCREENS: Final[dict[str, Rows]] = {
          "misbehaviour that nodes report about each other, either proven or suspected."),
     ),
     "orders": (
+        ("Open positions", "The title says which prices are used: the middle of the current quotes, or else the last "
+         "close. “Entry” is the average price of the lots that are still open, first in, first out, and “profit” is "
+         "measured from it, after entry fees. › marks the instrument of the price chart and the book."),
+        ("Stops", "A position is closed when a bar closes at or beyond its stop or take-profit. “At risk” is the loss "
+         "from the shown price to the stop; a gap, the spread and fees add to it. A stop is “passed” while only the "
+         "quote is beyond it, “triggered” until the position is closed, and “off” while it cannot act. “Dust” is too "
+         "small to sell."),
+        ("Price", "The chart shows the closes of one instrument, followed by its current quote on a live market. ▲ "
+         "bought and ▼ sold mark our fills. Lines mark the entry and the stop; an arrow means that the level is beyond "
+         "the scale. Recorded prices are traded in a loop, and the prices start again with each pass."),
+        ("Closed trades", "Each row is one of the last 30 orders that reduced a position, with its profit after fees "
+         "and its reason. “Bar” is the last close before the order, and a short position has a negative quantity. The "
+         "title counts like `tradetui pnl`, one trade for each pair of an entry order and a closing fill, so a row can "
+         "hold several trades."),
         ("Profit", "The chart shows the profit since the session's start: gains above the zero line, losses below. • "
          "is buy-and-hold: equal amounts of all that is listed, bought at the first close without fees, and again "
          "with each pass through recorded prices. If it dwarfs the profit, it gets the upper chart, with its own "
          "scale. The strip below is the drawdown, the fall from an earlier high. ≈ marks an approximate drawdown, as "
          "from a node that missed steps; `tradetui pnl` gives the exact figure."),
-        ("Positions", "Each bar is a position's value: short to the left, long to the right. Its profit includes "
-         "closed trades. › marks the instrument of the price chart and the book; enter selects it."),
-        ("Price", "The chart shows the closing prices of one instrument. ▲ bought and ▼ sold mark our fills; ┄ is the "
-         "average price of the position. A new price appears when a bar closes, and times are in UTC. Recorded prices "
-         "are traded in a loop, and the prices start again with each pass."),
         ("Life cycle", "This panel counts the latest orders by state, with reasons. Below, it counts the trades of "
          "the whole session that differed from the strategy's request; → names the setting that controls each "
          "reason. Nodes veto an order, the swarm's rules or the gateway deny it, and the venue rejects it. An order "

@@ -22,6 +22,7 @@ from core.analysis.statistics import SpanTable, by_toggles, newer_than
 from core.analysis.verdict.links import LinkTracker
 from core.analysis.verdict.outcome import Fills
 from core.client.alerts import Alert, alerts, has_started
+from core.client.positions.prices import at_current_prices
 from core.client.profile_snapshot import PairDiff
 from core.client.quote_reading import QuoteReading
 from core.model.book_ladder import BookLadder
@@ -243,6 +244,7 @@ class ViewBuilder:
         at every other call for a swarm, and every 0.5 s for a profiled program. Unless `with_results` is set, the
         table of results is recomputed once per second.
         """
+        snapshot = at_current_prices(snapshot, now_ns)
         fresh = self._take_new_cycles(snapshot)
         program, spans, distributions = snapshot.program, self._spans, self._distributions
         is_own = bool(experiments) and experiments[-1].running

@@ -19,7 +19,7 @@ from core.model.books import BooksCheck
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
 from core.model.orders import Order, OrderRequest
 from core.model.orders.ends import Cause, cause_of, why_not_filled
-from core.model.records import EventRow, OrderRow, OrderState, Severity, VenueState
+from core.model.records import EventRow, ExitCheck, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
 from core.model.trade_changes import TradeChanges
 from core.runtime.hosts.systemd import journal
@@ -44,10 +44,17 @@ class MonitorFeed:
     """Keeps the newest orders, events and totals, and periodically sends each subscribed monitor what is new to it."""
 
     def __init__(
-        self, wire: Wire, spec: MarketSpec, market_ns: Callable[[int], int] = lambda step: 0, name: str = "gateway"
+        self,
+        wire: Wire,
+        spec: MarketSpec,
+        market_ns: Callable[[int], int] = lambda step: 0,
+        name: str = "gateway",
+        *,
+        quotes: Callable[[], dict[str, float]] = dict,
     ) -> None:
         """`market_ns` returns the Unix time of a market step. `name` is the source of this gateway's events."""
         self._name = name
+        self._quotes = quotes
         self._market_ns = lru_cache(maxsize=1)(market_ns)  # Consecutive orders mostly have the same step.
         self._changes = TradeChanges()
         self._wire = wire
@@ -64,6 +71,7 @@ class MonitorFeed:
         self.count_doubts: Callable[[], tuple[int, int]] = lambda: (0, 0)
         """Returns how many orders have an unknown outcome, and how many of those may need an operator's decision."""
         self.check_books: Callable[[], BooksCheck] = BooksCheck
+        self.check_exits: Callable[[], dict[str, ExitCheck]] = dict
         self._sent: set[str] = set()
         self._totals = {"sent": 0, "filled": 0, "unfilled": 0}
         self._rows: OrderedDict[str, tuple[int, Order]] = OrderedDict()
@@ -175,6 +183,7 @@ class MonitorFeed:
             orders_in_doubt=in_doubt,
             orders_to_resolve=to_resolve,
             books=self.check_books() if self.venue is VenueState.CONNECTED else BooksCheck(),
+            exit_checks=self.check_exits() if self.venue is VenueState.CONNECTED else {},
             pid=os.getpid(),
             venue=self.venue.value,
             trading=str(self.trading),
@@ -189,6 +198,7 @@ class MonitorFeed:
             orders=tuple(map(self._row, _newer(self._rows.values(), had))),
             events=_newer(self._events, max(had, self._heard_event[operator])),
             changes=self._changes.counts(),
+            quotes=self._quotes(),
         )
         if self._wire.send(operator, report_message(report)):
             self._had[operator] = self._number

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from core.gateway.adapters.factory import make_connector, own_venue_urls
+from core.gateway.display_quotes import DisplayQuotes
 from core.gateway.exits.desk import ExitDesk
 from core.gateway.generations.active import REPORTS_MAX as REPORTS_MAX
 from core.gateway.generations.audit import audit_result
@@ -117,11 +118,15 @@ class GatewayProcess:
         self._service = MemberService(session.directory, endpoint)
         self._toggles = GatewayToggles(endpoint, LinkToggles.of(toggles), folder / "toggles")
         self._condition = GatewayCondition(self._swarm, session, settings.answer_timeout_ms / 1e3)
-        self._feed = MonitorFeed(endpoint, data.spec, partial(step_time_ns, data), name)
+        self._feed = MonitorFeed(endpoint, data.spec, partial(step_time_ns, data), name, quotes=self._mid_prices)
         self._switch = self._kill_switch(settings, folder, limits, guard)
 
         self._source = source = _quote_source(session, settings) if settings.market else None
         self._quotes = None if source is None else self._live_quotes(session, settings, source, limits)
+        self._display = None
+        if self._quotes is not None:
+            has_heartbeat = hasattr(source, "book_silence_s")
+            self._display = DisplayQuotes(data.spec, self._quotes.books, has_heartbeat=has_heartbeat)
         self._paper_rules = _paper_rules(session) if settings.market and not settings.venue_address else None
         chosen, trace = _gateway_settings(settings, folder, None if source is None else source.clock), OrderTrace()
         listed_fee_ppm = live_market(session).taker_ppm if settings.market else USUAL_FEE_PPM
@@ -155,6 +160,9 @@ class GatewayProcess:
         self._drain_s = settings.gateway_drain_s
         self._timekeeping = contextlib.AsyncExitStack()
         self._following: asyncio.Task[None] | None = None
+
+    def _mid_prices(self) -> dict[str, float]:
+        return {} if self._display is None else self._display.current()
 
     def _kill_switch(self, settings: Settings, folder: Path, limits: LimitsGate, guard: OrderGuard) -> KillSwitch:
         swarm = self._swarm

@@ -232,7 +232,7 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.WIDE_SPREAD: "the spread is too wide for price_band_bps; `tradetui flatten` closes at the quote",
     ExitObstacle.EMPTIED_BOOK: "the spread is extreme; to accept it, raise price_band_bps with `tradetui limits`",
     ExitObstacle.LIMIT_PRICE: "the price has passed the order's limit; `tradetui flatten` closes at the quote",
-    ExitObstacle.LOCKED: "another order on the account locks it; cancel that order at the exchange",
+    ExitObstacle.LOCKED: "no more is free; if an order locks it, cancel that order at the exchange",
     ExitObstacle.DUST: "it is dust: the venue accepts no order this small",
 }
 
@@ -294,6 +294,8 @@ class NodeStatus:
     """How the node checks the leader's orders; None from releases before 0.6."""
     stray_fills: int | None = None
     """Number of the session's fills that matched no open decision; None from releases before 0.6."""
+    drained: tuple[tuple[str, float], ...] = ()
+    """The symbol and the missing amount of each position of which a large part has left the account."""
 
     @property
     def duty(self) -> Duty | None:
@@ -345,7 +347,7 @@ def why_no_signals(leader: NodeStatus) -> str:
 def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
     """Return messages about user strategies that failed at some steps, or whose code differs between nodes."""
     by_strategy = zip(*(node.strategies for node in nodes if node.strategies), strict=False)
-    worst_of_each = [max(told, key=lambda each: each.silent) for told in by_strategy]
+    worst_of_each = [max(told, key=lambda each: (each.silent, bool(each.fault))) for told in by_strategy]
     found = []
     for worst in worst_of_each:
         if worst.silent:
@@ -353,6 +355,8 @@ def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
             others = ", ".join(each.name for each in worst_of_each if each is not worst and each.silent < each.steps)
             traded = f"only {others} traded" if others else "nothing traded"
             found.append(f"no signals at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
+        elif worst.fault and not worst.steps:
+            found.append(f"no signals, because the strategy did not start: {worst.fault}")
     return found + strategy_differences(nodes)
 
 

@@ -52,6 +52,9 @@ class ChartHistory:
         if self._awaits_first_bar(last):
             last -= 1
         closes = self._closes(last, steps)[symbols.index(symbol)]
+        if self._data.first_rows is not None:  # Rows before a young symbol's first price are padding.
+            priced_rows = last + 1 - int(self._data.first_rows[symbols.index(symbol)])
+            closes = closes[-max(1, priced_rows) :]
         rows = np.arange(last + 1 - len(closes), last + 1)
         ahead = rows - layout.first_trading_row
         numbers = np.where(ahead < 0, ahead, rows - last + step)

@@ -69,6 +69,7 @@ from core.node.parts.round_trips import report_round_trips_forever
 from core.node.parts.router import MessageRouter
 from core.node.plans.check import PlanCheck
 from core.node.plans.leading import LeaderPlans
+from core.node.positions.stop_events import StopEvents
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.results import NodeResults
 from core.node.rounds.sampler import RoundSampler
@@ -394,6 +395,9 @@ class Node(FormerNodeMethods):
             chart=self._chart,
             prices=self._prices,
             results=self._results,
+        )
+        self._observer.followers.append(
+            StopEvents(self._state, leads=lambda: self._leader.leads, spawn=self._background.spawn, event=self._event)
         )
 
     def _build_services(self) -> None:

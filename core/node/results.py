@@ -32,6 +32,8 @@ from core.model.records import ResultsRow
 from core.model.rules import RULES_OF_LOGGED_CUTS
 from core.model.trade_changes import ChangeCount, TradeChanges
 from core.node.followers import LogFollower
+from core.node.positions.closed import ClosedTrades, ExitSums
+from core.node.positions.rows import PositionRows
 from core.state.entries import Applied, DecisionBatch
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill
@@ -90,6 +92,7 @@ class _Saved(msgspec.Struct):
     curve: _Curve
     changes: tuple[ChangeCount, ...]
     are_changes_complete: bool
+    exits: tuple[ExitSums, ...] = ()
 
 
 class NodeResults(LogFollower):
@@ -103,6 +106,8 @@ class NodeResults(LogFollower):
         self._curve.starting_equity = portfolio.starting_cash
         self._changes = TradeChanges()
         self._are_changes_complete = True
+        self._closed = ClosedTrades(data, state)
+        self.positions = PositionRows(data, state, lambda: self.closes)
 
     @property
     def closes(self) -> NDArray[np.int64] | None:
@@ -117,6 +122,8 @@ class NodeResults(LogFollower):
                 self._changes.add_vetoes(veto for _, veto in part.vetoed)
             if part.fills:
                 self._filled(part.fills)
+        if applied.closed_trades:
+            self._closed.add(applied)
         self._settle()
 
     def _decided(self, batch: DecisionBatch, vetoes: tuple[int, ...]) -> None:
@@ -243,12 +250,20 @@ class NodeResults(LogFollower):
             changes=self._changes.counts(),
             are_changes_complete=self._are_changes_complete,
             history=self._history(unsettled),
+            trades=self._closed.packed(),
         )
 
     def on_checkpoint(self) -> None:
         """Save the results. Write errors are ignored, because `on_restore` detects missing results."""
         index = self._state.applied_index
-        saved = _Saved(index, self._state.chain, self._curve, self._changes.counts(), self._are_changes_complete)
+        saved = _Saved(
+            index=index,
+            chain=self._state.chain,
+            curve=self._curve,
+            changes=self._changes.counts(),
+            are_changes_complete=self._are_changes_complete,
+            exits=self._closed.latest(),
+        )
         kept = [*(each for each in self._read() if each.index < index), saved][-CHECKPOINTS_KEPT:]
         with contextlib.suppress(OSError):
             replace_file(self._file, msgspec.json.encode(kept))
@@ -266,6 +281,7 @@ class NodeResults(LogFollower):
         if saved is not None and (saved.chain == state.chain or not self._curve.steps):
             self._curve, self._changes = saved.curve, TradeChanges(saved.changes)
             self._are_changes_complete = saved.are_changes_complete
+            self._closed = ClosedTrades(self._data, state, saved.exits)
             if not saved.curve.starting_equity:
                 saved.curve.starting_equity = state.portfolio.starting_cash
                 saved.curve.sampler.high = saved.curve.drawdown.after(saved.curve.settled).high

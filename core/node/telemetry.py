@@ -7,11 +7,6 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from itertools import repeat
-from operator import mul
-
-import numpy as np
-from numpy.typing import NDArray
 
 from core.market.live.quiet_period import QUIET
 from core.model.messages import (
@@ -26,7 +21,7 @@ from core.model.messages import (
 )
 from core.model.node_status import NOT_VOTING, NodeStatus, PeerLink, StrategyStatus, WaitingExit, abstaining
 from core.model.proposals import Veto
-from core.model.records import CycleRecord, EventRow, PositionRow, Severity
+from core.model.records import CycleRecord, EventRow, Severity
 from core.model.rules import NEWEST_RULES
 from core.node.accusations import Accusations
 from core.node.faults import FaultyWire, Wire
@@ -37,6 +32,7 @@ from core.node.leadership.resignation import ResignationPolicy
 from core.node.members.backfill import HistoryBackfill
 from core.node.operators import ControlClaims
 from core.node.plans.standing import Standing
+from core.node.positions.rows import PositionRows, Valuation
 from core.node.prices import Prices
 from core.node.results import NodeResults
 from core.node.stray_fills import StrayFills
@@ -204,7 +200,7 @@ class NodeReporter:
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         spec, portfolio = self.state.spec, self.state.portfolio
         quantum = spec.quantum
-        marks = self._marks()
+        valuation = self._valuation()
         condition = self.state.injected.condition
         captions = self.kernels.captions + self.trader.captions + self.leader.captions + self.settings.captions()
         return NodeReport(
@@ -213,9 +209,9 @@ class NodeReporter:
             cycles_total=self.state.cycles_done,
             decisions_total=self.state.decisions_committed,
             denied_total=self.state.decisions_denied,
-            positions=self._positions(),
+            positions=valuation.rows,
             cash=portfolio.cash * quantum,
-            equity=portfolio.equity(marks) * quantum,
+            equity=valuation.equity,
             events=events,
             captions=condition.captions + captions,
             market=spec.title,
@@ -292,7 +288,13 @@ class NodeReporter:
             closing=self.state.trading_change.closing if self.state.trading_change else (),
             verification=None if self.standing is None else self.standing.verification,
             stray_fills=None if self.strays is None else self.strays.count,
+            drained=self._drained(),
         )
+
+    def _drained(self) -> tuple[tuple[str, float], ...]:
+        spec = self.state.spec
+        drained = self.state.shortfalls.drained
+        return tuple((spec.symbols[at], lots * spec.lot_sizes[at]) for at, lots in drained.items())
 
     def _strategies(self) -> tuple[StrategyStatus, ...]:
         if not (self.state.spec.is_live and self.state.parameters):
@@ -302,22 +304,8 @@ class NodeReporter:
     def _waiting_exits(self) -> tuple[WaitingExit, ...]:
         return (*self.leader.waiting_exits, *self.trader.refused_exits.waiting) if self.leader.leads else ()
 
-    def _marks(self) -> NDArray[np.int64]:
-        """Return the prices at which positions are valued: the closes of the last decided step, once there is one."""
-        if self.results is not None and (closes := self.results.closes) is not None:
-            return closes
+    def _valuation(self) -> Valuation:
+        if self.results is not None:
+            return self.results.positions.valuation()
         marks = self.trader.marks
-        if self.state.spec.is_live and not marks.any():  # until its first bar, a holding is valued at cost
-            return np.rint(self.state.portfolio.average_prices()).astype(np.int64)
-        return marks if marks.any() else self.state.marks
-
-    def _positions(self) -> tuple[PositionRow, ...]:
-        spec, portfolio, marks = self.state.spec, self.state.portfolio, self._marks().tolist()
-        columns = (
-            map(mul, map(float, portfolio.positions.tolist()), spec.lot_sizes),
-            map(mul, portfolio.average_prices(), spec.tick_sizes),
-            map(mul, map(float, marks), spec.tick_sizes),
-            map(mul, portfolio.realised, repeat(spec.quantum)),
-            map(mul, portfolio.unrealised_profits(marks), repeat(spec.quantum)),
-        )
-        return tuple(map(PositionRow, spec.symbols, *columns))
+        return PositionRows(None, self.state, lambda: marks if marks.any() else None).valuation()

@@ -37,6 +37,8 @@ class InstrumentPerformance:
     """Total value of purchases and sales."""
     slippage: int
     """Amount paid beyond the mid price at decision time; negative is a gain."""
+    entry_ticks: float = 0.0
+    """Average price of the lots that are still open by FIFO, from which `unrealised` and stops are measured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,6 +292,7 @@ class _Replay:
                 fees=self._fees[i],
                 turnover=self._turnover[i],
                 slippage=round(self._slippage[i]),
+                entry_ticks=portfolio.average_price(i),
             )
             for i, average in enumerate(self._average)
         )

@@ -421,18 +421,18 @@ def test_the_kill_switch_acts_when_pressed_twice_and_stays_unmissable_until_trad
         calm = await settle(app, pilot)
         await pilot.press("K")
         await pilot.pause()
-        assert "K again within 5 s: stop sending orders" in screen_text(app)
+        assert "K again within 5 s: cancel orders, send none; stops are off" in screen_text(app)
         await pilot.press("b")
         assert client.session.trading == "active"
         assert client.pressed == [], "any other key only closes it"
         await pilot.press("K", "K")
         text = await settle(app, pilot)
-        assert "HALTED, from the monitor: no orders are sent; R or `tradetui resume` ends it" in text
+        assert "HALTED, from the monitor: no orders are sent, and stops are off; R or `tradetui resume` ends it" in text
         assert text.split("\n")[0].rstrip().endswith("halted")
         assert client.session.trading == "halted"
         app.clear_notifications()
         app.action_trading("reducing")
-        assert "only orders that reduce a position" in await settle(app, pilot)
+        assert "entries stay off, exits are allowed" in await settle(app, pilot)
         app.clear_notifications()
         await pilot.press("R", "R")
         await settle(app, pilot)

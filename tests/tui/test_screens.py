@@ -613,11 +613,13 @@ def test_the_book_of_one_instrument_after_another(size):
             if size == SIZES[0]:
                 assert "Book of" not in await settle(app, pilot)
                 await pilot.press("tab", "tab")
+            await pilot.press("tab")
             text = await settle(app, pilot)
             first, second = [row.instrument for row in client.snapshot().positions][:2]
             assert f"Book of {first}" in text
             assert "spread" in text
             assert "● 15" in text
+            assert app.screen.query_one("LadderPanel").region.right == size[0]
             await pilot.press("]")
             assert f"Book of {second}" in await settle(app, pilot)
             await pilot.press("[", "[")

@@ -72,7 +72,7 @@ def test_legible_without_many_colours(tmp_path, env, few):
         wait_for(terminal, showing("market data"))
         terminal.pump(2, showing("rounds/cycle"))
         assert hidden(terminal) == []
-        steps = ((b"4", "drawdown"), (b"\t", "filled"), (b"\t", "spread"))
+        steps = ((b"4", "quantity"), (b"\t", "drawdown"), (b"\t", "filled"), (b"\t", "spread"))
         # The last text is above "nodes", so even a half-drawn dialog has covered it.
         steps += ((b"5", "over time"), (b"S", "nodes"), (b"\x1b", "Where to start"))
         for keys, word in steps:

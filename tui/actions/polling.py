@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from textual import work
 
+from core.client.positions.table import OpenPosition
 from core.model.price_chart import STEPS_MAX
 from core.model.records import OrderRow, PositionRow
 from core.model.signals import InstrumentSignal, Missing, Seek, SignalSource, StepSignals
@@ -18,6 +19,7 @@ from tui.polls import STEPS_A_COLUMN_MAX as STEPS_A_COLUMN_MAX
 from tui.screens import CycleScreen, OrdersScreen, ProfileScreen, SignalsScreen
 from tui.view import View
 from tui.widgets.cycle.selection import CycleSelection
+from tui.widgets.orders.closed_trades import NamedExit
 from tui.widgets.signals.selection import LATEST, SignalSelection, StepRequest
 from tui.widgets.table_panel import TablePanel
 
@@ -132,7 +134,8 @@ class Asking(MonitorBase):
         """Request the selected instrument's order book every `BOOK_INTERVAL_NS`, unless the view is frozen."""
         names = [row.instrument for row in self._live.snapshot.positions]
         if self._book.instrument not in names and names:
-            self._book.select(names[0])
+            held = (row.instrument for row in self._live.snapshot.positions if row.has_stop)
+            self._book.select(next(held, names[0]))
         if self._frozen is None and self._book.is_due(now_ns):
             self._book.note_request(now_ns)
             self._take_book(self._book.instrument)
@@ -217,8 +220,10 @@ class Asking(MonitorBase):
     def on_table_panel_chosen(self, message: TablePanel.Chosen) -> None:
         """Select the instrument under the cursor."""
         row = message.item
-        if isinstance(row, OrderRow | PositionRow):
+        if isinstance(row, OrderRow | PositionRow | NamedExit):
             self._select(row.instrument)
+        elif isinstance(row, OpenPosition):
+            self._select(row.row.instrument)
         elif isinstance(row, InstrumentSignal):
             self._select(row.symbol)
             self.redraw()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Generic, NamedTuple
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, Generic, NamedTuple
 
 from tui.widgets.panel import Part, Row
 from tui.widgets.table import Column, Item, Table, Value
+
+ROOMY_CELLS: Final = 10
 
 
 class DrawnColumn(NamedTuple, Generic[Item]):
@@ -58,3 +60,23 @@ def table_rows(
     drawn = [each for each in columns if each.heading]
     heading = tuple(table.head(each.name, each.heading) if each.name else Part(each.heading, "muted") for each in drawn)
     return [*above, heading, *(tuple(part for each in drawn for part in each.cell(item)) for item in shown)]
+
+
+def fitting_widths(rows: Sequence[Mapping[str, str]], width: int, dropped_first: Sequence[str]) -> dict[str, int]:
+    """Return the width of each column that fits, by heading. `rows` holds the texts of at least one row.
+
+    Whole columns are dropped, in the order of `dropped_first`, so that no figure is cut. Spare room widens the columns
+    to `ROOMY_CELLS`, which keeps them in place while their figures change.
+    """
+    widths = {name: 1 + max(len(name), *(len(row[name]) for row in rows)) for name in rows[0]}
+    for name in dropped_first:
+        if sum(widths.values()) > width:
+            widths.pop(name, None)
+    for least in range(ROOMY_CELLS, 0, -1):
+        padded = {name: max(least, cells + 1) for name, cells in widths.items()}
+        if sum(padded.values()) <= width:
+            return padded
+    spare = max(0, width - sum(widths.values()))
+    for name in list(reversed(widths))[:spare]:
+        widths[name] += 1
+    return widths

@@ -1,10 +1,11 @@
-"""`tradetui status`: prints one line per member; the exit code indicates whether the swarm is trading."""
+"""`tradetui status`: prints the members and open positions; the exit code indicates whether the swarm is trading."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
 import json
+import sys
 import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
@@ -22,6 +23,7 @@ from core.runtime.plain_text import age, plain
 from core.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
+    from core.model.records import SwarmSnapshot
     from core.runtime.session import Session
 
 EXIT_CODES: Final = {"trading": 0, "not trading": 1, "unknown": 3}
@@ -47,7 +49,7 @@ def add_status_command(commands: Commands) -> None:
 
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
-    document = asyncio.run(read_status(running_session(arguments.session)))
+    document, snapshot = asyncio.run(_query(running_session(arguments.session)))
     if arguments.json is True:
         console.file.write(json.dumps(mask_values(document), indent=1) + "\n")
         return EXIT_CODES[document["state"]]
@@ -63,6 +65,8 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     for role in ("operators", "observers"):
         if document[role]:
             console.print(Text(plain(f"{role}: {', '.join(document[role])}")))
+    if snapshot is not None:
+        print_positions(snapshot, console)
     for each in document["instruments"]:
         console.print(Text(plain(f"{each['symbol']} is {each['state']}: {each['reason']}"), "yellow"))
     for text in document["waiting_exits"]:
@@ -82,11 +86,45 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     return EXIT_CODES[document["state"]]
 
 
+def print_positions(snapshot: SwarmSnapshot, console: Console) -> None:
+    """Print the open positions of a result of `at_current_prices`, as the monitor's orders screen has them."""
+    from core.client.positions.prices import price_basis
+    from core.client.positions.stop_notes import stop_notes
+    from core.client.positions.table import open_positions, table_cells
+
+    positions = open_positions(snapshot, snapshot.taken_ns)
+    if not positions:
+        console.print("no position is open")
+        return
+    rows = table_cells(positions, positions, snapshot.equity)
+    table = Table("instrument", box=None, pad_edge=False)
+    for name in rows[0]:
+        table.add_column(name, justify="right")
+    for each, cells in zip(positions, rows, strict=True):
+        table.add_row(Text(plain(each.row.instrument)), *cells.values())
+    # Rich would cut the last digits of a table that is wider than the terminal.
+    table.width = console.measure(table, options=console.options.update_width(sys.maxsize)).maximum
+    console.print(Text(f"\nopen positions {price_basis(snapshot, with_zone=True)}:"))
+    console.print(table, crop=False)
+    for note in stop_notes(positions, snapshot.equity):
+        console.print(Text(note.text, "yellow" if note.is_warning else ""))
+    console.print()
+
+
 async def read_status(session: Session) -> dict[str, Any]:
     """Query every member and return the status as a JSON document. Raises SessionError if this host has no key."""
+    document, _ = await _query(session)
+    return document
+
+
+async def _query(session: Session) -> tuple[dict[str, Any], SwarmSnapshot | None]:
+    """Return the status document and, if a node has responded, the snapshot at current prices."""
     from core.client.alerts import instruments_out, next_bar_s, waiting_exits
     from core.client.link import SwarmLink, UnreachableError
     from core.client.order_checks import UNKNOWN_CHECKS, order_checks
+    from core.client.positions.prices import at_current_prices
+    from core.client.positions.stop_notes import total_at_risk
+    from core.client.positions.table import open_positions
     from core.client.remote.contacts import Contact, contact_members
     from core.client.remote.status import UNKNOWN, member_status
     from core.client.trading_verdict import TradingStatus, trading_verdict
@@ -100,8 +138,9 @@ async def read_status(session: Session) -> dict[str, Any]:
     document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
     document |= {"instruments": [], "books": asdict(BooksCheck()), "condition": None}
     document |= {"next_bar_s": None, "waiting_exits": [], "verification": UNKNOWN_CHECKS.as_dict()}
+    document |= {"positions": None, "at_risk": None}
     if session.running() is None and not session.is_remote():
-        return document
+        return document, None
     link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
     await link.connect()
     try:
@@ -117,11 +156,16 @@ async def read_status(session: Session) -> dict[str, Any]:
         snapshot, state, reason = link.snapshot(), TradingStatus.UNKNOWN, str(error)
     finally:
         await link.close()
+    priced = None
     if any(node.reachable for node in snapshot.nodes):
         document |= {"trading": snapshot.trading, "leader": snapshot.leader, "cycles": snapshot.cycles_total}
         document["condition"] = snapshot.condition
         document["next_bar_s"] = next_bar_s(snapshot, time.time_ns())
         document["waiting_exits"] = [each.text for each in waiting_exits(snapshot)]
+        priced = at_current_prices(snapshot, snapshot.taken_ns)
+        positions = open_positions(priced, priced.taken_ns)
+        document["positions"] = [each.as_dict() for each in positions]
+        document["at_risk"] = total_at_risk(positions)
     elif snapshot.gateway_connected:
         document["trading"] = snapshot.trading
     # Operators and observers run no process, but `revoke` needs their names.
@@ -132,4 +176,4 @@ async def read_status(session: Session) -> dict[str, Any]:
     document["verification"] = order_checks(snapshot).as_dict()
     document["books"] = asdict(snapshot.books)
     members = [asdict(member_status(each, snapshot)) for each in contacts]
-    return document | {"state": state, "reason": reason, "members": members}
+    return document | {"state": state, "reason": reason, "members": members}, priced

@@ -64,9 +64,9 @@ def show_performance(session: Session, console: Console, last_step: int | None =
         if not (row.turnover or row.position_lots or row.realised_fifo):
             continue
         amounts = (row.realised_fifo, row.realised_average_cost, row.unrealised, row.fees, row.turnover, row.slippage)
-        average = _price(row.average_cost_ticks * tick_size) if row.position_lots else "-"
+        entry = _price(row.entry_ticks * tick_size) if row.position_lots else "-"
         cells = [money(each, brief=True) for each in amounts]
-        table.add_row(name, f"{row.position_lots * lot_size:,.10g}", average, *cells)
+        table.add_row(name, f"{row.position_lots * lot_size:,.10g}", entry, *cells)
     # Rich would cut the last digits of a table that is wider than the terminal.
     table.width = console.measure(table, options=console.options.update_width(sys.maxsize)).maximum
     console.print(table, crop=False)
@@ -105,7 +105,8 @@ def show_performance(session: Session, console: Console, last_step: int | None =
         console.print(f"{text}; a leftover fraction of a lot stays in the account, but is not valued", highlight=False)
     remarks(console).print(
         "Columns: 'FIFO' is realised profit after fees; 'average' is realised profit at average cost, before fees; "
-        "'open' is unrealised profit; 'slip' is the cost relative to the mid price at the order's market step",
+        "'open' is unrealised profit after entry fees, from the price 'at' of the lots that FIFO leaves open; "
+        "'slip' is the cost relative to the mid price at the order's market step",
         style="dim",
     )
 

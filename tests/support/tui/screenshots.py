@@ -52,6 +52,15 @@ AFTER_KEYS = "b,s,consensus=raft"
 LOST_LEADER = (Topic.AWAY, "no leader")
 """The kinds of alert that the tour causes on purpose."""
 RESULT_TIMEOUT_S = 300.0
+TREND_WITH_STOPS = """\
+from tradetui import Strategy, Targets
+
+
+class Trend(Strategy):
+    def signals(self, market):
+        rises = market.closes[:, -3:].mean(axis=1) > market.closes[:, -15:].mean(axis=1)
+        return Targets(1.0 * rises, sizes=0.05, rebalance=False, stop_loss=0.04, trailing_stop=0.06, take_profit=0.2)
+"""
 
 
 def file_name(name: str) -> str:
@@ -165,8 +174,33 @@ async def take_keys(album: Album) -> None:
 async def take_trading(album: Album) -> None:
     async with monitored("trading", toggles=AFTER_KEYS) as (app, pilot):
         await asyncio.sleep(12)
-        for screen in ("signals", "orders", "profile"):
+        for screen in ("signals", "profile"):
             await album.visit(screen, app, pilot)
+
+
+async def take_orders(album: Album) -> None:
+    """Take screen 4 of a strategy with stops, on recorded stocks that a local exchange plays as a live market."""
+    strategy = Path("trend.py").absolute()
+    strategy.write_text(TREND_WITH_STOPS, encoding="utf-8")
+    flags = {"market": "binance:AMD,BBY,HD,JPM,MSFT,UNH", "strategy": str(strategy), "toggles": AFTER_KEYS}
+    flags["price_band_bps"] = 1_000  # Each second brings the price move of a whole day.
+    async with (
+        running_exchange(Path("stocks").absolute(), "--data", "us-stocks", "--bar", "1s") as (_, address),
+        monitored("orders", market_address=f"http://{address}", **flags) as (app, pilot),
+    ):
+        await pilot.press(KEY_OF_SCREEN["orders"])
+        await asyncio.sleep(30)
+
+        def shows_stops() -> bool:
+            protected = [row.instrument for row in app.shown().snapshot.positions if row.has_stop]
+            if protected and app.shown().instrument not in protected:
+                app.show_instrument(protected[0])
+            text = screen_text(app)
+            is_complete = re.search("trailing stop|stop loss", text) and re.search(r"\d stop", text)
+            return len(protected) >= 4 and bool(is_complete) and not app.shown().alerts
+
+        await until(shows_stops, RESULT_TIMEOUT_S, "open positions and a triggered stop", every_s=0.5)
+        album.take("orders", app)
 
 
 async def take_cycle(album: Album) -> None:
@@ -220,7 +254,8 @@ async def take_live(album: Album) -> None:
 
 SCENES: dict[tuple[str, ...], Callable[[Album], Coroutine[None, None, None]]] = {
     ("monitor", "swarm", "span"): take_keys,
-    ("signals", "orders", "profile"): take_trading,
+    ("signals", "profile"): take_trading,
+    ("orders",): take_orders,
     ("cycle",): take_cycle,
     ("flame", "compare"): take_measurements,
     ("refusal",): take_refusal,

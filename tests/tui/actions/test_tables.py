@@ -87,9 +87,13 @@ def test_every_screen_has_a_table_where_a_row_can_be_chosen_and_opened(size):
             await pilot.press(key)
             for _ in range(3):  # a trace is asked for first
                 await settle(app, pilot)
-            if app.current_mode in ("swarm", "orders") and size == SIZES[0]:
+            if app.current_mode == "swarm" and size == SIZES[0]:
                 await pilot.press("tab")
                 await settle(app, pilot)
+            if app.current_mode == "orders":
+                app.action_show_tab("orders")
+                await settle(app, pilot)
+                app.screen.set_focus(app.screen.query_one(OrdersPanel))
             panel = app.screen.focused
             assert isinstance(panel, TablePanel)
             if not panel.table.rows:

@@ -34,7 +34,7 @@ def test_the_keys_come_first_then_the_screen_that_is_shown_and_words_are_found(s
         app.screen.action_scroll(19)
         await pilot.pause()
         assert "This screen: orders" in screen_text(app)
-        assert "▲ bought" in screen_text(app)
+        assert "Open positions" in screen_text(app)
         await pilot.press("slash", *"amdahl")
         await pilot.pause()
         text = screen_text(app)

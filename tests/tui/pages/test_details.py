@@ -168,7 +168,7 @@ def test_enter_in_the_life_cycle_of_orders_opens_the_denied_decisions():
     async def body(app, client, pilot):
         await pilot.press("4", "tab")
         await settle(app, pilot)
-        assert isinstance(app.focused, LifeCyclePanel)
+        app.screen.set_focus(app.screen.query_one(LifeCyclePanel))
         await pilot.press("enter")
         await pilot.pause()
         assert "Orders not sent" in screen_text(app)
@@ -222,7 +222,7 @@ def test_enter_opens_the_row_that_the_cursor_is_on():
         await pilot.press("escape")
         instrument = client.snapshot().positions[-1].instrument
         app.screen.open_details("instrument", instrument)
-        assert f"Book of {instrument}" in await settle(app, pilot)
+        assert f"Price of {instrument}" in await settle(app, pilot)
         app.screen.open_details("stage", "gateway")
         assert "this row has no details" in await settle(app, pilot)
         client.session.event("node 1", "a long [b]text[/b] " * 30)

@@ -17,7 +17,7 @@ from tui.figures import bar_scale, money
 from tui.view import View
 from tui.widgets.orders.price_chart import braille_area, braille_line
 from tui.widgets.orders.trading import profit, sign_style, stale_count
-from tui.widgets.panel import Panel, Part, Row, fold, row_of
+from tui.widgets.panel import Panel, Part, Row, first_fitting, fold, row_of
 
 LABEL_CELLS: Final = 9
 BENCHMARK_REACH: Final = 4.0
@@ -44,15 +44,17 @@ class ProfitPanel(Panel):
             Part(f"   • buy and hold {'unknown' if held is None else f'{held:+z,.2%}'}", "own"),
             Part(" (equal weights)" if held is not None else "", "muted"),
         )
-        above, below = fold(head, width, 0), results_rows(snapshot, width)
+        above = fold(first_fitting(width, head, head[:-1]), width, 0)
+        below = results_rows(snapshot, width)
         columns = max(1, width - LABEL_CELLS)
         points, axis = _curve(view, start, total / start, columns)
         lines = height - len(above) - len(below) - len(axis)
         strip = 0 if np.isnan(points[2]).all() else 1 + (lines >= 12)
         chart = profit_lines(points[0], points[1, 1::2], max(3, lines - strip))
         if _needs_own_scale(points[0], points[1, 1::2], len(chart)):
-            # no longer than the text that it replaces
-            above = fold((*head[:-1], Part(" (upper scale)", "muted")), width, 0)
+            # The note must not add a line, because the chart has been sized.
+            forms = ((*head[:-1], Part(note, "muted")) for note in (" (upper scale)", " (top)", ""))
+            above = fold(first_fitting(width, *forms), width, 0)
         return [*above, *chart, *drawdown_lines(points[2], strip), *axis, *below]
 
 

@@ -7,7 +7,7 @@ from core.formats import format_amount
 from core.model.records import SwarmSnapshot
 from tui.figures import money, plain
 from tui.view import View
-from tui.widgets.orders.trading import profit, stale_count
+from tui.widgets.orders.trading import live_price_basis, profit
 from tui.widgets.panel import Panel, Part, Row, first_fitting
 
 
@@ -20,12 +20,12 @@ class ProfitHeadline(Panel):
             return [(Part("The profit is not known yet.", "muted"),)]
         if not total and not any(row.quantity for row in snapshot.positions):
             return [(Part("No profit or loss so far, and nothing is held.", "strong"),)]
-        if not snapshot.cycles_total:
+        if not snapshot.cycles_total and not all(row.mark_ns for row in snapshot.positions if row.quantity):
             return [(Part("The profit is not known yet: values are at old prices until the first cycle.", "warning"),)]
         amount = format_amount(abs(total), snapshot.equity, brief=True)
         result = f"{_verb(total).capitalize()} {amount} ({abs(total) / start:.2%})"
-        if stale_count(snapshot):
-            result += " at partly stale prices"
+        if basis := live_price_basis(snapshot):
+            result += f" {basis}"
         with_fees = Part(f"{result}{_fees(snapshot)}.", "strong")
         brief = Part(f"{result}.", "strong")
         held = Part(_buy_and_hold(snapshot))

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from core.client.alerts import next_bar_s
+from core.client.positions.prices import price_basis
 from core.runtime.plain_text import duration
-from tui.figures import age, plain
+from tui.figures import age, money, plain
 from tui.view import View
 from tui.widgets.panel import Part, Row, first_fitting, key_part
 
@@ -27,14 +28,18 @@ def next_bar_line(view: View, width: int) -> Row:
 
 
 def positions_line(view: View, width: int) -> Row:
-    """Return as many of the positions as fit, the largest first."""
+    """Return as many of the positions as fit, the largest first, with their profit and the age of their prices."""
     rows = sorted(view.snapshot.positions, key=lambda row: -abs(row.quantity * row.mark_price))
     held = [f"{row.quantity:,.10g} {plain(row.instrument)}" for row in rows if row.quantity]
     if not held:
         return (Part("No position is open." if rows else "The positions are unknown.", "muted"),)
     link = (key_part("4", "app.show('orders')"), Part(" shows details.", "muted"))
-    forms = []
+    amount = money(sum(row.unrealised for row in rows), account=view.snapshot.equity)
+    is_priced = all(row.mark_ns for row in rows if row.quantity)
+    profit = f": {amount} {price_basis(view.snapshot)}" if is_priced else ""
+    forms: list[Row] = []
     for count in range(POSITIONS_NAMED_MAX, 0, -1):
         more = f" and {len(held) - count:,} more" if len(held) > count else ""
-        forms.append((Part(f"Holding {', '.join(held[:count])}{more}. "), *link))
-    return first_fitting(width, *forms)
+        holding = f"Holding {', '.join(held[:count])}{more}"
+        forms.append((Part(f"{holding}{profit}. "), *link))
+    return first_fitting(width, *forms, (Part(f"{holding}{profit}."),), (Part(f"{holding}. "), *link))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from core.client.alerts import market_of
 from core.model.market_time import market_time
 from core.model.signals import Missing, StepSignals
 from core.state.signed_changes import TradingState
@@ -49,7 +50,8 @@ class SignalAnswerPanel(SelectionPanel):
         selection = self._selection
         stamp = f"Step {step.step:,}"
         if step.market_ns:
-            stamp += f", {market_time(step.market_ns)}"
+            close = "" if market_of(view.snapshot) is None else "as of the close of "
+            stamp += f", {close}{market_time(step.market_ns)}"
         if selection.is_following:
             parts = [Part(stamp, "muted")]
         else:

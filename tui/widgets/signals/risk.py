@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from core.formats import format_amount
+from core.client.alerts import market_of
+from core.formats import TimeForm, format_amount, format_time
 from core.model.cuts import Cut
 from core.model.signals import Breaches, Gauge, GaugeKind, Missing
+from core.state.exits import LONG_BAR_MS
 from tui.figures import percent, plain
 from tui.view import View
 from tui.widgets.panel import Part, Row, fit, fold
@@ -33,12 +35,14 @@ class RiskPanel(SelectionPanel):
     def heading(self, view: View) -> str:
         step = self._selection.step
         nearest = None if step is None else _nearest(step.gauges)
+        when = "" if step is None else _when(view, step.market_ns)
         if nearest is None:
-            return "Risk"
+            return f"Risk{when}"
         used = nearest.used_fraction or 0.0
         if used > 1.0:
-            return f"Risk: {NAMES[nearest.kind]} is over its limit, at {percent(used)}"
-        return f"Risk: the nearest limit is {NAMES[nearest.kind]}, {percent(used)} used"
+            return f"Risk{when}: {NAMES[nearest.kind]} is over its limit, at {percent(used)}"
+        lead = f"Risk{when}:" if when else "Risk: the nearest limit is"
+        return f"{lead} {NAMES[nearest.kind]}, {percent(used)} used"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         step = self._selection.step
@@ -56,6 +60,15 @@ class RiskPanel(SelectionPanel):
         if len(rows) + len(breaches) < height:
             rows.append(())
         return [*rows, *breaches]
+
+
+def _when(view: View, market_ns: int) -> str:
+    """Date the gauges on a live market, where they stay on the screen long after the step's orders have filled."""
+    market = market_of(view.snapshot)
+    if market is None or not market_ns:
+        return ""
+    form = TimeForm.MINUTE_OF_YEAR if market.step_ms >= LONG_BAR_MS else TimeForm.CLOCK
+    return f" before the orders of {format_time(market_ns, form, with_zone=False)}"
 
 
 def _nearest(gauges: Sequence[Gauge]) -> Gauge | None:

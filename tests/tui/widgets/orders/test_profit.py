@@ -13,7 +13,7 @@ from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.figures import money
 from tui.view import ViewBuilder
-from tui.widgets.orders.position_bars import PositionBarsPanel
+from tui.widgets.orders.open_positions import OpenPositionsPanel
 from tui.widgets.orders.profit import ProfitPanel, profit_lines
 from tui.widgets.orders.summary import ProfitHeadline
 from tui.widgets.orders.trading import OrdersPanel, PositionsPanel, profit
@@ -87,30 +87,30 @@ def test_what_older_nodes_do_not_report_is_unknown(results):
 def test_the_profit_comes_first_at_any_size(width, height):
     shown = drawn(ProfitPanel(), width, height, results=results_with([[0, 0, 0]], 0.0))
     assert shown[0].startswith(money(sum(profit(SNAPSHOT))))
-    assert drawn(PositionBarsPanel(), width, height)
+    assert drawn(OpenPositionsPanel(), width, height)
 
 
 def test_positions_keep_their_order_with_short_left_and_long_right():
     held = tuple(
         PositionRow(name, n, 10.0, 10.0, 0.0, 0.0) for name, n in (("B", 1), ("A", -500), ("C", 0), ("D", 900))
     )
-    sides = [line.split("│") for line in drawn(PositionBarsPanel(), positions=held)[1:5]]
+    sides = [line.split("│") for line in drawn(OpenPositionsPanel(), 120, positions=held)[2:5]]
     assert [(left[1], left[-1], right[0]) for left, right in sides] == [
-        ("B", " ", "▪"), ("A", "■", " "), ("C", " ", " "), ("D", " ", "■"),
+        ("B", " ", "▪"), ("A", "■", " "), ("D", " ", "■"),
     ]  # fmt: skip
-    assert drawn(PositionBarsPanel(), height=4, positions=held)[-1].endswith("1 more")
+    assert drawn(OpenPositionsPanel(), height=5, positions=held)[-1].endswith("1 more  Z ")
 
 
 @pytest.mark.parametrize("size", [*EACH_SIZE, pytest.param((90, 45), marks=pytest.mark.slow)])
-def test_profit_and_positions_come_first_and_tab_reaches_the_rest(size):
+def test_positions_and_prices_come_first_and_tab_reaches_the_rest(size):
     async def body(app, client, pilot):
         await pilot.press("4")
         text = await settle(app, pilot)
-        assert all(title in text for title in ("Profit since the start", "short│long"))
-        for _ in range(3):
+        assert all(title in text for title in ("Open positions", "Price of"))
+        for _ in range(4):
             await pilot.press("tab")
             text += await settle(app, pilot)
-        assert all(title in text for title in ("Price of", "─ Orders", "Life cycle", "Book of"))
+        assert all(title in text for title in ("Profit since", "Closed trades", "─ Orders", "Life cycle", "Book of"))
 
     drive(size, body)
 
@@ -140,7 +140,7 @@ def test_the_screen_waits_for_the_polled_prices_but_not_for_ever():
 
 
 @pytest.mark.slow
-def test_enter_on_a_position_turns_a_small_window_to_its_prices():
+def test_enter_on_a_position_shows_its_prices_in_a_small_window():
     async def body(app, client, pilot):
         await pilot.press("4")
         await settle(app, pilot)
@@ -150,7 +150,7 @@ def test_enter_on_a_position_turns_a_small_window_to_its_prices():
     drive(SIZES[0], body)
 
 
-@pytest.mark.parametrize("panel", [PositionBarsPanel, PositionsPanel, OrdersPanel])
+@pytest.mark.parametrize("panel", [OpenPositionsPanel, PositionsPanel, OrdersPanel])
 @pytest.mark.parametrize("width", [32, 50, 90])
 def test_a_wide_symbol_leaves_the_other_columns_in_place(panel, width):
     def without_symbol(symbol):

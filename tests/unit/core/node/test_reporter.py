@@ -17,9 +17,9 @@ def test_before_its_first_step_a_restarted_node_values_positions_at_the_prices_i
     state.marks[:] = 5_000
     trader = SimpleNamespace(marks=np.zeros_like(state.marks))
     reporter = NodeReporter(**{field.name: None for field in fields(NodeReporter)} | {"state": state, "trader": trader})
-    assert reporter._positions()[0].mark_price == 5_000 * state.spec.tick_sizes[0]
+    assert reporter._valuation().rows[0].mark_price == 5_000 * state.spec.tick_sizes[0]
     trader.marks += 6_000
-    assert reporter._positions()[0].mark_price == 6_000 * state.spec.tick_sizes[0]
+    assert reporter._valuation().rows[0].mark_price == 6_000 * state.spec.tick_sizes[0]
 
 
 def test_a_change_of_the_venues_rules_is_recent_by_the_exchanges_clock():

@@ -13,9 +13,11 @@ import pytest
 from core.analysis.equity import largest_drawdown
 from core.market.events import INACTIVE, MarketData, PanelEvents
 from core.market.layout import Layout
+from core.model.closed_trades import unpack_exits
 from core.model.cuts import Cut, TradeCut, cut_masks
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import Side, Veto
-from core.model.records import OrderState
+from core.model.records import OrderState, StopState
 from core.model.rules import NEWEST_RULES
 from core.model.toggles import Serialization
 from core.model.trade_changes import ChangeCount
@@ -217,3 +219,19 @@ def test_buy_and_hold_leaves_out_an_instrument_that_is_listed_late(tmp_path):
     node = Follower(tmp_path, data=replace(DATA, causes=causes))
     node.trade(range(3))
     assert node.results.row().history.buy_and_hold == pytest.approx(5_200 / 5_000 - 1)
+
+
+def test_a_closed_trade_survives_a_checkpoint_and_is_listed_although_dust_remains(tmp_path: Path) -> None:
+    node = Follower(tmp_path)
+    for step in range(3):
+        node.decide(step)
+        node.fill(step)
+    node.results.on_checkpoint()
+    restarted = Follower(tmp_path)
+    restore_snapshot(restarted.state, take_snapshot(node.state))
+    restarted.results.on_restore()
+    restarted.state.venue_rules.grids = [OrderGrid(order_lots=100)] * 2
+    assert [row.stop for row in restarted.results.positions.valuation().rows] == [StopState.DUST, StopState.NONE]
+    (trade,) = unpack_exits(restarted.results.row().trades)
+    assert (trade.instrument, trade.quantity) == (0, 40)
+    assert trade.profit == node.state.portfolio.realised[0] * SPEC.quantum

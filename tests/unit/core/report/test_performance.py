@@ -43,6 +43,7 @@ def test_a_round_trip_by_hand() -> None:
     assert row.position_lots == 5
     assert row.turnover == 10 * 1_001 + 10 * 1_101 + 15 * 1_200
     assert row.average_cost_ticks == (1_001 + 1_101) / 2
+    assert row.entry_ticks == 1_101
     assert row.realised_average_cost == 15 * 1_200 - Fraction(15 * 2_102, 2)
     fees = [10, 11, 18]
     assert row.fees == sum(fees)

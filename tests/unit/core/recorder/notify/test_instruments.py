@@ -100,6 +100,7 @@ def test_the_monitor_marks_a_position_in_a_halted_symbol_as_stale() -> None:
     assert [line.split()[:3] for line in lines[1:]] == [
         ["AAA", "3", "+3.00"],
         ["BBB", "halted", "3"],
+        ["at", "the", "last"],
         ["profit", "+6.00", "1"],
     ]
     assert "1 stale" in lines[-1]

@@ -1,0 +1,1 @@
+"""The open positions as the monitor and `tradetui status` present them."""

@@ -1,0 +1,54 @@
+"""Says what would be lost if every stop were hit, and which positions no stop protects."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from core.client.positions.table import OpenPosition
+from core.formats import format_amount
+from core.model.records import StopState
+from core.runtime.plain_text import plain
+
+NAMED_MAX: Final = 12
+
+
+class StopNote(NamedTuple):
+    text: str
+    is_warning: bool = False
+
+
+def total_at_risk(positions: Sequence[OpenPosition]) -> float | None:
+    """Return the loss from the shown prices if every stop were hit; None if no stop is known."""
+    amounts = [each.at_risk for each in positions if each.at_risk is not None]
+    return sum(amounts) if amounts else None
+
+
+def stop_notes(positions: Sequence[OpenPosition], equity: float) -> list[StopNote]:
+    """Return sentences that together cover every position except dust."""
+    held = [each for each in positions if each.row.stop is not StopState.DUST]
+    if any(each.row.stop is StopState.UNKNOWN for each in held):
+        return [StopNote("The stops are unknown: this session's log version does not hold them.")]
+    loss = total_at_risk(held)
+    if loss is None:
+        return [StopNote(f"No position has a stop; {_worth(held, equity)} is unprotected.")] if held else []
+    amount = format_amount(loss, equity, brief=True)
+    share = f" ({loss / equity:.2%} of equity)" if equity > 0.0 else ""
+    notes = [StopNote(f"If every stop is hit, {amount}{share} is lost from these prices.")]
+    if bare := [each for each in held if not each.row.has_stop]:
+        notes.append(StopNote(f"No stop: {_names(bare)}, worth {_worth(bare, equity)}.", is_warning=True))
+    for reason in dict.fromkeys(each.off_reason for each in held if each.off_reason):
+        off = [each for each in held if each.off_reason == reason]
+        notes.append(StopNote(f"Stop off for {_names(off)}: {plain(reason)}.", is_warning=True))
+    if passed := [each for each in held if each.is_passed and not each.off_reason]:
+        notes.append(StopNote(f"Beyond the stop, which acts only on a close: {_names(passed)}.", is_warning=True))
+    return notes
+
+
+def _names(positions: Sequence[OpenPosition]) -> str:
+    names = ", ".join(plain(each.row.instrument) for each in positions[:NAMED_MAX])
+    return f"{names} and {len(positions) - NAMED_MAX:,} more" if len(positions) > NAMED_MAX else names
+
+
+def _worth(positions: Sequence[OpenPosition], equity: float) -> str:
+    return format_amount(sum(abs(each.value) for each in positions), equity, brief=True)

@@ -1,0 +1,54 @@
+"""The latest closed trades of a session. They are packed, because every status report and recorded state has them."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from core.model.proposals import Reason
+
+EXITS_KEPT: Final = 30
+_LAYOUT: Final = struct.Struct("<IHBqddddII")
+_REASON_WORDS: Final[dict[int, str]] = {
+    **{reason: reason.name.lower().replace("_", " ") for reason in Reason},
+    **dict.fromkeys((Reason.NONE, Reason.OWN), "signal"),
+    **dict.fromkeys((Reason.LONG_WEIGHT, Reason.SHORT_WEIGHT, Reason.KEPT_WEIGHT), "rebalance"),
+    Reason.END_OF_LAP: "end of data",
+}
+
+
+class ExitRow(NamedTuple):
+    """The trades that one order closed. Prices are averages, in the quote currency."""
+
+    key: int
+    """A checksum of the order's id, which identifies the row on every node."""
+    instrument: int
+    reason: int
+    """The `Reason` of the order."""
+    market_ns: int
+    """Unix time of the last close before the order."""
+    quantity: float
+    """Negative if the position was short."""
+    entry_price: float
+    exit_price: float
+    profit: float
+    """Profit after entry and exit fees."""
+    trades: int
+    """Number of closed trades as `tradetui pnl` counts them: one for each pair of an entry order and a closing fill."""
+    won: int
+
+
+def reason_word(reason: int) -> str:
+    return _REASON_WORDS.get(reason, "unknown")
+
+
+def pack_exits(rows: Iterable[ExitRow]) -> bytes:
+    return b"".join(_LAYOUT.pack(*row) for row in rows)
+
+
+def unpack_exits(packed: bytes | None) -> list[ExitRow] | None:
+    """Undo `pack_exits`. Return None if the bytes are missing or malformed."""
+    if packed is None or len(packed) % _LAYOUT.size:
+        return None
+    return list(map(ExitRow._make, _LAYOUT.iter_unpack(packed)))

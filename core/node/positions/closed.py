@@ -1,0 +1,112 @@
+"""Keeps the latest closed trades, summed by the order that closed them.
+
+Applying an entry only queues references. The rows are built when a status report or a checkpoint needs them.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from core.market.events import MarketData
+from core.model.closed_trades import EXITS_KEPT, ExitRow, pack_exits
+from core.model.market_time import step_time_ns
+from core.state.entries import Applied, OpenDecision
+from core.state.machine import SwarmState
+from core.state.portfolio import ClosedTrade
+
+QUEUED_MAX: Final = 1_024
+"""If no report is requested, the queue is processed once it has this many trades."""
+
+
+class ExitSums(msgspec.Struct):
+    """The sums over the trades that one order has closed so far. Money is in quanta."""
+
+    order: str
+    instrument: int
+    reason: int
+    step: int
+    lots: int = 0
+    """Negative if the position was short."""
+    entry_value: int = 0
+    exit_value: int = 0
+    profit: int = 0
+    trades: int = 0
+    won: int = 0
+
+    def add(self, trade: ClosedTrade) -> None:
+        self.lots += trade.side * trade.quantity
+        self.entry_value += trade.entry_value
+        self.exit_value += trade.exit_value
+        self.profit += trade.profit
+        self.trades += 1
+        self.won += trade.profit > 0
+
+
+class ClosedTrades:
+    def __init__(self, data: MarketData, state: SwarmState, saved: Iterable[ExitSums] = ()) -> None:
+        self._data = data
+        self._state = state
+        self._exits = {each.order: each for each in saved}
+        self._queued: list[ClosedTrade] = []
+        self._decisions: dict[str, OpenDecision] = {}
+        """The decisions that closed the queued trades, by client order id."""
+        self._packed: bytes | None = None
+
+    def add(self, applied: Applied) -> None:
+        """Queue the trades of an entry that the state has just applied."""
+        self._queued += applied.closed_trades
+        self._packed = None
+        ended = {decision.client_order_id: decision for _, part in applied.parts for decision, _, _ in part.ended}
+        for order in {trade.closing_order for trade in applied.closed_trades}:
+            self._decisions[order] = ended.get(order) or self._state.open_decisions[order]
+        if len(self._queued) >= QUEUED_MAX:
+            self._process_queue()
+
+    def latest(self) -> tuple[ExitSums, ...]:
+        """Return the kept exits, oldest first."""
+        self._process_queue()
+        return tuple(self._exits.values())
+
+    def packed(self) -> bytes:
+        """Return `ResultsRow.trades`, newest first."""
+        if self._packed is None:
+            self._packed = pack_exits(map(self._row, reversed(self.latest())))
+        return self._packed
+
+    def _process_queue(self) -> None:
+        by_order = defaultdict[str, list[ClosedTrade]](list)
+        for trade in self._queued:
+            by_order[trade.closing_order].append(trade)
+        kept = list(dict.fromkeys((*self._exits, *by_order)))[-EXITS_KEPT:]
+        self._exits = {order: self._exits.get(order) or _empty_sums(self._decisions[order]) for order in kept}
+        for order, sums in self._exits.items():
+            for trade in by_order.get(order, ()):
+                sums.add(trade)
+        self._queued.clear()
+        self._decisions.clear()
+
+    def _row(self, sums: ExitSums) -> ExitRow:
+        spec = self._state.spec
+        tick_size = spec.tick_sizes[sums.instrument]
+        return ExitRow(
+            key=zlib.crc32(sums.order.encode()),
+            instrument=sums.instrument,
+            reason=sums.reason,
+            market_ns=step_time_ns(self._data, sums.step),
+            quantity=sums.lots * spec.lot_sizes[sums.instrument],
+            entry_price=sums.entry_value / abs(sums.lots) * tick_size,
+            exit_price=sums.exit_value / abs(sums.lots) * tick_size,
+            profit=sums.profit * spec.quantum,
+            trades=sums.trades,
+            won=sums.won,
+        )
+
+
+def _empty_sums(decision: OpenDecision) -> ExitSums:
+    reason = decision.batch().proposals["reason"].item(decision.position)
+    return ExitSums(order=decision.client_order_id, instrument=decision.instrument, reason=reason, step=decision.step)

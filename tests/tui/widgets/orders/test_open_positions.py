@@ -1,0 +1,74 @@
+"""Open positions, their stops and the age of their prices, on the screens and in `tradetui status`."""
+
+import io
+from dataclasses import replace
+
+import msgpack
+import numpy as np
+import pytest
+from rich.console import Console
+
+from core.commands.hosts.status import print_positions
+from core.model.price_chart import PriceChart
+from core.model.records import ExitPrices, StopState
+from core.recorder.recording import pack_snapshot, snapshot_from_dict
+from tests.support.tui.positions import CLOSE, drawn, live_snapshot, position
+from tui.widgets.orders.open_positions import OpenPositionsPanel
+from tui.widgets.orders.price_chart import Window, price_lines
+from tui.widgets.orders.summary import ProfitHeadline
+from tui.widgets.orders.trading import PositionsPanel
+
+SNAPSHOT = live_snapshot()
+QUOTED = replace(SNAPSHOT, quotes={"AAPL": 97.0, "AMD": 102.0, "KO": 102.0})
+
+
+def words(**changes) -> str:
+    return " ".join(drawn(OpenPositionsPanel(), replace(SNAPSHOT, **changes), width=76).split())
+
+
+def test_a_small_window_and_status_say_what_the_stops_risk_and_which_position_has_none():
+    output = io.StringIO()
+    print_positions(SNAPSHOT, Console(file=output, width=40))
+    for text in (words(), " ".join(output.getvalue().split())):
+        assert "every stop is hit, 850 (0.85% of equity) is lost from these prices. No stop: KO, worth 1,020." in text
+        assert "AAPL 100 100.00 102.00 +200" in text
+        assert "95.00 700 120.00" in text
+        assert "trailing 105.00 150" in text
+
+
+@pytest.mark.parametrize("panel", [OpenPositionsPanel, ProfitHeadline, PositionsPanel])
+def test_a_price_is_current_or_dated(panel):
+    assert "at current prices" in drawn(panel(), QUOTED)
+    assert f"at {CLOSE}" in drawn(panel(), QUOTED, now_ns=QUOTED.taken_ns + 10**10)
+    assert f"partly at {CLOSE}" in drawn(panel(), replace(SNAPSHOT, quotes={"KO": 1.0}))
+    assert f"at {CLOSE}" in drawn(panel(), snapshot_from_dict(msgpack.unpackb(pack_snapshot(QUOTED))))
+
+
+def test_a_quote_moves_the_profit_and_the_risk():
+    text = words(quotes=QUOTED.quotes)
+    assert "100.00 97.00 -300" in text
+    assert "every stop is hit, 350 " in text
+
+
+def test_a_stop_that_is_passed_or_off_says_so():
+    assert "passed 95.00" in words(quotes={"AAPL": 94.0})
+    halted = words(trading="halted")
+    assert "off 95.00" in halted
+    assert "Stop off for AAPL, AMD: trading is halted" in halted
+
+
+def test_an_unknown_stop_differs_from_none():
+    bare = position("KO", 10.0)
+    assert "No position has a stop; 1,020 is unprotected." in words(positions=(bare,))
+    assert "The stops are unknown" in words(positions=(replace(bare, stop=StopState.UNKNOWN),))
+
+
+@pytest.mark.parametrize(("stop", "label"), [(95.0, "─ 95.00 stop"), (50.0, "─ 50.00 stop↓")])
+def test_the_chart_draws_the_entry_and_even_a_distant_stop(stop, label):
+    steps = np.arange(20)
+    chart = PriceChart("KO", steps, steps, np.linspace(99.0, 104.0, 20), np.zeros(20))
+    rows = price_lines(Window(chart, 20, 1), position("KO", 1.0, ExitPrices(stop)), 6, 2)
+    lines = ["".join(part.text for part in row) for row in rows]
+    assert len(lines) == 6
+    assert lines[-1].endswith(label)
+    assert sum(line.endswith("┄ 100.00 entry") for line in lines) == 1

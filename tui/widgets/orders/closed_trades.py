@@ -1,0 +1,133 @@
+"""The latest closed trades with their reasons: one row for each order that reduced a position."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from rich.cells import cell_len
+
+from core.client.positions.table import price_places
+from core.formats import TimeForm, format_amount, format_time
+from core.model.closed_trades import ExitRow, reason_word, unpack_exits
+from core.model.market_time import is_date, market_time
+from core.model.proposals import STOP_REASONS
+from core.model.records import SwarmSnapshot
+from tui.figures import plain, quantity, shortened
+from tui.view import View
+from tui.widgets.columns import fitting_widths
+from tui.widgets.orders.trading import sign_style
+from tui.widgets.panel import Part, Row, fold
+from tui.widgets.table import Column, RowKey, Table
+from tui.widgets.table_panel import TablePanel
+
+DROPPED_FIRST: Final = ("won", "quantity", "bar", "entry", "exit")
+"""The order in which a narrow panel drops columns."""
+DROPPED_FIRST_WITH_SHORTS: Final = ("won", "bar", "entry", "exit", "quantity")
+"""Only the quantity shows that a position was short."""
+
+
+class NamedExit(NamedTuple):
+    instrument: str
+    row: ExitRow
+
+
+class ClosedTradesPanel(TablePanel):
+    def new_table(self) -> Table[NamedExit]:
+        return Table(
+            lambda each: RowKey("trade", str(each.row.key)),
+            (
+                Column("instrument", lambda each: each.instrument),
+                Column("bar", lambda each: market_time(each.row.market_ns)),
+                Column("quantity", lambda each: each.row.quantity),
+                Column("entry", lambda each: each.row.entry_price),
+                Column("exit", lambda each: each.row.exit_price),
+                Column("profit", lambda each: each.row.profit),
+                Column("won", lambda each: each.row.won),
+                Column("trades", lambda each: each.row.trades),
+                Column("reason", lambda each: reason_word(each.row.reason)),
+            ),
+            keeps_chosen=True,
+        )
+
+    def action_open(self) -> None:
+        if (chosen := self.table.chosen()) is not None:
+            self.post_message(self.Opened(RowKey("instrument", chosen.instrument)))
+
+    def heading(self, view: View) -> str:
+        results = view.snapshot.results
+        if results is None or not results.closed_trades:
+            return "Closed trades"
+        return f"Closed trades: {results.winning_trades:,} of {results.closed_trades:,} won"
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        snapshot = view.snapshot
+        exits = named_exits(snapshot)
+        if exits is None or snapshot.results is None:
+            return fold(
+                (Part("not listed by this session's release; `tradetui pnl` has the totals", "muted"),), width, 0
+            )
+        if not snapshot.results.closed_trades:
+            return [(Part("no trade has been closed yet", "muted"),)]
+        below = _coverage(exits, snapshot.results.closed_trades)
+        shown = self.table.show(exits, 1, height - 1 - len(below))
+        if not shown:
+            return below
+        form = _time_form(exits, max(row.mark_ns for row in snapshot.positions))
+        cells = [_cells(each.row, form, snapshot.equity) for each in shown]
+        name_cells = min(width // 4, max(cell_len(plain(each.instrument)) for each in exits))
+        has_shorts = any(each.row.quantity < 0 for each in exits)
+        widths = fitting_widths(cells, width - name_cells, DROPPED_FIRST_WITH_SHORTS if has_shorts else DROPPED_FIRST)
+        head = (self.table.head(name, name.rjust(room)) for name, room in widths.items())
+        out: list[Row] = [(self.table.head("instrument", " " * name_cells), *head)]
+        for each, texts in zip(shown, cells, strict=True):
+            parts = (Part(texts[name].rjust(room), _style(each.row, name)) for name, room in widths.items())
+            out.append((Part(shortened(plain(each.instrument), name_cells)), *parts))
+        return [*out, *below]
+
+
+def named_exits(snapshot: SwarmSnapshot) -> list[NamedExit] | None:
+    """Return the latest exits, newest first; None if the nodes report none that can be read."""
+    rows = None if snapshot.results is None else unpack_exits(snapshot.results.trades)
+    if rows is None or any(row.instrument >= len(snapshot.positions) for row in rows):
+        return None
+    return [NamedExit(snapshot.positions[row.instrument].instrument, row) for row in rows]
+
+
+def _coverage(exits: Sequence[NamedExit], closed_trades: int) -> list[Row]:
+    """Return a note if the number of rows differs from the number of trades in the title."""
+    listed = sum(each.row.trades for each in exits)
+    if listed < closed_trades:
+        return [(Part(f"the list holds {listed:,} of these trades, summed by order", "muted"),)]
+    if listed > len(exits):
+        return [(Part("a row sums the trades that one order closed", "muted"),)]
+    return []
+
+
+def _time_form(exits: Sequence[NamedExit], latest_ns: int) -> TimeForm:
+    times_ns = {each.row.market_ns for each in exits}
+    if all(map(is_date, times_ns)):
+        return TimeForm.DATE
+    days = {format_time(time_ns, TimeForm.DATE) for time_ns in (min(times_ns), latest_ns)}
+    return TimeForm.CLOCK if len(days) == 1 else TimeForm.MINUTE_OF_YEAR
+
+
+def _cells(row: ExitRow, form: TimeForm, equity: float) -> dict[str, str]:
+    places = price_places(row.exit_price)
+    return {
+        "bar": format_time(row.market_ns, form, with_zone=False),
+        "quantity": quantity(row.quantity),
+        "entry": f"{row.entry_price:,.{places}f}",
+        "exit": f"{row.exit_price:,.{places}f}",
+        "profit": format_amount(row.profit, equity, signed=True, brief=True),
+        "won": f"{row.won}/{row.trades}",
+        "reason": reason_word(row.reason),
+    }
+
+
+def _style(row: ExitRow, column: str) -> str:
+    if column == "profit":
+        return sign_style(row.profit)
+    if column == "reason" and row.reason in STOP_REASONS:
+        return "strong"
+    return "muted" if column in ("bar", "won") else "plain"
