@@ -7,7 +7,8 @@ import errno
 import itertools
 import socket
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from random import Random
 from typing import Any
 
@@ -33,6 +34,8 @@ class Network:
         self.servers: dict[int, StreamServer] = {}
         self.cuts: Counter[tuple[str, str]] = Counter()
         """How many cuts affect each link, by the names of its sender and receiver. A cut link loses all packets."""
+        self.silent_ports: set[int] = set()
+        """The TCP ports to and from which all packets are lost."""
         self.ports = itertools.count(FIRST_EPHEMERAL_PORT)
         self.descriptors = itertools.count(FIRST_DESCRIPTOR)
         self._random = random
@@ -130,6 +133,7 @@ class StreamEnd(asyncio.Transport):
         self._network = network
         self._loop = loop
         self._process = own.process
+        self._ports = (own.getsockname()[1], peer_address[1])
         self._protocol: Any = None
         self._peer = self
         # In both queues, no bytes mean the end of the stream.
@@ -192,8 +196,10 @@ class StreamEnd(asyncio.Transport):
             self._transmit()
 
     def _transmit(self) -> None:
+        peer = self._peer
+        is_silent = not self._network.silent_ports.isdisjoint(self._ports)
         while self._unsent:
-            if not self._network.carry(self._process, self._peer._process, self._peer._arrive, self._unsent[0]):
+            if is_silent or not self._network.carry(self._process, peer._process, peer._arrive, self._unsent[0]):
                 scheduler = self._network.scheduler
                 scheduler.call_at(scheduler.now_s + RETRANSMIT_S, self._transmit)
                 return
@@ -223,6 +229,7 @@ class StreamServer(asyncio.AbstractServer):
         self.sockets = [bound]
         self._network = network
         self._make_protocol = make_protocol
+        self._ends: list[StreamEnd] = []
         self._loop = asyncio.get_running_loop()
         self._port = bound.getsockname()[1]
         network.servers[self._port] = self
@@ -231,7 +238,29 @@ class StreamServer(asyncio.AbstractServer):
     def accept(self, client: StreamEnd) -> None:
         end = StreamEnd(self._network, self._loop, self.sockets[0], client.get_extra_info("sockname"))
         end.join(client)
+        self._ends = [each for each in self._ends if not each.is_closing()]
+        self._ends.append(end)
         self._loop.call_soon_threadsafe(end.start, self._make_protocol)
+
+    @contextmanager
+    def silent(self) -> Iterator[None]:
+        """Lose all packets during the block, so that clients learn of the outage only from their timeouts."""
+        self._network.silent_ports.add(self._port)
+        try:
+            yield
+        finally:
+            self._network.silent_ports.remove(self._port)
+
+    @contextmanager
+    def refusing(self) -> Iterator[None]:
+        """Close all connections, and refuse new ones during the block."""
+        del self._network.servers[self._port]
+        for end in self._ends:
+            end.close()
+        try:
+            yield
+        finally:
+            self._network.servers[self._port] = self
 
     def close(self) -> None:
         self.sockets[0].close()

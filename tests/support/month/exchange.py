@@ -1,0 +1,49 @@
+"""The exchange's side of the month: its record of fills, its two addresses and its API key."""
+
+from __future__ import annotations
+
+import socket
+from decimal import Decimal
+
+from core.protocols.credentials import load_or_create_credentials
+from core.venue.process import TRADER, Venue
+from tests.support.month.judge import Fill
+from tests.support.virtual.network import Network, StreamServer, VirtualSocket
+
+
+class ExchangeSide:
+    """Gives the market data a port of its own, so that it can fail separately, as at a real exchange."""
+
+    def __init__(self, venue: Venue, network: Network) -> None:
+        listening = VirtualSocket(network, socket.AF_INET, socket.SOCK_STREAM)
+        self.market_address = f"http://127.0.0.1:{listening.getsockname()[1]}"
+        self.servers = {
+            "venue": network.servers[venue.rest_port],
+            "market data": StreamServer(network, listening, lambda: venue.rest.accept(venue.server.accept)),
+        }
+        self._venue = venue
+        self._next_ids: dict[str, int] = {}
+
+    def take_fills(self, asset: str) -> list[Fill]:
+        """Return the account's fills since the last call. This needs no connection, so it works during an outage."""
+        request = {"symbol": f"{asset}USDT", "fromId": self._next_ids.get(asset, 0)}
+        fills = []
+        for row in self._venue.api.histories.trades(request, TRADER, now_ms=0):
+            change = Decimal(row["qty"]) if row["isBuyer"] else -Decimal(row["qty"])
+            if row["commissionAsset"] == asset:
+                change -= Decimal(row["commission"])
+            fill = Fill(order_id=row["orderId"], time_s=row["time"] / 1e3, price=float(row["price"]), change=change)
+            fills.append(fill)
+            self._next_ids[asset] = row["id"] + 1
+        return fills
+
+    def sweep(self, asset: str, amount: Decimal) -> None:
+        self._venue.control.inject(f"withdraw {asset} {amount}")
+
+    def replace_key(self) -> None:
+        """Revoke the account's API key, and write a new one to the same file."""
+        file = self._venue.settings.keys_file
+        file.unlink()
+        credentials = load_or_create_credentials(file)
+        self._venue.api._keys.clear()
+        self._venue.api._keys[credentials.api_key] = (credentials, TRADER)
