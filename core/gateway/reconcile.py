@@ -123,13 +123,28 @@ class Reconciler:
         """The id, instrument and state of the owner's open orders at the last run, which have been reported."""
         self.free_lots: dict[int, int] = {}
         """`Balances.free_lots` as last read, by instrument."""
+        self._booked_at_reading: tuple[int, ...] = ()
+        """The swarm's positions when `free_lots` was read."""
 
-    async def read_free_lots(self) -> None:
-        """Update `free_lots`. Raises ConnectorError."""
-        self._note_free_lots(await self._connector.balances())
+    async def read_free_lots(self) -> dict[int, int]:
+        """Update `free_lots`, and return the lots that can be sold of every instrument. Raises ConnectorError.
+
+        Even without a lock they can be fewer than the position, as when other symbols' commissions are paid in BNB.
+        """
+        venue = await self._connector.balances()
+        self._note_free_lots(venue)
+        return {} if venue is None else dict(enumerate(venue.base_lots)) | self.free_lots
 
     def _note_free_lots(self, venue: Balances | None) -> None:
         self.free_lots = {} if venue is None else dict(venue.free_lots)
+        if self.free_lots and self.books is not None:
+            self._booked_at_reading = self.books.balances().base_lots
+
+    def is_partly_locked(self, instrument: int) -> bool:
+        """Return whether, at the last reading, an open order locked a part of the swarm's position."""
+        if instrument not in self.free_lots or not self._booked_at_reading:
+            return False
+        return self.free_lots[instrument] < self._booked_at_reading[instrument]
 
     async def run(self, under_way: Callable[[], frozenset[str]] | None = None) -> None:
         """Reconcile orders, trades and balances. Raises ConnectorError, leaving no partial change, if the link fails.

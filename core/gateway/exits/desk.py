@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -95,13 +94,13 @@ class ExitDesk:
         # Reading the balances takes time, so a first attempt does without unless a lock is known.
         may_be_locked = bool(sales) and (request.is_retry or not sales.isdisjoint(reconciler.free_lots))
         async with asyncio.TaskGroup() as readings:
-            if may_be_locked:
-                readings.create_task(self._read_free_lots(active))
+            balances = readings.create_task(self._read_free_lots(active)) if may_be_locked else None
             books = await self._read_books(request, active)
+        free_lots = reconciler.free_lots if balances is None else balances.result()
         priced: dict[DueExit, PricedExit] = {}
         obstacles: dict[int, ExitObstacle] = {}
         for at, due in {each.instrument: each for each in request.exits}.items():
-            result = self._price(due, active, books.get(at))
+            result = self._price(due, active, free_lots, book=books.get(at))
             if isinstance(result, ExitObstacle):
                 obstacles[at] = result
                 self._note_obstacle(at, result)
@@ -119,10 +118,14 @@ class ExitDesk:
         # Another node's request must not shorten the leader's pause.
         self._obstructed_until_s[instrument] = max(until_s, self._obstructed_until_s.get(instrument, until_s))
 
-    async def _read_free_lots(self, active: ActiveGateway) -> None:
-        with contextlib.suppress(ConnectorError, TimeoutError):  # the last known amounts then apply
+    async def _read_free_lots(self, active: ActiveGateway) -> Mapping[int, int]:
+        """Return the lots that can be sold, by instrument. If the request fails, the last known locks apply."""
+        reconciler = active.gateway.reconciler
+        try:
             async with asyncio.timeout(BALANCES_TIMEOUT_S):
-                await active.gateway.reconciler.read_free_lots()
+                return await reconciler.read_free_lots()
+        except (ConnectorError, TimeoutError):
+            return reconciler.free_lots
 
     async def _read_books(self, request: PriceExits, active: ActiveGateway) -> dict[int, Book]:
         """Return the venue's book of each instrument whose stream may have stalled."""
@@ -133,14 +136,16 @@ class ExitDesk:
         return dict(zip(instruments, books, strict=True))
 
     def _depends_on_balance(self, due: DueExit, active: ActiveGateway) -> bool:
-        result = self._price(due, active)
-        return due.side < 0 and (isinstance(result, PricedExit) or result is ExitObstacle.LOCKED)
+        result = self._price(due, active, free_lots={})
+        return due.side < 0 and isinstance(result, PricedExit)
 
     def _is_confirmed(self, due: DueExit) -> bool:
         voters = self._parts.swarm.members.membership.voters
         return sum(due in self._due.get(voter, ()) for voter in voters) >= veto_quorum(len(voters))
 
-    def _price(self, due: DueExit, active: ActiveGateway, book: Book | None = None) -> PricedExit | ExitObstacle:
+    def _price(
+        self, due: DueExit, active: ActiveGateway, free_lots: Mapping[int, int], *, book: Book | None = None
+    ) -> PricedExit | ExitObstacle:
         if not self._is_confirmed(due):
             return ExitObstacle.UNCONFIRMED
         parts = self._parts
@@ -155,7 +160,7 @@ class ExitDesk:
             book or parts.quotes.books.book(at),
             grid,
             band_bps=parts.guard.limits.price_band_bps,
-            free_lots=active.gateway.reconciler.free_lots.get(at),
+            free_lots=free_lots.get(at),
         )
 
     def _offer(self, node: int, applied_index: int, priced: dict[DueExit, PricedExit]) -> bytes:

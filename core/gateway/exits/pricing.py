@@ -27,7 +27,7 @@ def price_exit(
 ) -> PricedExit | ExitObstacle:
     """Return an order that fills at the best price of `book`, or the reason why there is none.
 
-    `free_lots` is the part of the holding that no other order locks; None if none is known to be locked.
+    `free_lots` is what the account holds and no other order locks; None if that is not known.
     """
     bids, asks = book
     if grid.is_stopped:

@@ -128,7 +128,7 @@ class ExitSender:
         if not exits:
             return
         self._number += 1
-        is_retry = any(self._attempts[each].obstacle is ExitObstacle.UNFILLED for each in exits)
+        is_retry = any(self._attempts[each].obstacle in (ExitObstacle.UNFILLED, ExitObstacle.LOCKED) for each in exits)
         self._request = PriceExits(self._number, self._state.applied_index, exits, is_retry=is_retry)
         self._response_due_s = time.monotonic() + RESPONSE_TIMEOUT_S
         self._orders.request_exits(self._request)

@@ -96,8 +96,6 @@ class BinanceConnector:
         self.rules: tuple[SymbolRules, ...] = ()
         """The order rules as the venue states them; `_rules` is a copy with the session's quantity steps."""
         self._may_be_unlisted = False
-        self._averages: dict[int, Decimal] = {}
-        """By instrument, the reference or average price that some order rules depend on."""
         self._open_ids: dict[str, int] = {}
         """Maps each open order's client order id to the exchange's id, which alone finds it once cancelled."""
         self._watching: asyncio.Task[None] | None = None
@@ -193,27 +191,16 @@ class BinanceConnector:
         self._messages = BinanceMessages(self._scale, pairs, self._rules, before.prices, before.rates)
 
     async def _watch_prices(self) -> None:
-        """Fetch, once per minute, the prices that order rules and the value of commissions depend on."""
+        """Fetch, once per minute, the price that the value of commissions depends on."""
         while True:
             # After a lost link this task is cancelled, and the next connection starts it again.
             with contextlib.suppress(ConnectorError):
-                for instrument, rules in enumerate(self._rules):
-                    self._averages[instrument] = await self._filter_price(rules) or Decimal(0)
                 quote = self._rules[0].quote
                 if quote != _FEE_ASSET and (price := await self._average(f"{_FEE_ASSET}{quote}")):
                     self._messages.prices[_FEE_ASSET] = price
                 elif not self._messages.rates:
                     await self._read_commissions()
             await asyncio.sleep(PRICES_EVERY_S)
-
-    async def _filter_price(self, rules: SymbolRules) -> Decimal | None:
-        """Return the price that a symbol's filters refer to: its reference price if it has one, else its average."""
-        if rules.buying.most or rules.selling.least or rules.market_notional.least or rules.market_notional.most:
-            reply = await self._client.reply("referencePrice", {"symbol": rules.symbol}, is_signed=False)
-            with reading("referencePrice"):
-                if reply.get("status") == 200 and (price := reply["result"].get("referencePrice")) is not None:
-                    return decimal_of(price)
-        return await self._average(rules.symbol)
 
     async def _read_commissions(self) -> None:
         """Fetch the commission rates, to value commissions whose asset has no price in the quote currency."""
@@ -263,7 +250,8 @@ class BinanceConnector:
     def _refusal(self, request: OrderRequest, clock_ms: int) -> Refusal | None:
         """Return a local rejection if the order would break the exchange's rate limit or order rules, else None.
 
-        Sending such orders risks an IP ban.
+        Sending such orders risks an IP ban. The price band is left to the exchange: it follows a reference price that
+        changes continually, so a copy would refuse exits in a fast fall.
         """
         if wait_ms := self._client.budget.wait_ms(Counted.ORDERS, 1, clock_ms):
             # Refuse instead of waiting: a delayed order would have a stale price.
@@ -273,8 +261,7 @@ class BinanceConnector:
         if not self._rules:
             return None
         quantity, price = self._messages.terms(request)
-        average = self._averages.get(request.instrument)
-        broken = self._rules[request.instrument].refusal(request.side, quantity, price, average)
+        broken = self._rules[request.instrument].refusal(request.side, quantity, price)
         return Refusal(_FILTER_FAILURE, f"not sent: {broken}") if broken else None
 
     def _refuse(self, answered: Callable[[Answer], None], refusal: Refusal | NoAnswer) -> None:

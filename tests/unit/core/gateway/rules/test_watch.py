@@ -123,25 +123,16 @@ def test_a_delisted_symbol_stops_no_other(tmp_path: Path, when: str) -> None:
     at_exchange(tmp_path, exchange, work)
 
 
-@pytest.mark.parametrize(
-    ("answer", "state"),
-    [
-        ({"referencePrice": "1.00"}, OrderState.FILLED),
-        ({"referencePrice": None}, OrderState.REJECTED),
-        ({"code": -2043, "msg": "This symbol doesn't have a reference price."}, OrderState.REJECTED),
-    ],
-)
-def test_a_price_band_refers_to_the_reference_price_where_there_is_one(
-    tmp_path: Path, answer: dict[str, Any], state: OrderState
-) -> None:
+def test_the_price_band_is_left_to_the_exchange(tmp_path: Path) -> None:
     exchange = ScriptedExchange()
     exchange.filters.append({"filterType": "PERCENT_PRICE", "multiplierUp": "1.2", "multiplierDown": "0.8"})
-    exchange.prices["S0"], exchange.methods["referencePrice"] = "0.50", lambda params: answer
+    exchange.prices["S0"] = "0.50"  # an average that the market has left behind
+    exchange.methods["referencePrice"] = lambda params: {"referencePrice": None}
 
     async def work(trader: FakeTrader) -> None:
         await trader.gateway.start()
-        await until(lambda: exchange.count("referencePrice") > 1)
-        assert await order(trader, "tt-a", 0, 5) is state
+        await until(lambda: exchange.count("account.commission"))
+        assert await order(trader, "tt-a", 0, 5) is OrderState.FILLED
 
     at_exchange(tmp_path, exchange, work)
 
