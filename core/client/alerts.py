@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from statistics import median_high
 
@@ -14,16 +14,22 @@ from core.analysis.drift import Look
 from core.client.hangs.words import hang_text, short_hang_text
 from core.client.order_checks import DIVERGENCE, order_checks
 from core.client.slowdowns import slowdown_headline
+from core.client.stops_off import stops_off
+from core.client.swarm_facts import STALE_AFTER_S as STALE_AFTER_S
+from core.client.swarm_facts import has_failed as has_failed
+from core.client.swarm_facts import has_started as has_started
+from core.client.swarm_facts import instruments_out as instruments_out
+from core.client.swarm_facts import market_of as market_of
+from core.client.swarm_facts import voters as voters
+from core.client.swarm_facts import waiting_exits as waiting_exits
 from core.client.witnesses import Witnesses
 from core.market.live.exchange_clock import skew_text
 from core.model.hangs import Hang, HangState
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import (
-    InstrumentStatus,
     MarketStatus,
     NodeStatus,
     RuleNotice,
-    WaitingExit,
     strategy_differences,
     strategy_faults,
     strategy_warnings,
@@ -47,8 +53,9 @@ _FULL_DISK = "full disk"
 _STATE_OF_NODE = "state of node "
 _PLANS_DIFFER = "plans differ"
 _PLAN_OF_NODE = "plan of node "
+_WITHDRAWAL_OF = "withdrawal of "
+_STOPS_OFF = "stops off"
 _STRAY_FILLS = "fills without a decision"
-STALE_AFTER_S = 3.0
 UNHEARD_S = 10.0
 """How long the leader may receive no gossip from a node before an alert is raised: twenty gossip rounds."""
 FAILED, HALTED = "failed", "halted"
@@ -65,6 +72,7 @@ _KINDS_WITH_REMEDY = (
     _PLANS_DIFFER,
     _PLAN_OF_NODE,
     _STRAY_FILLS,
+    _WITHDRAWAL_OF,
 )
 ALL_HALTED = "all instruments halted"
 _BANNED = 418
@@ -135,15 +143,6 @@ def quorum(nodes: int, consensus: Consensus) -> int:
     return majority(nodes) if consensus is Consensus.RAFT else byzantine_quorum(nodes)
 
 
-def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
-    """Return the voters according to the reachable node that is furthest ahead; all nodes if none has reported."""
-    told = [each.replica for each in snapshot.nodes if each.reachable and each.replica is not None]
-    farthest = max(told, key=lambda replica: (replica.epoch, replica.commit_index), default=None)
-    if farthest is not None and farthest.voters:
-        return farthest.voters
-    return tuple(each.node for each in snapshot.nodes)
-
-
 def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
     """Return the alerts, worst first. A swarm that is still starting reports only a failure, full disk or hang.
 
@@ -172,16 +171,15 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         remedy = "`tradetui resume` ends it"
         if snapshot.trading_reason == FOLDER_LOST:
             remedy = "move it back and resume, or run `tradetui stop` and check the account's positions"
-        text = f"HALTED, {snapshot.trading_reason}: no orders are sent; {remedy}"
+        text = f"HALTED, {snapshot.trading_reason}: no orders are sent, and stops are off; {remedy}"
         found.append(Alert(Severity.ERROR, text, HALTED))
     if snapshot.trading == TradingState.REDUCING:
-        text = (
-            f"reducing, {snapshot.trading_reason}: only orders that reduce a position are sent; `tradetui resume` "
-            "ends it"
-        )
+        text = f"reducing, {snapshot.trading_reason}: entries stay off, exits are allowed; `tradetui resume` ends it"
         found.append(Alert(Severity.WARNING, text, _REDUCING))
     if snapshot.venue is VenueState.DOWN:
         text = "venue is down: trading is paused; it resumes by itself when the venue is back"
+        if snapshot.trading != TradingState.ACTIVE:
+            text = "venue is down: no order can be sent until it is back"
         found.append(Alert(Severity.ERROR, text, "venue"))
     if not snapshot.gateway_connected:
         found.append(Alert(Severity.ERROR, "gateway is unreachable: no order can be sent until it is back", "gateway"))
@@ -196,6 +194,8 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += _hangs(each for each in snapshot.hangs if each.cycle is None)  # the reason why a node is unreachable
     found += _nodes(snapshot)
     found += _prices(snapshot)
+    found += _stops(snapshot)  # after the alerts that give the cause and its remedy
+    found += _withdrawals(snapshot)
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
     faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
@@ -271,6 +271,37 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
     return found
 
 
+def _stops(snapshot: SwarmSnapshot) -> list[Alert]:
+    """Return an alert for each reason why stops cannot act. Its kind names the symbols, so a further one notifies."""
+    by_reason: dict[str, list[str]] = {}
+    for symbol, reason in stops_off(snapshot).items():
+        by_reason.setdefault(reason, []).append(plain(symbol))
+    found = []
+    for reason, symbols in by_reason.items():
+        names = ", ".join(symbols[:_NAMED_MAX])
+        if len(symbols) > _NAMED_MAX:
+            names += f" and {len(symbols) - _NAMED_MAX:,} more"
+        noun = "stop" if len(symbols) == 1 else "stops"
+        text = f"the {noun} of {names} cannot act: {reason}"
+        short_text = f"{len(symbols):,} {noun} cannot act: {reason}"
+        found.append(Alert(Severity.ERROR, text, f"{_STOPS_OFF}: {names}", short_text=short_text))
+    return found
+
+
+def _withdrawals(snapshot: SwarmSnapshot) -> list[Alert]:
+    """Return an alert for each position of which a large part has left the account."""
+    node = min(snapshot.nodes, key=lambda each: (each.node != snapshot.leader, not each.reachable), default=None)
+    found = []
+    for symbol, amount in () if node is None else node.drained:
+        text = (
+            f"{amount:,.10g} {symbol} left the account without an order of this swarm, so they have no stop and are "
+            "not bought again until the signal changes; move them back (check automatic savings), or run "
+            "`tradetui resume` while trading to allow purchases"
+        )
+        found.append(Alert(Severity.ERROR, plain(text), _WITHDRAWAL_OF + plain(symbol)))
+    return found
+
+
 def _plans(snapshot: SwarmSnapshot) -> list[Alert]:
     """Return an alert if the nodes cannot reproduce each other's plans, or else one for each node that differs."""
     if order_checks(snapshot).cause is Verification.DIVERGENT:
@@ -326,38 +357,6 @@ def _stray_fills(snapshot: SwarmSnapshot) -> list[Alert]:
     return [Alert(Severity.ERROR, text, _STRAY_FILLS)]
 
 
-def waiting_exits(snapshot: SwarmSnapshot) -> tuple[WaitingExit, ...]:
-    return next((node.waiting_exits for node in snapshot.nodes if node.node == snapshot.leader), ())
-
-
-def has_started(snapshot: SwarmSnapshot) -> bool:
-    """Return whether the start-up is over. With long live bars, that is well before the first cycle."""
-    if snapshot.trading == TradingState.HALTED and snapshot.leader is not None:
-        return True  # A session that inherits a halt has no first cycle until it is resumed.
-    return snapshot.cycles_total > 0 or any(node.market and node.market.awaits_first_bar for node in snapshot.nodes)
-
-
-def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
-    """Return the live market's status as seen by the leader, or else by another node; None on a recording.
-
-    Only `is_overdue` is not that node's own, because a leader cannot be asked whether it is late.
-    """
-    told = [node for node in snapshot.nodes if node.market is not None]
-    told.sort(key=lambda node: (node.node != snapshot.leader, not node.reachable))
-    market = told[0].market if told else None
-    if market is not None and market.is_overdue != _is_overdue(snapshot):
-        return replace(market, is_overdue=not market.is_overdue)
-    return market
-
-
-def _is_overdue(snapshot: SwarmSnapshot) -> bool:
-    """Return whether f + 1 voters report an undecided bar or, if fewer are reachable, all of those do."""
-    witnesses = Witnesses.of(snapshot)
-    nodes = witnesses.reachable
-    reports = sum(each.market is not None and each.market.is_overdue for each in nodes)
-    return reports > 0 and reports >= min(witnesses.enough, len(nodes))
-
-
 def next_bar_s(snapshot: SwarmSnapshot, now_ns: int) -> float | None:
     """Return the seconds until the current live bar closes; None on a recording, or if the nodes do not say."""
     market = market_of(snapshot)
@@ -371,12 +370,6 @@ def rule_notices_of(snapshot: SwarmSnapshot) -> tuple[RuleNotice, ...] | None:
     told = [node for node in snapshot.nodes if node.rule_notices is not None]
     told.sort(key=lambda node: (node.node != snapshot.leader, not node.reachable))
     return told[0].rule_notices if told else None
-
-
-def instruments_out(snapshot: SwarmSnapshot) -> tuple[InstrumentStatus, ...]:
-    """Return the instruments of a live market that are late, halted or delisted."""
-    market = market_of(snapshot)
-    return () if market is None else market.instruments
 
 
 def instrument_kind(symbol: str, state: str) -> str:
@@ -479,11 +472,6 @@ def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
         text = f"the last cycle took {took_s:.1f} s, longer than a step of {length_s:g} s: its orders are late"
         found.append(Alert(Severity.WARNING, text))
     return found
-
-
-def has_failed(snapshot: SwarmSnapshot) -> bool:
-    """Return whether the swarm could not be started or kept running. `snapshot.phase` gives the reason."""
-    return snapshot.run_state is RunState.FAILED
 
 
 def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:

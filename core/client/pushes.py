@@ -312,6 +312,7 @@ class SwarmNews:
             denials=newest.denials if newest else (),
             condition=newest.condition if newest else Condition.NONE,
             quotes=self._quotes(linked, now),
+            exit_checks=linked.exit_checks if linked else {},
         )
 
     def _quotes(self, gateway: GatewayReport | None, now: float) -> dict[str, float]:

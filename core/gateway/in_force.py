@@ -57,7 +57,7 @@ class TradingGate:
         self.uncommitted: TradingChange | None = None
         """The change that was applied here ahead of its commit; None once it, or a later change, is committed."""
         self._before_own_halt: TradingChange | None = None
-        """The state to restore if this gateway withdraws its own uncommitted restriction, held as an unsigned change."""
+        """The state to restore if this gateway withdraws its own uncommitted restriction, as an unsigned change."""
         self._uncommitted_before: TradingChange | None = None
         self._read()
 

@@ -19,7 +19,17 @@ from core.model.conditions import Condition
 from core.model.hangs import Hang
 from core.model.node_status import NodeStatus
 from core.model.order_times import OrderTimes
-from core.model.records import LIVE_TIMES, CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
+from core.model.records import (
+    LIVE_TIMES,
+    CycleRecord,
+    EventRow,
+    ExitCheck,
+    InControl,
+    OrderRow,
+    OwnSpan,
+    PositionRow,
+    ResultsRow,
+)
 from core.model.spans import INDEX, NAMES, ORIGINAL_SPANS, PARENT
 from core.model.toggles import Toggles, from_dict
 from core.model.trade_changes import ChangeCount
@@ -241,6 +251,8 @@ class GatewayReport:
     """A warning that names other swarms on the same account and symbols; empty if none is known."""
     quotes: dict[str, float] = field(default_factory=dict)
     """On a live market, the mid price of each instrument that has a fresh quote, by symbol."""
+    exit_checks: dict[str, ExitCheck] = field(default_factory=dict)
+    """By symbol, what would keep a position from being closed."""
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:

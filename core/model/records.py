@@ -193,6 +193,16 @@ class ExitPrices:
 
 
 @dataclass(frozen=True, slots=True)
+class ExitCheck:
+    """What would keep the gateway from closing a position."""
+
+    obstacle: str = ""
+    """A short reason that applies at any price; empty if there is none."""
+    price_min: float = 0.0
+    """Below this price, the position is worth less than the venue's minimum order."""
+
+
+@dataclass(frozen=True, slots=True)
 class PositionRow:
     instrument: str
     quantity: float
@@ -403,6 +413,8 @@ class SwarmSnapshot:
     """A swarm's overdue cycles, by their start. Those of a profiled program are in `program`."""
     quotes: dict[str, float] = field(default_factory=dict)
     """The current mid price of each instrument that has a fresh quote. It is only for display, and not recorded."""
+    exit_checks: dict[str, ExitCheck] = field(default_factory=dict)
+    """The gateway's findings by symbol, for the positions that have any."""
 
     @property
     def loop(self) -> Loop:

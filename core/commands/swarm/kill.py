@@ -63,6 +63,8 @@ async def _halt_among_others(swarm: KnownSwarm, reason: str, console: Console) -
 async def _halt(session: Session, reason: str, console: Console) -> bool:
     if has_folder(session):
         has_halted = await change_trading(session, TradingState.HALTED, reason, console)
+        if has_halted:
+            console.print("stops are off too; `tradetui reduce` lets them act again", highlight=False)
         name_swarm(session, console)
         return has_halted
     await stop_swarm(session)

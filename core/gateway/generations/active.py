@@ -12,6 +12,7 @@ from core.gateway.books import SwarmBooks
 from core.gateway.connector import BookSource, Connector, NumbersMessages
 from core.gateway.doubts import NO_DEADLINES
 from core.gateway.gateway import Gateway
+from core.gateway.generations.exit_checks import ExitChecks
 from core.gateway.generations.parts import GatewayParts
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
 from core.gateway.monitors import ROWS_KEPT, Ladders
@@ -87,6 +88,7 @@ class ActiveGateway:
         self.ladders = Ladders(wire, connector, scale, self.gateway.open_orders)
         self.resolutions = Resolutions(wire, self.gateway, scale, parts.swarm.signers.operators, feed.event)
         feed.count_doubts = self.gateway.doubts.counts
+        feed.check_exits = ExitChecks(parts, self.gateway).by_symbol
         if not self.gateway.doubts.venue_enforces_deadlines:
             feed.event(Severity.WARNING, NO_DEADLINES)
         journal_file = parts.settings.directory / JOURNAL_NAME

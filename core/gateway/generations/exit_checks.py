@@ -1,0 +1,55 @@
+"""Finds what would keep each position from being closed, so that its owner is warned before a stop is reached."""
+
+from __future__ import annotations
+
+from core.gateway.gateway import Gateway
+from core.gateway.generations.parts import GatewayParts
+from core.model.orders.rules import InstrumentRules, OrderGrid, grid_of
+from core.model.records import ExitCheck, OrderState
+from net.messages import Committed
+
+
+class ExitChecks:
+    """Checks the positions against what the gateway already knows. It sends no request to the venue."""
+
+    def __init__(self, parts: GatewayParts, gateway: Gateway[Committed]) -> None:
+        self._parts = parts
+        self._gateway = gateway
+        self._grids: dict[int, tuple[InstrumentRules, OrderGrid]] = {}
+        """The latest conversion of each instrument's rules, which is too slow to repeat for every report."""
+
+    def by_symbol(self) -> dict[str, ExitCheck]:
+        """Return the findings for the positions that have any."""
+        spec = self._parts.spec
+        positions = self._parts.guard.portfolio.positions
+        in_doubt = {each.request.instrument for each in self._gateway.open_orders() if each.state is OrderState.UNKNOWN}
+        found = {spec.symbols[at]: ExitCheck("an order is in doubt") for at in in_doubt if positions[at]}
+        if self._gateway.rules is None and self._parts.quotes is None:
+            return found
+        for at in positions.nonzero()[0].tolist():
+            if at not in in_doubt and (check := self._check(at, positions.item(at))) != ExitCheck():
+                found[spec.symbols[at]] = check
+        return found
+
+    def _check(self, at: int, held_lots: int) -> ExitCheck:
+        grid = self._grid(at)
+        quotes = self._parts.quotes
+        lots = abs(held_lots) - abs(held_lots) % grid.order_lots
+        if grid.is_stopped:
+            return ExitCheck("the venue takes no orders")
+        if lots < max(grid.lots_min, 1):
+            return ExitCheck("below the venue's minimum quantity")
+        if self._gateway.reconciler.is_partly_locked(at):
+            return ExitCheck("another order locks coins")
+        if quotes is not None and quotes.books.middle(at) is None:
+            return ExitCheck("no fresh quote")
+        return ExitCheck(price_min=grid.value_min_quanta / lots * self._parts.spec.tick_sizes[at])
+
+    def _grid(self, at: int) -> OrderGrid:
+        watch = self._gateway.rules
+        if watch is None or not watch.current:
+            return OrderGrid(self._parts.spec.order_lots[at])
+        rules = watch.current[at]
+        if at not in self._grids or self._grids[at][0] != rules:
+            self._grids[at] = rules, grid_of(rules, self._parts.spec, at)
+        return self._grids[at][1]
