@@ -427,7 +427,8 @@ def test_the_kill_switch_acts_when_pressed_twice_and_stays_unmissable_until_trad
         assert client.pressed == [], "any other key only closes it"
         await pilot.press("K", "K")
         text = await settle(app, pilot)
-        assert "HALTED, from the monitor: no orders are sent, and stops are off; R or `tradetui resume` ends it" in text
+        assert "HALTED, from the monitor: no orders are sent, and stops are off;" in text
+        assert "R or `tradetui resume` ends it" in text
         assert text.split("\n")[0].rstrip().endswith("halted")
         assert client.session.trading == "halted"
         app.clear_notifications()
