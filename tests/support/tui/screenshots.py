@@ -200,6 +200,7 @@ async def take_orders(album: Album) -> None:
             return len(protected) >= 4 and bool(is_complete) and not app.shown().alerts
 
         await until(shows_stops, RESULT_TIMEOUT_S, "open positions and a triggered stop", every_s=0.5)
+        await asyncio.sleep(REQUEST_S)  # The screen is drawn when the next prices arrive.
         album.take("orders", app)
 
 
