@@ -19,7 +19,7 @@ class Shortfall(NamedTuple):
     commission_lots: int = 0
     """The commission of the last filled purchase."""
     transferred_lots: int = 0
-    """Net withdrawals since the last filled order. A drained position keeps counting through its orders."""
+    """Withdrawals minus deposits since the signal began."""
     is_drained: bool = False
 
     @property
@@ -54,10 +54,8 @@ class Shortfalls:
         return {at: each.transferred_lots for at, each in sorted(self.by_instrument.items()) if each.is_drained}
 
     def filled(self, at: int, commission_lots: int) -> None:
-        """Record a filled order. It was planned with the earlier shortfall in view, so that no longer counts."""
-        before = self.by_instrument.get(at, _NONE)
-        kept = before if before.is_drained else _NONE
-        self._set(at, kept._replace(commission_lots=commission_lots))
+        """Record a filled order. It was planned with the previous commission in view, so that no longer counts."""
+        self._set(at, self.by_instrument.get(at, _NONE)._replace(commission_lots=commission_lots))
 
     def transferred(self, at: int, lots: int, held_after: int) -> None:
         """Record a deposit, or with negative `lots` a withdrawal, that leaves a position of `held_after` lots."""
@@ -73,9 +71,9 @@ class Shortfalls:
                 self._set(at, _NONE)
 
     def allow_purchases(self) -> None:
-        """Let the drained positions be bought again."""
-        for at in self.drained:
-            self._set(at, _NONE)
+        """Let whatever was withdrawn be bought again."""
+        for at, each in self.by_instrument.items():
+            self._set(at, Shortfall(each.commission_lots))
 
     def _set(self, at: int, shortfall: Shortfall) -> None:
         if shortfall.lots:

@@ -44,4 +44,5 @@ class Computation:
 
     def changed_distances(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
         """Return `DecisionBatch.distances` for some of this step's proposals."""
-        return changed_distances(self.said, self.inputs.books.tracks.distances, proposals)
+        books = self.inputs.books
+        return changed_distances(self.said, books.tracks.distances, proposals, held_lots=books.held_lots)

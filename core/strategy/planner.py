@@ -81,8 +81,6 @@ class Planner:
         self.cash = CashRules(reserved_fee_ppm(settings))
         self.flattened: Collection[int] = ()
         """The instruments that an operator is closing."""
-        self.logs_stops = False
-        """Whether the books have the stops' distances. Under older rules, only the node's memory has them."""
         self._converted: tuple[Options | None, list[Distances]] = (None, [])
         """The latest options and their distances. Most strategies return the same options at every step."""
         self._plain_grids = [OrderGrid(lots) for lots in spec.order_lots]
@@ -120,6 +118,7 @@ class Planner:
             signals = said.votes.ravel().tolist()
         else:
             signals, sizes = _combined(said, self._sizes(said, history), memory)
+        own_signals = signals
         stops, rebalances, needs_sizes = [0] * n, [True] * n, not said.is_silent
         if said.options is not None or said.is_silent:
             if said.is_silent:
@@ -145,12 +144,16 @@ class Planner:
         if said.limit_prices is not None:
             named = zip(said.limit_prices.tolist(), self._tick_sizes, stops, strict=True)
             prices = [math.nan if stop else price / tick for price, tick, stop in named]
+            # A position that the signal has left only loses its limit price. A stop would also block the next entry.
+            each = zip(stops, own_signals, books.expected_lots, strict=True)
+            stops = [0 if lots and signal * lots <= 0 else stop for stop, signal, lots in each]
         return Wishes(
             signals, sizes if needs_sizes else None, weights, gross, stops, rebalances, prices, said.is_silent
         )
 
     def _distances(self, books: Books, said: Said) -> list[Distances]:
-        if said.is_silent and self.logs_stops:
+        """Return the distances that apply. Under older rules, only the node's memory has those of the last result."""
+        if said.is_silent and any(map(any, books.tracks.distances)):
             return books.tracks.distances
         if said.options is not self._converted[0]:
             self._converted = (said.options, distances_in(said.options))

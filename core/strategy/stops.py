@@ -25,11 +25,20 @@ def distances_in(options: Options | None) -> list[Distances]:
     return list(map(Distances._make, np.fmax(exits, 0.0).T.tolist()))
 
 
-def changed_distances(said: Said, logged: Sequence[Distances], proposals: NDArray[np.void]) -> tuple[Distances, ...]:
+def changed_distances(
+    said: Said, logged: Sequence[Distances], proposals: NDArray[np.void], held_lots: Sequence[int] = ()
+) -> tuple[Distances, ...]:
     """Return `DecisionBatch.distances` for a step's proposals. A strategy that gave no result changes none."""
     if said.is_silent:
         return ()
     wanted = distances_in(said.options) or [NO_DISTANCES] * len(logged)
+    if wanted == logged:
+        return ()
+    votes = said.votes.sum(axis=1).tolist()
+    for at, lots in enumerate(held_lots):
+        is_closing = lots and votes[at] * lots <= 0 and _closes_at_any_price(said, at)
+        if is_closing and wanted[at] == NO_DISTANCES:  # The order may fail, and the strategy after it.
+            wanted[at] = logged[at]
     if wanted == logged:
         return ()
     return tuple(wanted[at] for at in proposals["instrument"].tolist())

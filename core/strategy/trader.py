@@ -527,7 +527,6 @@ class Trader:
         self._planner.grids = self._steps.grids(inputs.books.step, inputs.basis.grids, inputs.states)
         self.cash_rules.counts_sales = inputs.basis.rules >= RULES_OF_PROCEEDS
         self._planner.flattened = inputs.basis.closing
-        self._planner.logs_stops = inputs.basis.logs_stops
 
     def _observe(self, said: Said) -> None:
         """Record this step's situations and votes, so that the memory can rate the agents when its trades close."""

@@ -173,7 +173,7 @@ class Inheritance:
             )
             if legacy.needs_confirmation:
                 self.unconfirmed.append((legacy.name, symbol, position.amount))
-        elif position.stop:
+        elif position.stop and not self._trades_other_holding(symbol):
             outcome = "and stays flat until its signal changes"
             if not self._has_one_strategy:
                 outcome = "but this session has no stops, and may buy it again"
@@ -187,6 +187,11 @@ class Inheritance:
         self.positions[symbol] = merged(self.positions.get(symbol), position)
         if not legacy.capital:
             self._cost_without_cash += (position.amount - position.adopted) * position.entry_price
+
+    def _trades_other_holding(self, symbol: str) -> bool:
+        """Return whether the session starts with coins that a finished stop must not sell, such as the owner's."""
+        held = self._view.holding(self._rules[symbol].base)
+        return self.settings.existing_holdings != "keep" and self.is_sellable(symbol, held)
 
     def _available(self, legacy: Legacy, symbol: str, position: Position) -> Position:
         """Return the part of a position that the account still holds, and that the owner does not keep aside."""

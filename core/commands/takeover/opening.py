@@ -116,7 +116,7 @@ class Conversion:
             if kept.is_drained:
                 self._inheritance.warn(
                     f"{figure(kept.withdrawn)} {self._symbols[at]} have left the account, and are not bought again "
-                    "until the signal changes or you run `tradetui resume`"
+                    "until the signal changes, or you run `tradetui resume` while trading is active"
                 )
         return Opening(
             tracks=tracks.to_rows() if self._positions else (),

@@ -51,7 +51,8 @@ def find_overlaps(account: Account | None, symbols: Iterable[str], own: Session 
             continue
         shared = tuple(symbol for symbol in swarm.symbols if symbol in wanted)
         may_share_symbols = bool(shared) or not wanted or not swarm.symbols
-        may_share_account = swarm.may_be_on(account) or swarm.account.venue == UNKNOWN_VENUE
+        was_resumed_on_it = any(same_account(each, account) for each in swarm.resumed_on[-1:])
+        may_share_account = was_resumed_on_it or swarm.may_be_on(account) or swarm.account.venue == UNKNOWN_VENUE
         if may_share_symbols and may_share_account:
             in_use = (swarm.account, *swarm.resumed_on)[-1]
             is_certain = bool(shared and same_account(account, in_use)) and swarm.activity is Activity.RUNNING

@@ -36,7 +36,6 @@ class Basis:
     cash: int
     entry_prices: list[float]
     tracks: PositionTracks
-    logs_stops: bool
     shortfalls: Mapping[int, Shortfall]
     decided_steps: list[int]
     open_orders: tuple[OpenDecision, ...]
@@ -61,7 +60,6 @@ class Basis:
             cash=portfolio.cash,
             entry_prices=portfolio.average_prices(),
             tracks=state.tracks.copy(),
-            logs_stops=state.logs_stops,
             shortfalls=state.shortfalls.by_instrument,
             decided_steps=state.decided_step.tolist(),
             open_orders=tuple(state.open_decisions.values()),

@@ -243,10 +243,11 @@ class Orders:
         books, limits = self._books, self._limits
         shortfall = books.shortfalls.get(at) if books.shortfalls else None
         if shortfall is not None and change > 0 and books.expected_lots[at] >= 0:
-            if shortfall.is_drained:
+            merely_replaces = change - shortfall.lots < self._order_lots[at]
+            if shortfall.is_drained or (merely_replaces and shortfall.transferred_lots):
                 self._cuts[Cut.WITHDRAWN].add(at)
                 return
-            if change - shortfall.lots < self._order_lots[at]:  # The order would merely replace a commission.
+            if merely_replaces:  # Only the commission is missing, so the target counts as reached.
                 self.targets[at] = books.expected_lots[at] or self.targets[at]
                 return
         largest = max(int(HEADROOM * limits.order_notional_max / self._budget_price(at)), exempt_lots)

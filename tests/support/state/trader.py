@@ -37,7 +37,6 @@ def state_of(instruments: int) -> Any:
         trading=TradingState.ACTIVE,
         trading_change=None,
         tracks=PositionTracks(instruments),
-        logs_stops=True,
         shortfalls=Shortfalls(),
         open_decisions={},
         spec=DATA.spec,

@@ -45,20 +45,22 @@ def test_a_swept_position_is_bought_again_only_after_its_signal_has_changed(answ
     assert [desk.trade(step)[0] > 0 for step in range(1, 5)] == [False, False, False, True]
 
 
-def test_small_sweeps_add_up(tmp_path):
+def test_small_sweeps_add_up_across_orders(tmp_path):
     desk = Desk(tmp_path, FIXED, [100] * 3)
     desk.trade(0)
     for step, drained in ((1, {}), (2, {0: 120})):
         transfer(desk, -60)
         assert desk.trade(step) == [0]
         assert desk.state.shortfalls.drained == drained
+        desk.state.shortfalls.filled(0, commission_lots=0)
 
 
-def test_coins_that_return_are_held_as_before(tmp_path):
+@pytest.mark.parametrize("lots", [40, 600])
+def test_coins_that_return_are_held_as_before(lots, tmp_path):
     desk = Desk(tmp_path, FIXED, [100] * 3)
     desk.trade(0)
-    transfer(desk, -600)
+    transfer(desk, -lots)
     desk.trade(1)
-    transfer(desk, 600)
+    transfer(desk, lots)
     assert not desk.state.shortfalls
     assert desk.trade(2) == [0]

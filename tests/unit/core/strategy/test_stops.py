@@ -26,9 +26,13 @@ def test_an_exit_outlives_a_failing_strategy_and_its_process(exit_, closes, tmp_
     assert desk.orders(changing_leaders=True) == {0: 1_000, 3: -1_000}
 
 
-def test_under_older_rules_the_process_remembers_the_stop(tmp_path):
+@pytest.mark.parametrize("later_rules", [RULES_OF_STOPS - 1, RULES_OF_STOPS])
+def test_the_process_remembers_a_stop_from_older_rules(later_rules, tmp_path):
     answer = HOLD.format("stop_loss=0.05") + " if not market.step else 1 / 0"
-    assert Desk(tmp_path, answer, [100, 95], rules=RULES_OF_STOPS - 1).orders() == {0: 1_000, 1: -1_000}
+    desk = Desk(tmp_path, answer, [100, 95], rules=RULES_OF_STOPS - 1)
+    desk.trade(0)
+    desk.state.rules = later_rules
+    assert desk.trade(1) == [-1_000]
 
 
 def test_only_a_change_of_the_distances_is_logged(tmp_path):
@@ -43,8 +47,13 @@ def test_only_a_change_of_the_distances_is_logged(tmp_path):
 
 
 def test_a_stop_acts_while_a_sale_waits_for_its_limit_price(tmp_path):
-    answer = "Targets(ones * (not market.step), sizes=0.1, rebalance=False, stop_loss=0.05, limit_prices=150)"
-    assert Desk(tmp_path, answer, [100, 99, 95]).orders() == {0: 1_000, 2: -1_000}
+    answer = "Targets(ones * (market.step in (0, 3)), sizes=0.1, rebalance=False, stop_loss=0.05, limit_prices=150)"
+    assert Desk(tmp_path, answer, [100, 99, 95, 100]).orders() == {0: 1_000, 2: -1_000, 3: 995}
+
+
+def test_a_stop_outlives_an_unfilled_sale_that_named_none(tmp_path):
+    desk = Desk(tmp_path, f"[{HOLD.format('stop_loss=0.05')}, 0 * ones][market.step]", [100, 100, 95])
+    assert [desk.trade(0), desk.trade(1, fraction=0), desk.trade(2)] == [[1_000], [-1_000], [-1_000]]
 
 
 def test_a_strategy_without_enough_history_keeps_the_position_and_its_stop(tmp_path):

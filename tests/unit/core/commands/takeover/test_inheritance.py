@@ -75,10 +75,15 @@ def test_invested_capital_may_exceed_the_accounts_cash() -> None:
 @pytest.mark.parametrize("was_interrupted", [True, False])
 def test_a_finished_stop_outlives_every_session_and_a_halt_only_an_interrupted_one(was_interrupted: bool) -> None:
     halt = Restriction(TradingState.HALTED, "by hand")
-    found = inherit(left(0, stop=Reason.STOP_LOSS.value, restriction=halt, was_interrupted=was_interrupted))
+    legacy = left(0, stop=Reason.STOP_LOSS.value, restriction=halt, was_interrupted=was_interrupted)
+    found = inherit(legacy, existing_holdings="keep")
     assert (found.restriction == halt) is was_interrupted
     assert found.positions["AAAUSDT"].stop == Reason.STOP_LOSS
     assert any("halted (by hand)" in text for _, text in found.notices)
+
+
+def test_a_finished_stop_does_not_sell_what_the_owner_has_bought_since() -> None:
+    assert inherit(left(0, stop=Reason.STOP_LOSS.value)).positions == {}
 
 
 def test_older_rules_refuse_to_drop_a_halt() -> None:
