@@ -196,7 +196,9 @@ def describe_command(parser: argparse.ArgumentParser, command: str = "tradetui")
             continue
         for name in action.option_strings or [f"argument {positionals.index(action) + 1}"]:
             default = COMPUTED if action.dest in MACHINE_DEPENDENT else _default(action.default)
-            yield f"{command} {name}", REQUIRED if action.required else default
+            # Python 3.11 marks a positional argument as required even if it may have no values.
+            is_required = action.required and action.nargs != "*"
+            yield f"{command} {name}", REQUIRED if is_required else default
             counts = {None: (1,), "?": (0, 1), "*": (0, 1, 2), "+": (1, 2)}.get(action.nargs, (action.nargs,))
             yield from ((f"{command} {name} with {count} values", "") for count in counts)
             yield from ((f"{command} {name} = {choice}", "") for choice in action.choices or ())
