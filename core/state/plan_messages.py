@@ -48,7 +48,7 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
             return False
         if len(self.missed) not in (0, 2 * count) or len(self.distances) not in (0, count):
             return False
-        named = self.proposals["instrument"].tolist()
+        named: list[int] = self.proposals["instrument"].tolist()
         return named == sorted(set(named)) and named[-1] < instruments
 
     def has_prices_of(self, other: StepPlan) -> bool:
