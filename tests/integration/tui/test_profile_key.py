@@ -10,7 +10,6 @@ from pyinstrument.session import Session as ProfileSession
 
 from core.model.toggles import Consensus
 from core.tracing.sampling import profile_loop, render
-from tests.support.tui.pilot import settle
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
 from tui.app import MonitorApp
@@ -50,13 +49,14 @@ def test_e_after_m_outlasts_a_silent_leader(tmp_path: Path, profiles_begun: list
                 app.simulate_key("e")
         await until(lambda: app.current_mode == "profile" or app._notifications, what="the outcome of e")
         assert [each.message for each in app._notifications if each.severity == "error"] == []
+        assert app.current_mode == "profile"
+        await until(lambda: "Raft" in app.export_screenshot(), what="the profile's title", every_s=0.5)
 
     async def watch() -> None:
         async with virtual_swarm(tmp_path, toggles="b,s", pace="1/s", pattern_count=50) as swarm:
             app = MonitorApp(swarm.client, tmp_path / "profiles", tick_s=0.0)
-            async with app.run_test(size=(120, 40)) as pilot:
+            async with app.run_test(size=(120, 40)):
                 await press_keys(swarm, app)
-                assert "[5 profile]" in await settle(app, pilot)
 
     asyncio.run(watch())
     assert len(list(tmp_path.glob("profiles/*/profile.html"))) == 1
