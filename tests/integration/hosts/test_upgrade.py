@@ -191,8 +191,8 @@ async def upgrade_joined_hosts(
 ) -> int:
     """Upgrade a swarm that starts under `rules`, and return the first epoch of the new rules."""
     async with trading_site(folder) as (processes, exchange, settings):
-        settings |= sized({"pattern_count": 50}, full={})
-        chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles, "pace": "5/s"})
+        settings |= sized({"pattern_count": 50, "pace": "2/s"}, full={"pace": "5/s"})
+        chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles})
         await asyncio.to_thread(subprocess.run, [*python_of(release, FOUND), chosen, folder / "operator"], check=True)
         hosts = {name: Session(folder / f"founder-{number}") for number, name in enumerate(FOUNDER_NAMES)}
         operator, old = Session(folder / "operator"), python_of(release, "from tui.entry import main; main()")

@@ -23,7 +23,7 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(400)]
 
-INTERVAL = 32
+INTERVAL = sized(16, full=32)
 
 
 def status_of(swarm: RunningSwarm, node: int) -> NodeStatus:

@@ -21,6 +21,7 @@ from core.report.evidence import read_evidence
 from core.runtime.session import SessionError
 from core.state.signed_changes import encode_change, sign_condition
 from tests.support.processes.swarm import RunningSwarm, running_session
+from tests.support.tiers import sized
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 
@@ -81,7 +82,7 @@ def test_the_baseline_keeps_its_leader_and_its_orders(tmp_path: Path, condition:
     async def trade() -> None:
         async with virtual_swarm(tmp_path, pace="2/s") as swarm:
             await swarm.client.set_condition(condition)
-            await swarm.cycles(4)
+            await swarm.cycles(sized(2, full=4))
             assert len({(each.leader, each.term) for each in swarm.client.cycles}) == 1
             assert max(each.wall_ms for each in swarm.client.cycles) < 6_000
             assert not any(each.order_times.expired_ms or each.order_times.waiting_ms for each in swarm.client.cycles)

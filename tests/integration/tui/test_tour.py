@@ -11,6 +11,7 @@ from core.analysis.statistics import by_toggles
 from core.analysis.tour import STEPS, Tour
 from core.model.toggles import parse_toggles
 from tests.support.processes.swarm import running_swarm
+from tests.support.tiers import sized
 from tui.results import ResultTracker
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
@@ -20,7 +21,7 @@ pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 def test_each_step_shows_in_the_counts_and_the_swarm_outlives_its_leader(tmp_path):
     async def session():
         async with running_swarm(tmp_path, toggles="p", pattern_count=50) as swarm:
-            tour, told = Tour(swarm.client, step_s=2.0), []
+            tour, told = Tour(swarm.client, step_s=sized(1.0, full=2.0)), []
             await tour.run(told.append)
             assert (told, swarm.snapshot().toggles) == ([], parse_toggles("p"))
             tracker = ResultTracker()

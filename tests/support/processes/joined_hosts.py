@@ -31,6 +31,8 @@ Run = Callable[..., tuple[int, str, str]]
 
 FOUNDERS = ["node"] * 4 + ["gateway"]
 PATIENCE_S = 90.0
+FURTHER_ORDERS = sized(5, full=10)
+"""This many new orders show that a swarm trades: the strategy sends two per step."""
 THIS_RELEASE = (str(Path(sys.executable).with_name("tradetui")),)
 
 _recent_ports: deque[int] = deque(maxlen=20)
@@ -119,7 +121,7 @@ async def watching(session: Session) -> AsyncIterator[SwarmClient]:
         await client.close()
 
 
-async def orders_arrive(exchange: ExchangeProcess, what: str, count: int = 10) -> None:
+async def orders_arrive(exchange: ExchangeProcess, what: str, count: int = FURTHER_ORDERS) -> None:
     """Wait until the exchange has accepted further orders."""
 
     def accepted() -> int:

@@ -1,7 +1,9 @@
-"""Lets virtual processes share the results of two pure functions, which they would otherwise all compute."""
+"""Lets virtual processes share the results of pure functions, which they would otherwise all compute."""
 
 from __future__ import annotations
 
+import pickle
+import tomllib
 from functools import lru_cache
 from pathlib import Path
 
@@ -29,5 +31,16 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
             markets[key] = real_load(source, wanted, choices)
         return markets[key]
 
+    real_loads = tomllib.loads
+
+    @lru_cache(maxsize=64)
+    def parse_once(text: str) -> bytes:
+        """Return the table as a pickle, from which each caller gets its own copy."""
+        return pickle.dumps(real_loads(text))
+
+    def loads(text: str, **options: object) -> dict[str, object]:
+        return real_loads(text, **options) if options else pickle.loads(parse_once(text))
+
     patch.setattr(load, "_load", load_once)
+    patch.setattr(tomllib, "loads", loads)
     patch.setattr(identity, "is_surely_signed", lru_cache(maxsize=16_384)(identity.is_surely_signed))
