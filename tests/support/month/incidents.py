@@ -78,6 +78,7 @@ async def trade_by_hand(owner: Owner) -> None:
     await owner.account.trade_by_hand("AAAUSDT", owner.chance.choice([20, -20]))
     fills = owner.exchange.take_fills("AAA")
     assert len({fill.order_id for fill in fills}) == 1
+    owner.judges["AAA"].traded_by_hand(sum(fill.change for fill in fills))
 
 
 async def trade_by_hand_between_sessions(owner: Owner) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from decimal import Decimal
 
@@ -43,6 +44,7 @@ class PositionJudge:
         self.stop_delays_s: list[float] = []
         """For each passed stop, the time until its sale was complete."""
         self._value_max = value_max
+        self._traded_by_hand = Decimal(0)
         self._close = 0.0
         self._entry = Fill(order_id=-1, time_s=0.0, price=0.0, change=Decimal(0))
         self._high = 0.0
@@ -54,7 +56,13 @@ class PositionJudge:
 
     @property
     def is_open(self) -> bool:
-        return self.owned >= LOT
+        return self._sellable >= LOT
+
+    @property
+    def _sellable(self) -> Decimal:
+        """The account's whole lots, less the owner's coins. A lot made of both parties' fractions is either's."""
+        whole_lots = math.floor((self.owned + self._traded_by_hand) / LOT)
+        return whole_lots * LOT - self._traded_by_hand
 
     @property
     def awaits_stop(self) -> bool:
@@ -81,6 +89,9 @@ class PositionJudge:
     def flatten_requested(self) -> None:
         self._may_sell = True
         self._may_buy = True
+
+    def traded_by_hand(self, change: Decimal) -> None:
+        self._traded_by_hand += change
 
     def swept(self, amount: Decimal) -> None:
         self.owned -= amount
@@ -109,20 +120,18 @@ class PositionJudge:
     def _check_sale(self, fill: Fill) -> None:
         assert self._may_sell, f"sold without a reason: {fill}"
         self.owned += fill.change
-        # A lot that is made of the owner's and the swarm's fractions is either's.
-        assert self.owned > -LOT, f"{-self.owned} of what was kept aside was sold"
+        assert self._sellable > -LOT, f"{-self.owned} of what was kept aside was sold"
         if self._stop_due_s is not None and not self.is_open:
             delay_s = fill.time_s - self._stop_due_s
             assert delay_s <= SALE_S_MAX, f"the stop sold only after {delay_s:.0f} s"
             self.stop_delays_s.append(delay_s)
             self._stop_due_s = None
 
-    def check_complete(self) -> None:
-        """Check that the swarm has followed the last bar's signal."""
+    @property
+    def has_followed_signal(self) -> bool:
         if is_long(self._close):
-            assert not self._must_buy, "the position was not bought"
-        else:
-            assert not self.is_open, "the position outlived its signal"
+            return not self._must_buy
+        return not self.is_open
 
     def check_books(self, booked: Decimal) -> None:
-        assert abs(booked - self.owned) < LOT, f"the account has {self.owned}, but the books have {booked}"
+        assert abs(booked - self._sellable) < LOT, f"the account has {self.owned}, but the books have {booked}"

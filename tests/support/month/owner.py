@@ -116,12 +116,15 @@ class Owner:
         for _ in range(count):
             await self.close_bars()
             await asyncio.sleep(FIRST_REPORT_S)
+            await until(self._has_followed_signals, what="the purchases and sales that the signals call for")
             await self.await_stops()
             self.check_fills()
-            for judge in self.judges.values():
-                judge.check_complete()
             for asset, booked in self.booked().items():
                 self.judges[asset].check_books(booked)
+
+    def _has_followed_signals(self) -> bool:
+        self.check_fills()
+        return all(judge.has_followed_signal for judge in self.judges.values())
 
     async def await_stops(self) -> None:
         """Wait, without a leap in time, until each passed stop has sold and the swarm has finished the last bar."""
