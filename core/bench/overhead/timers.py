@@ -43,8 +43,9 @@ from core.tracing.sampling import SECONDS_MAX
 from core.tracing.stacks import stacks
 from core.tracing.tracer import timer_cost_ns
 
-STRATEGY_TOO = ("_prepare", "vote")
-"""Functions that are timed as part of the strategy step but run earlier; `_prepare` runs inside another step."""
+STRATEGY_TOO = ("prices", "vote")
+"""Functions that are timed as part of the strategy step but run earlier; `prices` runs inside another step."""
+_STAGE_FILES = ("trader.py:", "step_feed.py:")
 FUNCTIONS = {
     "market_data_ingestion": "ingest",
     "pattern_matching_dtw": "match_patterns",
@@ -137,7 +138,7 @@ def share_rows(cycles: Sequence[CycleRecord], folded: bytes) -> dict[str, Row]:
     }
     sampled = dict.fromkeys(FUNCTIONS, 0)
     for stack, us in stacks(folded):
-        names = {frame.rpartition(" ")[0] for frame in stack if frame.rpartition(" ")[2].startswith("trader.py:")}
+        names = {frame.rpartition(" ")[0] for frame in stack if frame.rpartition(" ")[2].startswith(_STAGE_FILES)}
         if names.intersection(STRATEGY_TOO):
             sampled["strategy_execution"] += us
             continue

@@ -11,6 +11,7 @@ from core.bench.overhead.export import cost_rows as export_cost_rows
 from core.bench.overhead.export import kept_order_ns
 from core.bench.overhead.timers import FUNCTIONS, STRATEGY_TOO, cost_rows, explained, share_rows
 from core.model.spans import INDEX, NAMES
+from core.strategy.step_feed import StepFeed
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
 from tests.support.tui.fixtures import FakeSession
@@ -49,7 +50,7 @@ def test_shares_are_of_the_steps_that_compute_with_all_nested_in_them():
 
 
 def test_indicators_run_within_ingestion_and_count_for_strategy():
-    stack = b"run cycle.py:94;ingest trader.py:7;_prepare trader.py:9 300\nrun cycle.py:94;ingest trader.py:7 100"
+    stack = b"run cycle.py:94;ingest trader.py:7;prices step_feed.py:9 300\nrun cycle.py:94;ingest trader.py:7 100"
     shares = {span: row.theirs for span, row in share_rows([cycle(news_fetching=1.0)], stack).items()}
     assert shares["strategy_execution"] == pytest.approx(0.75)
     assert shares["market_data_ingestion"] == pytest.approx(0.25)
@@ -57,7 +58,7 @@ def test_indicators_run_within_ingestion_and_count_for_strategy():
 
 def test_the_functions_are_those_of_the_trader():
     for function in (*FUNCTIONS.values(), *STRATEGY_TOO):
-        assert callable(getattr(Trader, function))
+        assert callable(getattr(StepFeed if function == "prices" else Trader, function))
 
 
 def test_the_cost_is_a_ratio_and_what_one_span_makes_of_it():

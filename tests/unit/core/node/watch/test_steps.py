@@ -83,7 +83,7 @@ def test_slow_work_lengthens_the_grace():
     assert allowance_s() == 0
     assert allowance_s(pace="0.01/s") == 100
     assert allowance_s(is_first=True) == 120
-    assert allowance_s(step=1_000) == 30
+    assert allowance_s(step=1_000) == 10
     assert allowance_s(patterns=100_000) > 60
 
 
