@@ -245,7 +245,9 @@ class RecallsFarStep(SwapsBatch):
     async def falsify(self, batch):
         far = _at_far_step(batch)
         opinions = self.node._opinions
-        claim = None if far.planned_index is None else Claim(OpinionKind.RECALL, far.planned_index, far.missed)
+        claim = None
+        if far.planned_index is not None:
+            claim = Claim(OpinionKind.RECALL, far.planned_index, far.missed, distances=far.distances)
         request = opinions._open(OpinionKind.RECALL, far.step, far.proposals, far.bars, far.deadline_ms, 0, claim)
         opinions._send(request, self.peers)
         with contextlib.suppress(TimeoutError):

@@ -138,7 +138,8 @@ class Oracle:
             label = b"tradetui deadline %d opinion%c" % (batch.deadline_ms, each.peer)
             covered = sha256(label + batch.proposals.tobytes() + each.opinions.tobytes() + bars).digest()
             if batch.planned_index is not None:
-                terms = struct.pack(f"<Q{len(batch.missed)}Q", batch.planned_index, *batch.missed)
+                terms = struct.pack(f"<QI{len(batch.missed)}Q", batch.planned_index, len(batch.missed), *batch.missed)
+                terms += b"".join(struct.pack("<3d", *distances) for distances in batch.distances)
                 covered = sha256(b"tradetui plan of %d rows" % batch.proposals.size + covered + terms).digest()
             if self._is_signed(each.peer, covered, each.signature):
                 judges.add(each.peer)
