@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from core.client.quote_reading import QuoteReader
+from core.model.records import PositionRow, StopState
 from tui.messages import ChartTaken, LadderTaken
 
 BOOK_INTERVAL_NS = 1_000_000_000
@@ -19,6 +22,7 @@ class BookPoll:
         self._requested_ns = 0
         self._quotes = QuoteReader()
         self._quoted_instrument = ""
+        self._is_chosen = False
 
     @property
     def instrument(self) -> str:
@@ -26,6 +30,18 @@ class BookPoll:
 
     def select(self, instrument: str) -> None:
         self.latest = LadderTaken(instrument, None)
+
+    def choose(self, instrument: str) -> None:
+        """Select the user's choice, which `follow` then leaves alone."""
+        self._is_chosen = True
+        if instrument != self.instrument:
+            self.select(instrument)
+
+    def follow(self, positions: Sequence[PositionRow]) -> None:
+        """Select an open position if the selected instrument has none."""
+        held = [row.instrument for row in positions if row.quantity and row.stop is not StopState.DUST]
+        if held and not self._is_chosen and self.instrument not in held:
+            self.select(held[0])
 
     def is_due(self, now_ns: int) -> bool:
         if self.is_in_flight or not self.instrument:

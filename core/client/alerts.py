@@ -126,6 +126,8 @@ class Alert:
     """Identifies the alert while its text changes. Empty for a transient alert, which notifies nobody."""
     short_text: str = ""
     """What a banner shows if it would have to cut `text`."""
+    symbols: tuple[str, ...] = ()
+    """The instruments whose stops are off, or whose orders were refused."""
 
     @property
     def must_be_shown_whole(self) -> bool:
@@ -275,28 +277,33 @@ def _stops(snapshot: SwarmSnapshot) -> list[Alert]:
     """Return an alert for each reason why stops cannot act. Its kind names the symbols, so a further one notifies."""
     by_reason: dict[str, list[str]] = {}
     for symbol, reason in stops_off(snapshot).items():
-        by_reason.setdefault(reason, []).append(plain(symbol))
+        by_reason.setdefault(reason, []).append(symbol)
     found = []
     for reason, symbols in by_reason.items():
-        names = ", ".join(symbols[:_NAMED_MAX])
+        names = ", ".join(map(plain, symbols[:_NAMED_MAX]))
         if len(symbols) > _NAMED_MAX:
             names += f" and {len(symbols) - _NAMED_MAX:,} more"
         noun = "stop" if len(symbols) == 1 else "stops"
         text = f"the {noun} of {names} cannot act: {reason}"
         short_text = f"{len(symbols):,} {noun} cannot act: {reason}"
-        found.append(Alert(Severity.ERROR, text, f"{_STOPS_OFF}: {names}", short_text=short_text))
+        found.append(
+            Alert(Severity.ERROR, text, f"{_STOPS_OFF}: {names}", short_text=short_text, symbols=tuple(symbols))
+        )
     return found
 
 
 def _withdrawals(snapshot: SwarmSnapshot) -> list[Alert]:
     """Return an alert for each position of which a large part has left the account."""
     node = min(snapshot.nodes, key=lambda each: (each.node != snapshot.leader, not each.reachable), default=None)
+    resume = "`tradetui resume`"
+    if snapshot.trading != TradingState.ACTIVE:
+        resume += ", repeated once trading is active"
     found = []
     for symbol, amount in () if node is None else node.drained:
         text = (
             f"{amount:,.10g} {symbol} left the account without an order of this swarm, so they have no stop and are "
-            "not bought again until the signal changes; move them back (check automatic savings), or run "
-            "`tradetui resume` while trading to allow purchases"
+            "not bought again until the signal changes; move them back (check automatic savings), or allow "
+            f"purchases with {resume}"
         )
         found.append(Alert(Severity.ERROR, plain(text), _WITHDRAWAL_OF + plain(symbol)))
     return found

@@ -6,8 +6,10 @@ from typing import Final
 
 from core.client.swarm_facts import instruments_out, market_of, waiting_exits
 from core.client.trading_verdict import Activity, trading_verdict
+from core.model.node_status import PAUSED
 from core.model.records import ExitCheck, PositionRow, StopState, SwarmSnapshot
 from core.runtime.plain_text import plain
+from core.state.signed_changes import FOLDER_LOST
 
 _STOPS_ARE_CHECKED: Final = frozenset(
     {Activity.TRADING, Activity.REDUCING, Activity.STRATEGY_SILENT, Activity.ORDERS_BLOCKED}
@@ -32,7 +34,9 @@ def stops_off(snapshot: SwarmSnapshot) -> dict[str, str]:
     if verdict.activity is Activity.DONE and market_of(snapshot) is None:
         return {}  # Recorded prices move only with the cycles.
     if verdict.activity not in _STOPS_ARE_CHECKED:
-        reason = plain(_SHORT_REASONS.get(verdict.activity, verdict.reason))
+        reason = plain(_SHORT_REASONS.get(verdict.activity, verdict.reason.removeprefix(f"{PAUSED}: ")))
+        if verdict.activity is Activity.HALTED and snapshot.trading_reason != FOLDER_LOST:
+            reason += "; `tradetui reduce` lets stops act"
         return {row.instrument: reason for row in positions}
 
     known = {each.instrument: each.obstacle.text for each in waiting_exits(snapshot) if each.is_notable}

@@ -200,7 +200,7 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
             listed = zip(data.spec.symbols, venue.exchange.scale.instruments, strict=False)
             renamed = [f"{name} is listed as {symbol}" for name, symbol in listed if name != symbol]
             captions = (*venue.settings.captions(data.spec.has_depth), *venue.control.captions(), *renamed[:10])
-            remark(f"{'; '.join((data.spec.title, *captions))}; press Ctrl-C to stop")
+            remark(f"{'; '.join((data.spec.title, *data.remarks, *captions))}; press Ctrl-C to stop")
             venue.control.on_injected = lambda fault: remark(f"injected: {fault}")
 
         def remark(text: str) -> None:

@@ -282,7 +282,7 @@ class KillSwitch:
                 self._link_loss = None
         elif self._was_connected and self._link_loss is None and self._link_loss_s:
             loop = asyncio.get_running_loop()
-            reason = f"no link to the venue for {self._link_loss_s:g} s"
+            reason = f"the venue was lost for at least {self._link_loss_s:g} s"
             self._link_loss = loop.call_later(self._link_loss_s, self.stop_entries, reason)
 
     def stop_entries(self, reason: str) -> None:

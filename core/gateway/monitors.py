@@ -51,10 +51,12 @@ class MonitorFeed:
         name: str = "gateway",
         *,
         quotes: Callable[[], dict[str, float]] = dict,
+        now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
     ) -> None:
         """`market_ns` returns the Unix time of a market step. `name` is the source of this gateway's events."""
         self._name = name
         self._quotes = quotes
+        self._now_ms = now_ms
         self._market_ns = lru_cache(maxsize=1)(market_ns)  # Consecutive orders mostly have the same step.
         self._changes = TradeChanges()
         self._wire = wire
@@ -171,8 +173,18 @@ class MonitorFeed:
             average_price=order.value_quanta / filled * tick_size if filled else 0.0,
             fee=order.fee_quanta * self._quantum,
             reason=order.reason,
-            market_ns=self._market_ns(request.step),
+            market_ns=self._last_close_ns(order),
         )
+
+    def _last_close_ns(self, order: Order) -> int:
+        request = order.request
+        close_ns = self._market_ns(request.step)
+        if request.step == 0:  # An exit before the first close counts towards this step too.
+            now_ms = self._now_ms()
+            decided_by_ms = min(now_ms, request.deadline_ms or now_ms)
+            if decided_by_ms * 1_000_000 < close_ns:
+                return close_ns - self._spec.step_ms * 1_000_000
+        return close_ns
 
     def _push(self, operator: int) -> None:
         if lost := self._untold.pop(operator, 0):

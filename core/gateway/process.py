@@ -118,17 +118,20 @@ class GatewayProcess:
         self._service = MemberService(session.directory, endpoint)
         self._toggles = GatewayToggles(endpoint, LinkToggles.of(toggles), folder / "toggles")
         self._condition = GatewayCondition(self._swarm, session, settings.answer_timeout_ms / 1e3)
-        self._feed = MonitorFeed(endpoint, data.spec, partial(step_time_ns, data), name, quotes=self._mid_prices)
+        self._source = source = _quote_source(session, settings) if settings.market else None
+        chosen = _gateway_settings(settings, folder, None if source is None else source.clock)
+        self._feed = MonitorFeed(
+            endpoint, data.spec, partial(step_time_ns, data), name, quotes=self._mid_prices, now_ms=chosen.now_ms
+        )
         self._switch = self._kill_switch(settings, folder, limits, guard)
 
-        self._source = source = _quote_source(session, settings) if settings.market else None
         self._quotes = None if source is None else self._live_quotes(session, settings, source, limits)
         self._display = None
         if self._quotes is not None:
             has_heartbeat = hasattr(source, "book_silence_s")
             self._display = DisplayQuotes(data.spec, self._quotes.books, has_heartbeat=has_heartbeat)
         self._paper_rules = _paper_rules(session) if settings.market and not settings.venue_address else None
-        chosen, trace = _gateway_settings(settings, folder, None if source is None else source.clock), OrderTrace()
+        trace = OrderTrace()
         listed_fee_ppm = live_market(session).taker_ppm if settings.market else USUAL_FEE_PPM
         parts = GatewayParts(
             settings=chosen,

@@ -16,6 +16,11 @@ def step_time_ns(data: MarketData, step: int) -> int:
     return data.time_ns(data.layout.row_of(step))
 
 
+def close_time_ns(data: MarketData, step: int) -> int:
+    """Return `step_time_ns`, also for the bars before a live session's start, whose steps are negative."""
+    return step_time_ns(data, max(step, 0)) + min(step, 0) * data.spec.step_ms * 1_000_000
+
+
 def market_time(time_ns: int, *, daily: bool | None = None, with_zone: bool = False) -> str:
     """Format Unix time in UTC: `2020-10-07` for `daily` bars, else `2020-10-07 14:30:00`.
 

@@ -353,8 +353,9 @@ def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
         if worst.silent:
             # The fault comes last, so that a narrow screen cuts off only its end.
             others = ", ".join(each.name for each in worst_of_each if each is not worst and each.silent < each.steps)
-            traded = f"only {others} traded" if others else "nothing traded"
-            found.append(f"no signals at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
+            traded = f", only {others} traded" if others else ""
+            steps = "1 step" if worst.steps == 1 else f"{worst.steps:,} steps"
+            found.append(f"no signals at {worst.silent:,} of {steps}{traded}: {worst.fault}")
         elif worst.fault and not worst.steps:
             found.append(f"no signals, because the strategy did not start: {worst.fault}")
     return found + strategy_differences(nodes)

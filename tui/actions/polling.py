@@ -8,6 +8,7 @@ from dataclasses import replace
 from textual import work
 
 from core.client.positions.table import OpenPosition
+from core.client.swarm_facts import market_of
 from core.model.price_chart import STEPS_MAX
 from core.model.records import OrderRow, PositionRow
 from core.model.signals import InstrumentSignal, Missing, Seek, SignalSource, StepSignals
@@ -64,7 +65,9 @@ class Asking(MonitorBase):
         now_ns = self._note_clock_ns()
         selection.notice_freeze(self._frozen, now_ns)
         cursor = screen.instruments.table.cursor  # a filter moves it without a message
-        self._select(self._book.instrument if cursor is None else cursor.name)
+        if cursor is not None:
+            self._select(cursor.name)
+        selection.symbol = self._book.instrument
         source: SignalSource | None = getattr(self.source, "signals", None)
         if source is None:  # a client that was written for an earlier release
             selection.receive_step(selection.request, Missing.NOT_RECORDED)
@@ -136,6 +139,9 @@ class Asking(MonitorBase):
         if self._book.instrument not in names and names:
             held = (row.instrument for row in self._live.snapshot.positions if row.has_stop)
             self._book.select(next(held, names[0]))
+        # On a recording, positions change too quickly to follow.
+        if self._frozen is None and market_of(self._live.snapshot) is not None:
+            self._book.follow(self._live.snapshot.positions)
         if self._frozen is None and self._book.is_due(now_ns):
             self._book.note_request(now_ns)
             self._take_book(self._book.instrument)
@@ -211,7 +217,7 @@ class Asking(MonitorBase):
 
     def show_instrument(self, instrument: str) -> None:
         """Show the chart and order book of `instrument` on the orders screen."""
-        self._book.select(instrument)
+        self._book.choose(instrument)
         self._discard_frozen_chart()
         self.action_show(OrdersScreen.MODE)
         if isinstance(self.front, OrdersScreen):
@@ -231,8 +237,8 @@ class Asking(MonitorBase):
     def _select(self, instrument: str) -> None:
         """Select the instrument that the orders screen and the signals screen share."""
         if instrument != self._book.instrument:
-            self._book.select(instrument)
             self._discard_frozen_chart()
+        self._book.choose(instrument)
         if isinstance(self.front, SignalsScreen):
             self.front.selection.symbol = instrument
 
@@ -244,7 +250,7 @@ class Asking(MonitorBase):
             names = [row.instrument for row in self._live.snapshot.positions]
             if names:
                 at = names.index(self._book.instrument) if self._book.instrument in names else 0
-                self._book.select(names[(at + steps) % len(names)])
+                self._book.choose(names[(at + steps) % len(names)])
                 self.front.show_chart()
                 self._discard_frozen_chart()
         elif isinstance(self.front, SignalsScreen):

@@ -42,6 +42,8 @@ def stop_notes(positions: Sequence[OpenPosition], equity: float) -> list[StopNot
         notes.append(StopNote(f"Stop off for {_names(off)}: {plain(reason)}.", is_warning=True))
     if passed := [each for each in held if each.is_passed and not each.off_reason]:
         notes.append(StopNote(f"Beyond the stop, which acts only on a close: {_names(passed)}.", is_warning=True))
+    if stranded := [each for each in held if each.is_passed and each.off_reason]:
+        notes.append(StopNote(f"Already beyond the stop, and not closed: {_names(stranded)}.", is_warning=True))
     return notes
 
 

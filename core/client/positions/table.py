@@ -100,7 +100,7 @@ class OpenPosition:
             return "off" if self.off_reason else self.row.stop.value
         level = f"{self.exits.stop:,.{places}f}"
         if self.off_reason:
-            return f"off {level}"
+            return f"off, passed {level}" if self.is_passed else f"off {level}"
         if self.is_passed:
             return f"passed {level}"
         return f"trailing {level}" if self.exits.is_trailing else level

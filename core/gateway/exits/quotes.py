@@ -1,7 +1,7 @@
 """Chooses the quote at which an exit is priced: the stream's, or one requested from the venue.
 
 Without a heartbeat, a stalled subscription looks like a quiet market, and its book counts as fresh for a whole step.
-So a quote that has not changed since the previous attempt is requested from the venue.
+So a quote that has not changed since the previous attempt, or for a whole step, is requested from the venue.
 """
 
 from __future__ import annotations
@@ -43,6 +43,8 @@ class ExitQuotes:
                 if self._streamed.get(at) == quote:
                     unchanged.append(at)
                 self._streamed[at] = quote
+            elif self._books.is_quiet(at):
+                unchanged.append(at)
         unchanged.sort(key=lambda at: self._requested_s.get(at, 0.0))
         return unchanged[:REQUESTS_MAX]
 

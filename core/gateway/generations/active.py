@@ -88,7 +88,7 @@ class ActiveGateway:
         self.ladders = Ladders(wire, connector, scale, self.gateway.open_orders)
         self.resolutions = Resolutions(wire, self.gateway, scale, parts.swarm.signers.operators, feed.event)
         feed.count_doubts = self.gateway.doubts.counts
-        feed.check_exits = ExitChecks(parts, self.gateway).by_symbol
+        feed.check_exits = ExitChecks(parts, self.gateway, can_request_books=self.book_source is not None).by_symbol
         if not self.gateway.doubts.venue_enforces_deadlines:
             feed.event(Severity.WARNING, NO_DEADLINES)
         journal_file = parts.settings.directory / JOURNAL_NAME

@@ -12,9 +12,10 @@ from net.messages import Committed
 class ExitChecks:
     """Checks the positions against what the gateway already knows. It sends no request to the venue."""
 
-    def __init__(self, parts: GatewayParts, gateway: Gateway[Committed]) -> None:
+    def __init__(self, parts: GatewayParts, gateway: Gateway[Committed], *, can_request_books: bool) -> None:
         self._parts = parts
         self._gateway = gateway
+        self._can_request_books = can_request_books
         self._grids: dict[int, tuple[InstrumentRules, OrderGrid]] = {}
         """The latest conversion of each instrument's rules, which is too slow to repeat for every report."""
 
@@ -33,7 +34,6 @@ class ExitChecks:
 
     def _check(self, at: int, held_lots: int) -> ExitCheck:
         grid = self._grid(at)
-        quotes = self._parts.quotes
         lots = abs(held_lots) - abs(held_lots) % grid.order_lots
         if grid.is_stopped:
             return ExitCheck("the venue takes no orders")
@@ -41,9 +41,15 @@ class ExitChecks:
             return ExitCheck("below the venue's minimum quantity")
         if self._gateway.reconciler.is_partly_locked(at):
             return ExitCheck("another order locks coins")
-        if quotes is not None and quotes.books.middle(at) is None:
+        if not self._can_be_priced(at):
             return ExitCheck("no fresh quote")
         return ExitCheck(price_min=grid.value_min_quanta / lots * self._parts.spec.tick_sizes[at])
+
+    def _can_be_priced(self, at: int) -> bool:
+        quotes = self._parts.quotes
+        if quotes is None or quotes.books.middle(at) is not None:
+            return True
+        return self._can_request_books and quotes.books.is_quiet(at)
 
     def _grid(self, at: int) -> OrderGrid:
         watch = self._gateway.rules

@@ -66,6 +66,12 @@ class LiveBooks:
             return False
         return self.is_fresh and (self._silence_s is None or self._silence_s(instrument) <= HEARTBEAT_S_MAX)
 
+    def is_quiet(self, instrument: int) -> bool:
+        """Return whether a book is stale only because its open stream, which has no heartbeat, has sent nothing."""
+        if self.listings is not None and self.listings.obstacles[instrument]:
+            return False
+        return self._silence_s is None and not self.is_fresh and all(self._books[instrument])
+
     def book(self, instrument: int) -> Book:
         """Return the bids and asks, best first. Both are empty if the book is stale or the symbol is halted."""
         self._update(instrument)

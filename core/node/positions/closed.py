@@ -8,13 +8,14 @@ from __future__ import annotations
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 import msgspec
 
 from core.market.events import MarketData
 from core.model.closed_trades import EXITS_KEPT, ExitRow, pack_exits
-from core.model.market_time import step_time_ns
+from core.model.market_time import close_time_ns
 from core.state.entries import Applied, OpenDecision
 from core.state.machine import SwarmState
 from core.state.portfolio import ClosedTrade
@@ -63,7 +64,10 @@ class ClosedTrades:
         self._packed = None
         ended = {decision.client_order_id: decision for _, part in applied.parts for decision, _, _ in part.ended}
         for order in {trade.closing_order for trade in applied.closed_trades}:
-            self._decisions[order] = ended.get(order) or self._state.open_decisions[order]
+            decision = ended.get(order) or self._state.open_decisions[order]
+            if decision.step == 0 and self._state.decided_step.max() < 0:
+                decision = replace(decision, step=-1)  # An exit before the first close counts towards step 0.
+            self._decisions[order] = decision
         if len(self._queued) >= QUEUED_MAX:
             self._process_queue()
 
@@ -97,7 +101,7 @@ class ClosedTrades:
             key=zlib.crc32(sums.order.encode()),
             instrument=sums.instrument,
             reason=sums.reason,
-            market_ns=step_time_ns(self._data, sums.step),
+            market_ns=close_time_ns(self._data, sums.step),
             quantity=sums.lots * spec.lot_sizes[sums.instrument],
             entry_price=sums.entry_value / abs(sums.lots) * tick_size,
             exit_price=sums.exit_value / abs(sums.lots) * tick_size,

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.market.live.live_bars import LiveBars
-from core.model.market_time import step_time_ns
+from core.model.market_time import close_time_ns
 from core.model.proposals import Reason
 from core.model.records import ExitPrices, PositionRow, StopState
 from core.model.rules import RULES_OF_STRATEGY_STATE
@@ -107,7 +107,7 @@ class PositionRows:
         """Return the time of a step's close. The steps of an earlier session are negative."""
         if self._data is None:
             return 0
-        return step_time_ns(self._data, max(step, 0)) + min(step, 0) * self._data.spec.step_ms * 1_000_000
+        return close_time_ns(self._data, step)
 
     def _opened_ns(self, at: int, lots: int) -> int:
         state = self._state

@@ -63,7 +63,7 @@ def test_a_stop_that_was_passed_during_an_outage_sells_when_the_link_is_back(
                 swarm.kill("gateway")
             await wait_for_sale(account, "AAA", 60)
             await until(lambda: swarm.snapshot().trading == TradingState.REDUCING, what="entries to be off")
-            assert swarm.snapshot().trading_reason.startswith("no link to the venue")
+            assert swarm.snapshot().trading_reason.startswith("the venue was lost")
             assert await account.balance("BNB") > 90
 
     asyncio.run(trade())

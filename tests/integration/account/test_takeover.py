@@ -21,6 +21,7 @@ from core.commands.takeover.recognition import recognise_account
 from core.commands.takeover.settling import OrderLookup
 from core.gateway.adapters.preflight import ExchangeLook
 from core.gateway.order_desk import OrderDesk
+from core.model.closed_trades import unpack_exits
 from core.protocols.credentials import load_credentials
 from core.report.verify import verify
 from core.runtime.hosts.invitation import invitation_to
@@ -171,6 +172,10 @@ def test_a_stop_that_was_passed_while_no_swarm_ran_sells_at_the_start(tmp_path: 
                 second = await account.start(step="1d" if successor == "daily bars" else "1h")
                 assert "AAAUSDT has reached its stop-loss: this session will sell" in account.printed
             await until_sold(account)
+            await asyncio.sleep(5)
+            snapshot = second.snapshot()
+            for rows in (snapshot.orders, unpack_exits(snapshot.results.trades)):
+                assert max(row.market_ns for row in rows) <= snapshot.taken_ns
             await account.stop(second)
             assert verify(second.session).findings == []
 

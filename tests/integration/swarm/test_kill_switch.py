@@ -104,7 +104,7 @@ def test_by_hand_and_by_the_loss_of_the_venue_and_over_a_restart_of_the_gateway(
             await until(lambda: swarm.snapshot().trading == TradingState.ACTIVE, 60, "trading is shown")
             swarm.kill("venue")
             await until(lambda: swarm.snapshot().trading == TradingState.REDUCING, 60, "the link loss stops entries")
-            assert "no link to the venue for 0.3 s" in swarm.snapshot().trading_reason
+            assert "the venue was lost for at least 0.3 s" in swarm.snapshot().trading_reason
             await press(swarm, TradingState.HALTED)
             halted = lambda: swarm.snapshot().trading == TradingState.HALTED  # noqa: E731
             await until(halted, 60, "the halt is shown")

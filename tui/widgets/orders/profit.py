@@ -76,7 +76,10 @@ def results_rows(snapshot: SwarmSnapshot, width: int) -> list[Row]:
         fees_label = "fees" if market_of(snapshot) is None else "fees+rounding"  # The nodes know only the sum.
         figures += [(fees_label, Part(amount(found.fees))), ("turnover", Part(amount(found.turnover)))]
         if closed := found.closed_trades:
-            figures.append(("won", Part(f"{found.winning_trades / closed:.0%} of {closed:,} trades")))
+            won = f"{found.winning_trades / closed:.0%} of {closed:,} trades"
+            if closed == 1:
+                won = f"{found.winning_trades} of 1 trade"
+            figures.append(("won", Part(won)))
     rows: list[Row] = []
     left = 0
     for name, figure in figures:

@@ -13,6 +13,7 @@ from core.model.price_chart import PriceChart
 from core.model.records import ExitPrices, StopState
 from core.recorder.recording import pack_snapshot, snapshot_from_dict
 from tests.support.tui.positions import CLOSE, drawn, live_snapshot, position
+from tui.polls import BookPoll
 from tui.widgets.orders.open_positions import OpenPositionsPanel
 from tui.widgets.orders.price_chart import Window, price_lines
 from tui.widgets.orders.summary import ProfitHeadline
@@ -55,6 +56,21 @@ def test_a_stop_that_is_passed_or_off_says_so():
     halted = words(trading="halted")
     assert "off 95.00" in halted
     assert "Stop off for AAPL, AMD: trading is halted" in halted
+    both = words(trading="halted", quotes={"AAPL": 94.0})
+    assert "off, passed 95.00" in both
+    assert "Already beyond the stop, and not closed: AAPL." in both
+
+
+def test_the_chart_leaves_a_closed_position_unless_the_user_chose_it():
+    sold = (position("AAPL", 0.0), position("KO", 10.0))
+    poll = BookPoll()
+    poll.follow(SNAPSHOT.positions)
+    assert poll.instrument == "AAPL"
+    poll.follow(sold)
+    assert poll.instrument == "KO"
+    poll.choose("AAPL")
+    poll.follow(sold)
+    assert poll.instrument == "AAPL"
 
 
 def test_an_unknown_stop_differs_from_none():

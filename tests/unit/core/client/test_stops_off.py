@@ -8,8 +8,8 @@ import pytest
 
 from core.client.stops_off import stops_off
 from core.model.node_status import ExitObstacle, InstrumentStatus, MarketStatus, PeerLink, WaitingExit
-from core.model.records import ExitCheck, ExitPrices, PositionRow, StopState, SwarmSnapshot, VenueState
-from core.recorder.notify.watch import STANDS_LOOKS, AlertWatch
+from core.model.records import ExitCheck, ExitPrices, OrderState, PositionRow, StopState, SwarmSnapshot, VenueState
+from core.recorder.notify.watch import RULES_LOOKS, STANDS_LOOKS, AlertWatch
 from tests.support.sessions.node_reports import SESSION
 
 HELD = PositionRow("AAA", 1, 100, 100, 0, 0, stop=StopState.SET, exits=ExitPrices(95))
@@ -37,9 +37,9 @@ def both(reason: str) -> dict[str, str]:
     [
         (replace(swarm(), trading="reducing"), {}),
         (swarm(denied_cycles="daily loss"), {}),
-        (replace(swarm(), trading="halted"), both("trading is halted")),
+        (replace(swarm(), trading="halted"), both("trading is halted; `tradetui reduce` lets stops act")),
         (replace(swarm(), venue=VenueState.DOWN), both("the venue is down")),
-        (swarm(activity="paused: no gateway"), both("paused: no gateway")),
+        (swarm(activity="paused: no gateway"), both("no gateway")),
         (swarm(links=()), both("no quorum")),
         (swarm(market=replace(MARKET, problem="no route")), both("no prices")),
         (
@@ -67,4 +67,17 @@ def test_each_further_symbol_notifies_once() -> None:
     assert [each.text for each in sent if each.kind.startswith("stops off")] == [
         "the stop of AAA cannot act: an order is in doubt",
         "the stops of AAA, BBB cannot act: an order is in doubt",
+    ]
+
+
+def test_a_warning_is_followed_by_the_sale_and_not_by_an_outdated_refusal() -> None:
+    off = replace(swarm(market=MARKET), exit_checks={"AAA": ExitCheck("no fresh quote")})
+    sold = replace(off, positions=tuple(replace(row, stop=StopState.DUST) for row in POSITIONS))
+    denied = replace(off.orders[0], instrument="AAA", state=OrderState.DENIED, reason="no fresh quote")
+    looks = [(off, [])] * STANDS_LOOKS + [(off, [denied])] + [(sold, [])] * (RULES_LOOKS + 1)
+    watch = AlertWatch()
+    sent = [each.text for snapshot, orders in looks for each in watch.look(snapshot, orders, snapshot.taken_ns)]
+    assert [text for text in sent if "AAA" in text] == [
+        "the stop of AAA cannot act: no fresh quote",
+        "the position in AAA is now closed",
     ]

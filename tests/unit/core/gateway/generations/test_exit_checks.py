@@ -6,7 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from core.gateway.exits.quotes import ExitQuotes
 from core.gateway.generations.exit_checks import ExitChecks
+from core.market.live.books import LiveBooks
 from core.model.records import ExitCheck, OrderState
 from tests.support.gateway.guard import make_guard
 from tests.support.state.machine import SPEC
@@ -34,6 +36,22 @@ def test_each_position_is_judged_alone(changes, middle, expected) -> None:
     gateway = Mock(rules=Mock(current=[Mock(**rules)] * 2))
     gateway.reconciler.is_partly_locked.return_value = False
     gateway.open_orders.return_value = [Mock(state=OrderState.UNKNOWN, request=Mock(instrument=0))]
-    found = ExitChecks(parts, gateway).by_symbol()
+    found = ExitChecks(parts, gateway, can_request_books=False).by_symbol()
     assert found[SPEC.symbols[0]] == ExitCheck("an order is in doubt")
     assert found.get(SPEC.symbols[1]) == expected
+
+
+def test_a_quiet_stream_is_no_obstacle_because_its_book_is_requested_but_a_lost_stream_is() -> None:
+    books = LiveBooks(Mock(spec=[]), instruments=2, levels=1, step_ms=1_000, event=Mock())
+    books._told(1, [(99, 5)], [(101, 5)])
+    assert not books.is_fresh
+    parts = Mock(guard=make_guard(), quotes=Mock(books=books))
+    parts.spec = SPEC
+    parts.guard.portfolio.transfer(1, LOTS, 0, 100)
+    gateway = Mock(rules=None, open_orders=list)
+    gateway.reconciler.is_partly_locked.return_value = False
+    checks = ExitChecks(parts, gateway, can_request_books=True)
+    assert checks.by_symbol() == {}
+    assert ExitQuotes(books, Mock()).note_attempt([1]) == [1]
+    books._lost("closed")
+    assert checks.by_symbol() == {SPEC.symbols[1]: ExitCheck("no fresh quote")}
