@@ -298,12 +298,17 @@ def _withdrawals(snapshot: SwarmSnapshot) -> list[Alert]:
     resume = "`tradetui resume`"
     if snapshot.trading != TradingState.ACTIVE:
         resume += ", repeated once trading is active"
+    remedy = f"move them back (check automatic savings), or allow purchases with {resume}"
+    if snapshot.settings.get("existing_holdings") == "keep":
+        remedy = (
+            "check automatic savings; coins that return count as your own and get no stop; "
+            f"let the swarm buy the amount again with {resume}"
+        )
     found = []
     for symbol, amount in () if node is None else node.drained:
         text = (
             f"{amount:,.10g} {symbol} left the account without an order of this swarm, so they have no stop and are "
-            "not bought again until the signal changes; move them back (check automatic savings), or allow "
-            f"purchases with {resume}"
+            f"not bought again until the signal changes; {remedy}"
         )
         found.append(Alert(Severity.ERROR, plain(text), _WITHDRAWAL_OF + plain(symbol)))
     return found

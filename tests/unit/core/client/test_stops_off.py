@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from core.client.alerts import alerts
 from core.client.stops_off import stops_off
 from core.model.node_status import ExitObstacle, InstrumentStatus, MarketStatus, PeerLink, WaitingExit
 from core.model.records import ExitCheck, ExitPrices, OrderState, PositionRow, StopState, SwarmSnapshot, VenueState
@@ -81,3 +82,11 @@ def test_a_warning_is_followed_by_the_sale_and_not_by_an_outdated_refusal() -> N
         "the stop of AAA cannot act: no fresh quote",
         "the position in AAA is now closed",
     ]
+
+
+@pytest.mark.parametrize("holdings", ["trade", "keep"])
+def test_moving_coins_back_is_advised_only_if_that_restores_their_stop(holdings: str) -> None:
+    snapshot = replace(swarm(drained=(("AAA", 6.0),)), settings={"existing_holdings": holdings})
+    (text,) = (each.text for each in alerts(snapshot, snapshot.taken_ns) if each.kind == "withdrawal of AAA")
+    assert ("move them back" in text) == (holdings == "trade")
+    assert ("count as your own and get no stop" in text) == (holdings == "keep")
