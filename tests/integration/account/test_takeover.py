@@ -86,6 +86,7 @@ def about(amount: Decimal | int):
     return pytest.approx(Decimal(amount), abs=Decimal("0.9999"))
 
 
+@pytest.mark.events_max(50_000, "several sessions run in turn")
 def test_a_trailing_stop_keeps_its_high_through_a_crash_and_an_edit(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path, (100, 110, 107, 106, 104)) as account:

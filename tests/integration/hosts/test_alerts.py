@@ -142,6 +142,7 @@ def test_a_damaged_log_and_recording_stop_neither_trading_nor_alerts(tmp_path):
 
 @pytest.mark.virtual
 @pytest.mark.real
+@pytest.mark.events_max(50_000, "each loss must last until it is reported")
 def test_two_recorders_report_each_loss_once(tmp_path):
     with webhook() as hook:
         asyncio.run(losses_with_two_recorders(tmp_path, hook))
