@@ -155,11 +155,15 @@ async def _binance_market(start: Callable[[Any, Any], Any], lines: list[bytes], 
     return await _source(market, start)
 
 
+class _StubExchange(dict[str, Any]):
+    id = "stub"
+
+
 class _Library:
     """What `CcxtMarket` uses of ccxt, which takes seconds to import."""
 
     exchanges = ("stub",)
-    stub = dict
+    stub = _StubExchange
     RateLimitExceeded = DDoSProtection = EOFError
 
 
