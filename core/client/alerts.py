@@ -37,8 +37,8 @@ from core.model.node_status import (
 )
 from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
-from core.model.protection import Cover, named
-from core.model.records import CAPTIONS, Fault, Severity, StopCause, SwarmSnapshot, VenueState
+from core.model.protection import Cover, StopCause, named
+from core.model.records import CAPTIONS, Fault, Severity, SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from core.model.verification import Verification, refused_leader
 from core.runtime.disk_trouble import FullDisk

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from core.client.alerts import fired_stops
 from core.client.positions.protection import protections
-from core.model.protection import ROUTINE_CAUSES, Cover, Protection, named
-from core.model.records import StopCause, SwarmSnapshot
+from core.model.protection import ROUTINE_CAUSES, Cover, Protection, StopCause, named
+from core.model.records import SwarmSnapshot
 from core.runtime.plain_text import plain
 
 

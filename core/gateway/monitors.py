@@ -19,7 +19,8 @@ from core.model.books import BooksCheck
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
 from core.model.orders import Order, OrderRequest
 from core.model.orders.ends import Cause, cause_of, why_not_filled
-from core.model.records import EventRow, ExitCheck, OrderRow, OrderState, Severity, StopCheck, VenueState
+from core.model.protection import StopCheck
+from core.model.records import EventRow, ExitCheck, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
 from core.model.trade_changes import TradeChanges
 from core.runtime.hosts.systemd import journal

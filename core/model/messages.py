@@ -19,6 +19,7 @@ from core.model.conditions import Condition
 from core.model.hangs import Hang
 from core.model.node_status import NodeStatus
 from core.model.order_times import OrderTimes
+from core.model.protection import StopCheck
 from core.model.records import (
     LIVE_TIMES,
     CycleRecord,
@@ -29,7 +30,6 @@ from core.model.records import (
     OwnSpan,
     PositionRow,
     ResultsRow,
-    StopCheck,
 )
 from core.model.spans import INDEX, NAMES, ORIGINAL_SPANS, PARENT
 from core.model.toggles import Toggles, from_dict

@@ -3,11 +3,69 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from core.model.records import StopCause, StopCheck, StopCover
+from net.frozen import dataclass
+
+
+class Cover(StrEnum):
+    """What enforces a stop. Recordings store the values, and `status --json` prints them."""
+
+    RESTING = "resting"
+    """An acknowledged order for the whole position rests at the venue."""
+    WATCHED = "watched"
+    """The gateway compares the level with its quotes, which needs a running swarm."""
+    AT_CLOSE = "at_close"
+    OFF = "off"
+    UNCONFIRMED = "unconfirmed"
+    """An order may rest at the venue, but no gateway can confirm that now."""
+
+
+class StopCause(StrEnum):
+    """Why no order rests at a stop's level for the whole position. Recordings store the values."""
+
+    NONE = "none"
+    UNSUPPORTED = "unsupported"
+    """The venue takes no stop order for this instrument or side."""
+    PLACING = "placing"
+    TIGHTENED = "tightened"
+    """The order rests at an earlier level, and will be moved."""
+    ORDER_UNDER_WAY = "order_under_way"
+    IN_DOUBT = "in_doubt"
+    ORDER_LIMIT = "order_limit"
+    """Stops have used their share of the account's order limit."""
+    REFUSED = "refused"
+    OWNER_CANCELLED = "owner_cancelled"
+    BELOW_MINIMUM = "below_minimum"
+    """At its level, the position is below the venue's minimum order, so the venue may refuse the sale too."""
+    ABOVE_MAXIMUM = "above_maximum"
+    LOCKED = "locked"
+    """The account has fewer free coins than the position."""
+    NOT_TRADED = "not_traded"
+    HALTED = "halted"
+    NO_VENUE = "no_venue"
+    NO_QUOTE = "no_quote"
+
+
+@dataclass(frozen=True, slots=True)
+class StopCheck:
+    """The gateway's report on the stop of one position that has `within_bar`."""
+
+    cover: Cover
+    """RESTING, WATCHED or OFF. Only a client can determine the other values."""
+    cause: StopCause = StopCause.NONE
+    trigger_price: float = 0.0
+    """The trigger of the order that rests at the venue; 0 without one."""
+    quantity: float = 0.0
+    """The quantity of that order. Unless `cover` is RESTING, it is less than the position."""
+    is_due: bool = False
+    """Whether an order is about to be placed, or awaits the venue's response."""
+    is_overdue: bool = False
+    """Whether an order should rest, and has not for 10 s."""
+    refusal: str = ""
+    """The text of the latest refusal, if `cause` is REFUSED."""
+
 
 NAMED_MAX: Final = 10
 ROUTINE_CAUSES: Final = (StopCause.PLACING, StopCause.ORDER_UNDER_WAY)
@@ -30,17 +88,6 @@ CAUSES: Final = {
     StopCause.NO_VENUE: "the venue is unreachable",
     StopCause.NO_QUOTE: "the venue has no fresh quote",
 }
-
-
-class Cover(StrEnum):
-    """What enforces a stop. `status --json` prints the values."""
-
-    RESTING = "resting"
-    WATCHED = "watched"
-    AT_CLOSE = "at_close"
-    OFF = "off"
-    UNCONFIRMED = "unconfirmed"
-    """An order may rest at the venue, but no gateway can confirm that now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,12 +119,12 @@ def checked_protection(check: StopCheck, *, doubt: str = "", obstacle: str = "")
 
     `doubt` says why the report may be out of date, and `obstacle` why the swarm itself could not sell now.
     """
-    cover = Cover(check.cover.value)
+    cover = check.cover
     reason = cause_text(check)
     if doubt and (check.quantity or check.is_due or check.cause is StopCause.IN_DOUBT):
         cover = Cover.UNCONFIRMED
         reason = doubt
-    elif obstacle and check.cover is not StopCover.RESTING:
+    elif obstacle and check.cover is not Cover.RESTING:
         cover = Cover.OFF
         reason = obstacle
     elif obstacle and reason:  # The order cannot be moved now.

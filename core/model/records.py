@@ -29,6 +29,7 @@ from core.model.order_times import OrderTimes
 from core.model.phase import RunState
 from core.model.profit_history import ProfitHistory
 from core.model.program import ProgramStatus
+from core.model.protection import StopCheck
 from core.model.toggles import Toggles
 from core.model.traced_cycles import TracedCycle
 from core.model.trade_changes import ChangeCount, TradeChanges, kind_of_veto
@@ -204,60 +205,6 @@ class ExitCheck:
     """A short reason that applies at any price; empty if there is none."""
     price_min: float = 0.0
     """Below this price, the position is worth less than the venue's minimum order."""
-
-
-class StopCover(StrEnum):
-    """What enforces a stop within the bar. Recordings store the values, so they must not change."""
-
-    RESTING = "resting"
-    """An acknowledged order for the whole position rests at the venue."""
-    WATCHED = "watched"
-    """The gateway compares the level with its quotes, which needs a running swarm."""
-    OFF = "off"
-
-
-class StopCause(StrEnum):
-    """Why no order rests at a stop's level for the whole position. Recordings store the values."""
-
-    NONE = "none"
-    UNSUPPORTED = "unsupported"
-    """The venue takes no stop order for this instrument or side."""
-    PLACING = "placing"
-    TIGHTENED = "tightened"
-    """The order rests at an earlier level, and will be moved."""
-    ORDER_UNDER_WAY = "order_under_way"
-    IN_DOUBT = "in_doubt"
-    ORDER_LIMIT = "order_limit"
-    """Stops have used their share of the account's order limit."""
-    REFUSED = "refused"
-    OWNER_CANCELLED = "owner_cancelled"
-    BELOW_MINIMUM = "below_minimum"
-    """At its level, the position is below the venue's minimum order, so the venue may refuse the sale too."""
-    ABOVE_MAXIMUM = "above_maximum"
-    LOCKED = "locked"
-    """The account has fewer free coins than the position."""
-    NOT_TRADED = "not_traded"
-    HALTED = "halted"
-    NO_VENUE = "no_venue"
-    NO_QUOTE = "no_quote"
-
-
-@dataclass(frozen=True, slots=True)
-class StopCheck:
-    """The gateway's report on the stop of one position that has `within_bar`."""
-
-    cover: StopCover
-    cause: StopCause = StopCause.NONE
-    trigger_price: float = 0.0
-    """The trigger of the order that rests at the venue; 0 without one."""
-    quantity: float = 0.0
-    """The quantity of that order. Unless `cover` is RESTING, it is less than the position."""
-    is_due: bool = False
-    """Whether an order is about to be placed, or awaits the venue's response."""
-    is_overdue: bool = False
-    """Whether an order should rest, and has not for 10 s."""
-    refusal: str = ""
-    """The text of the latest refusal, if `cause` is REFUSED."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from core.model.protection import checked_protection, left_behind
-from core.model.records import Severity, StopCause, StopCheck
+from core.model.protection import StopCause, StopCheck, checked_protection, left_behind
+from core.model.records import Severity
 from core.runtime.hosts.systemd import journal
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import plain

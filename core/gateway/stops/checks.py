@@ -9,8 +9,7 @@ from typing import Final
 from core.gateway.stops.policy import Verdict
 from core.market.spec import MarketSpec
 from core.model.orders import OrderRequest
-from core.model.protection import ROUTINE_CAUSES
-from core.model.records import StopCause, StopCheck, StopCover
+from core.model.protection import ROUTINE_CAUSES, Cover, StopCause, StopCheck
 
 OVERDUE_S: Final = 10.0
 _BLOCKS_SALES: Final = frozenset({StopCause.HALTED, StopCause.NO_VENUE, StopCause.NOT_TRADED, StopCause.IN_DOUBT})
@@ -33,7 +32,7 @@ class StopChecks:
 
     def of_order(self, request: OrderRequest) -> StopCheck:
         return StopCheck(
-            StopCover.RESTING,
+            Cover.RESTING,
             trigger_price=request.trigger_ticks * self._spec.tick_sizes[request.instrument],
             quantity=request.quantity_lots * self._spec.lot_sizes[request.instrument],
         )
@@ -52,12 +51,12 @@ class StopChecks:
         )
 
 
-def _cover(verdict: Verdict, has_quotes: bool | None) -> tuple[StopCover, StopCause]:
+def _cover(verdict: Verdict, has_quotes: bool | None) -> tuple[Cover, StopCause]:
     if verdict.situation.is_covered:
-        return StopCover.RESTING, verdict.cause
+        return Cover.RESTING, verdict.cause
     for cause in (verdict.cause, verdict.situation.obstacle):
         if cause in _BLOCKS_SALES:
-            return StopCover.OFF, cause
+            return Cover.OFF, cause
     if has_quotes:
-        return StopCover.WATCHED, verdict.cause
-    return StopCover.OFF, verdict.cause if has_quotes is None else StopCause.NO_QUOTE
+        return Cover.WATCHED, verdict.cause
+    return Cover.OFF, verdict.cause if has_quotes is None else StopCause.NO_QUOTE

@@ -19,7 +19,8 @@ from core.gateway.stops.keeper import StopKeeper
 from core.gateway.stops.wanted import WantedStops
 from core.market.live.quiet_period import QUIET
 from core.model.orders import STOP_PREFIX, TOUCH, ExecutionReport
-from core.model.records import OrderState, Severity, StopCheck
+from core.model.protection import StopCheck
+from core.model.records import OrderState, Severity
 from core.state.order_messages import SignStops, StopsDue, StopsSigned
 from net.messages import Committed
 

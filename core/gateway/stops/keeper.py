@@ -18,8 +18,8 @@ from core.gateway.stops.wanted import WantedStops
 from core.gateway.stops.watch import LevelWatch
 from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, Order, OrderRequest
 from core.model.orders.ends import CANCELLED_BY_OWNER, FORGOTTEN, is_withdrawn, was_overtaken_by_stop
-from core.model.protection import ROUTINE_CAUSES
-from core.model.records import OrderState, Severity, StopCause, StopCheck, VenueState
+from core.model.protection import ROUTINE_CAUSES, StopCause, StopCheck
+from core.model.records import OrderState, Severity, VenueState
 from core.state.signed_changes import TradingState
 from core.state.stops import WantedStop
 from net.messages import Committed

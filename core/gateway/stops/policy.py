@@ -15,7 +15,7 @@ from core.gateway.connector import StopTerms
 from core.gateway.stops.budget import MOVES_SHARE, SHARE, OrderBudget
 from core.model.orders import OrderRequest
 from core.model.orders.rules import OrderGrid
-from core.model.records import StopCause
+from core.model.protection import StopCause
 from core.state.stops import WantedStop
 
 MOVE_INTERVAL_S: Final = 30.0

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from core.model.records import StopCause
+from core.model.protection import StopCause
 from tests.support.stops.exchange import CANCEL
 from tests.support.stops.situation import BOUGHT, CANCELLED, RESTS, SOLD, Situation, Stage, at_100
 from tests.support.waiting import until

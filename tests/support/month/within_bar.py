@@ -7,7 +7,7 @@ import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from core.model.records import StopCover
+from core.model.protection import Cover
 from core.state.signed_changes import TradingState
 from tests.support.month.incidents import (
     Incident,
@@ -28,7 +28,7 @@ RISE = Move(ASSETS, change=0.02)
 async def dip_while_trading(owner: Owner, assets: tuple[str, ...], depth: float = 0.01) -> None:
     def are_covered() -> bool:
         checks = [owner.swarm.snapshot().stop_checks.get(f"{asset}USDT") for asset in assets]
-        return all(check is not None and check.cover is not StopCover.OFF for check in checks)
+        return all(check is not None and check.cover is not Cover.OFF for check in checks)
 
     # After an outage, the gateway's quotes may return later than the nodes' bars.
     await until(are_covered, what="a stop that the monitor shows as resting or watched")

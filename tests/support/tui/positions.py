@@ -5,14 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 from core.model.node_status import MarketStatus
-from core.model.records import ExitPrices, PositionRow, StopCause, StopCheck, StopCover, StopState, SwarmSnapshot
+from core.model.protection import Cover, StopCause, StopCheck
+from core.model.records import ExitPrices, PositionRow, StopState, SwarmSnapshot
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.panel import Panel
 
 CLOSE_NS = 1_763_215_200 * 10**9
 CLOSE = "the close of 2025-11-15 14:00:00"
-RESTING = StopCheck(StopCover.RESTING, trigger_price=95.0, quantity=100.0)
+RESTING = StopCheck(Cover.RESTING, trigger_price=95.0, quantity=100.0)
 
 
 def position(symbol: str, quantity: float, exits: ExitPrices | None = None) -> PositionRow:
@@ -51,7 +52,7 @@ def protected_snapshot(**checks: StopCheck) -> SwarmSnapshot:
         position("AMD", -50.0, ExitPrices(105.0, within_bar=True)),
         position("KO", 10.0, ExitPrices(90.0)),
     )
-    usual = {"AAPL": RESTING, "AMD": StopCheck(StopCover.WATCHED, StopCause.UNSUPPORTED)}
+    usual = {"AAPL": RESTING, "AMD": StopCheck(Cover.WATCHED, StopCause.UNSUPPORTED)}
     return replace(live_snapshot(), positions=positions, stop_checks=usual | checks)
 
 

@@ -13,7 +13,8 @@ from core.client.positions.table import open_positions
 from core.client.stop_notices import StopNotices, are_stops_settled, stops_at_start
 from core.commands.swarm.protection import stops_after_cancel, stops_after_halt
 from core.model.proposals import Reason
-from core.model.records import OrderState, StopCause, StopCheck, StopCover, SwarmSnapshot, VenueState
+from core.model.protection import Cover, StopCause, StopCheck
+from core.model.records import OrderState, SwarmSnapshot, VenueState
 from core.recorder.notify.watch import RULES_LOOKS, AlertWatch
 from core.runtime.left_stops import describe_left_stops, read_left_stops, record_left_stops, record_unprotected
 from core.runtime.session import Session
@@ -23,7 +24,7 @@ from tui.widgets.orders.open_positions import OpenPositionsPanel
 from tui.widgets.orders.trading import OrdersPanel
 
 SNAPSHOT = protected_snapshot()
-PLACING = StopCheck(StopCover.WATCHED, StopCause.PLACING, is_due=True)
+PLACING = StopCheck(Cover.WATCHED, StopCause.PLACING, is_due=True)
 STOP_ORDER = replace(SNAPSHOT.orders[0], trigger_price=95.0, limit_price=0.0, average_price=0.0)
 
 
@@ -90,7 +91,7 @@ def fired(witnesses: int) -> SwarmSnapshot:
 
 
 def overdue(cause: StopCause) -> SwarmSnapshot:
-    return protected_snapshot(AAPL=StopCheck(StopCover.WATCHED, cause, is_overdue=True))
+    return protected_snapshot(AAPL=StopCheck(Cover.WATCHED, cause, is_overdue=True))
 
 
 @pytest.mark.parametrize(
@@ -99,7 +100,7 @@ def overdue(cause: StopCause) -> SwarmSnapshot:
         ([protected_snapshot(AAPL=PLACING), SNAPSHOT], []),
         ([overdue(StopCause.REFUSED), overdue(StopCause.PLACING)], ["stop not resting: AAPL"]),
         ([overdue(StopCause.OWNER_CANCELLED)], ["stop cancelled: AAPL"]),
-        ([protected_snapshot(AAPL=replace(PLACING, cover=StopCover.OFF))], []),
+        ([protected_snapshot(AAPL=replace(PLACING, cover=Cover.OFF))], []),
         ([fired(1)], []),
         ([fired(2), fired(4)], ["stop fired: AAPL"]),
     ],
@@ -117,7 +118,7 @@ def test_each_cause_notifies_once(snapshots, expected):
 
 def test_a_start_names_the_stops_that_fired_or_are_off():
     assert stops_at_start(fired(2))[0] == "since the last run, the stop loss of AAPL fired within the bar"
-    off = protected_snapshot(AAPL=StopCheck(StopCover.OFF, StopCause.NO_QUOTE))
+    off = protected_snapshot(AAPL=StopCheck(Cover.OFF, StopCause.NO_QUOTE))
     assert stops_at_start(off)[0] == "stops are off, because the venue has no fresh quote: AAPL"
     assert are_stops_settled(off)
     assert not are_stops_settled(protected_snapshot(AAPL=PLACING))
@@ -137,7 +138,7 @@ def test_stop_names_a_position_without_a_check(tmp_path):
 
 
 def test_a_cancel_is_reported_as_done_only_once_the_order_has_ended():
-    done = protected_snapshot(AAPL=StopCheck(StopCover.OFF, StopCause.HALTED))
+    done = protected_snapshot(AAPL=StopCheck(Cover.OFF, StopCause.HALTED))
     assert stops_after_cancel(done)[0].startswith("no stop order rests any more")
     pending = replace(done, orders=(replace(STOP_ORDER, state=OrderState.ACCEPTED),))
     for snapshot in (SNAPSHOT, pending, replace(done, venue=VenueState.DOWN)):

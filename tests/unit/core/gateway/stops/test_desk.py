@@ -26,7 +26,8 @@ from core.market.live.source import Book
 from core.model.messages import OrderKind
 from core.model.orders import TOUCH, Order, OrderRequest
 from core.model.proposals import Reason
-from core.model.records import OrderState, StopCause, StopCheck, StopCover
+from core.model.protection import Cover, StopCause, StopCheck
+from core.model.records import OrderState
 from core.runtime.session import GATEWAY_ID
 from core.state.deadlines import Deadlines
 from core.state.order_messages import Audit, AuditResult, SignStops, StopsSigned, StopsWanted
@@ -180,7 +181,7 @@ async def test_a_resting_stop_is_no_work_and_is_not_watched(bench: Bench) -> Non
     bench.wire.sent.clear()
     bench.quote(9_000, 9_002)
     await asyncio.sleep(3)
-    assert bench.check.cover is StopCover.RESTING
+    assert bench.check.cover is Cover.RESTING
     assert (bench.audit().working, bench.audit().due_stops, bench.touches(), bench.wire.sent) == ([], [], [], [])
     assert not any(bench.parts.feed._totals.values())
     assert bench.desk._timer is None
@@ -197,7 +198,7 @@ async def test_neither_a_signature_nor_a_denied_order_pays_the_debt(bench: Bench
     assert bench.audit().due_stops == [0]
     await asyncio.sleep(11)
     assert len(bench.received(OrderKind.STOPS)) > 10
-    assert bench.check == StopCheck(StopCover.WATCHED, StopCause.PLACING, is_due=True, is_overdue=True)
+    assert bench.check == StopCheck(Cover.WATCHED, StopCause.PLACING, is_due=True, is_overdue=True)
 
 
 @on_bench()
@@ -233,7 +234,7 @@ async def test_nothing_is_placed_or_touched_during_a_halt(bench: Bench) -> None:
     await bench.want(STOP)
     bench.quote(9_000, 9_002)
     assert not (await bench.sign()).payload
-    assert (bench.check, bench.touches()) == (StopCheck(StopCover.OFF, StopCause.HALTED), [])
+    assert (bench.check, bench.touches()) == (StopCheck(Cover.OFF, StopCause.HALTED), [])
 
 
 @on_bench()
@@ -251,7 +252,7 @@ async def test_after_another_refusal_the_free_coins_get_a_stop(bench: Bench) -> 
     await asyncio.sleep(4)
     await bench.place()
     assert bench.venue.placed[-1].quantity_lots == 60
-    assert (bench.check.cover, bench.check.cause) == (StopCover.WATCHED, StopCause.LOCKED)
+    assert (bench.check.cover, bench.check.cause) == (Cover.WATCHED, StopCause.LOCKED)
     bench.venue.account = Balances(0, (100,) * len(SPEC.symbols))
     await asyncio.sleep(5)
     assert bench.audit().due_stops == [0]
@@ -296,7 +297,7 @@ async def test_the_owners_cancel_leaves_the_coins_free_for_a_minute(bench: Bench
     bench.active.gateway.ledger.absorb(update(name, OrderState.CANCELLED))
     bench.active.gateway.commit()
     await asyncio.sleep(59)
-    assert bench.check == StopCheck(StopCover.WATCHED, StopCause.OWNER_CANCELLED)
+    assert bench.check == StopCheck(Cover.WATCHED, StopCause.OWNER_CANCELLED)
     await asyncio.sleep(3)
     assert bench.audit().due_stops == [0]
 
@@ -306,7 +307,7 @@ async def test_a_tightened_level_is_watched_and_moves_after_30_s(bench: Bench) -
     await bench.place()
     await bench.want(STOP._replace(trigger_ticks=9_800))
     await asyncio.sleep(29)
-    assert (bench.check.cover, bench.audit().due_stops) == (StopCover.RESTING, [])
+    assert (bench.check.cover, bench.audit().due_stops) == (Cover.RESTING, [])
     await asyncio.sleep(3)
     assert bench.audit().due_stops == [0]
     bench.quote(9_700, 9_702)
@@ -384,4 +385,4 @@ async def test_a_closing_position_is_not_watched_and_needs_an_order_once_it_stop
         assert bench.desk.due_instruments() == []
     bench.quote(9_000, 9_002)
     await asyncio.sleep(2)
-    assert (bench.desk.due_instruments(), bench.touches(), bench.check.cover) == ([0], [], StopCover.OFF)
+    assert (bench.desk.due_instruments(), bench.touches(), bench.check.cover) == ([0], [], Cover.OFF)

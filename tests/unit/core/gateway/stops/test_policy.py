@@ -11,7 +11,7 @@ from core.gateway.stops.policy import Situation, StopPolicy
 from core.market.live.request_budget import Counted, Limit
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.orders.rules import OrderGrid
-from core.model.records import StopCause
+from core.model.protection import StopCause
 from core.state.stops import WantedStop
 
 STOP = WantedStop(0, -1, 599, 1, 9_507)
