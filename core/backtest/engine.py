@@ -41,8 +41,9 @@ from core.runtime.strategy_source import StrategySource, parse_parameters, strat
 from core.state.position_tracks import Tracks
 from core.state.snapshot import starting_limits, starting_portfolio
 from core.strategy.api import Strategy
+from core.strategy.checks import check_classes
 from core.strategy.ensemble import Said
-from core.strategy.load import check_classes, history_of, load_strategy, signals_method
+from core.strategy.load import history_of, load_strategy, signals_method
 from core.strategy.planner import Planner
 from core.strategy.sizing import Windows
 from core.strategy.step.books import Books

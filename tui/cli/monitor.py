@@ -154,7 +154,7 @@ class WatchedStrategy:
     async def follow(self, end: Callable[[], None], refuse: Callable[[str], None]) -> None:
         """Call `end` once a changed strategy loads. Call `refuse` with the error after each change that fails to
         load."""
-        from core.strategy.load import check_strategies_async
+        from core.strategy.trial.check import check_strategies_async
 
         self.has_changed = False
         while not self.has_changed:

@@ -134,7 +134,7 @@ def _data(settings: Settings) -> str:
 
 
 def _strategy(settings: Settings) -> str:
-    from core.strategy.load import check_strategies
+    from core.strategy.trial.check import check_strategies
 
     check_strategies(settings)
     return f"{settings.strategy} can be imported"

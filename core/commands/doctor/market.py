@@ -16,7 +16,7 @@ from core.market.live.live_market import LiveMarket, parse_market
 from core.market.live.opening import source_of
 from core.market.live.source import MarketSource, OpenedBar, SourceError
 from core.runtime.settings import ConfigError, Settings
-from core.strategy.load import check_strategies
+from core.strategy.trial.check import check_strategies
 
 LISTEN_S = 5.0
 SNAPSHOT_MS = 500

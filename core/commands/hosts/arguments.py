@@ -56,7 +56,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     from core.gateway.adapters.live_venue import why_kept_here
     from core.launch.readiness import market_readiness
     from core.launch.start import check_data, reads_account, take_from_exchange
-    from core.strategy.load import check_strategies
+    from core.strategy.trial.check import check_strategies
 
     name = arguments.name
     if "/" in name or name.startswith(".") or not name.isprintable() or not name:

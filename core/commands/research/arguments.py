@@ -166,7 +166,7 @@ def add_experiment_command(commands: Commands) -> None:
 def _experiment(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.research.experiment import experiment_keys, run_experiments
     from core.launch.start import check_data
-    from core.strategy.load import check_strategies
+    from core.strategy.trial.check import check_strategies
 
     keys, directory = list(arguments.keys), arguments.session
     for word in arguments.keys:

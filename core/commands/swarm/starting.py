@@ -18,7 +18,7 @@ from core.runtime.registry.account import account_of
 from core.runtime.registry.stranded import refuse_occupied_folder
 from core.runtime.registry.swarms import known_swarms
 from core.runtime.settings import Settings
-from core.strategy.load import check_strategies
+from core.strategy.trial.check import check_strategies
 from core.strategy.user.trial import UnloadableError
 
 

@@ -13,7 +13,8 @@ from core.backtest.presentation import conditions
 from core.runtime.settings import ConfigError
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Strategy, Targets
-from core.strategy.load import StrategyError, check_classes
+from core.strategy.checks import check_classes
+from core.strategy.load import StrategyError
 from tests.support.market.backtests import HISTORY, ROWS, day, orders_of, run, strategy_of, write_bars, write_walk
 
 pytestmark = pytest.mark.slow

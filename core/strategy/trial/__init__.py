@@ -1,0 +1,1 @@
+"""Tries a new session's strategies in a child process, before anything is traded."""
