@@ -1,18 +1,14 @@
 """The replicated state machine, which every node derives deterministically from the log.
 
-Two nodes that applied the same entries hold the same state and the same hash. A decision is accepted or denied here and
-nowhere else: by the vetoes of the signed opinions it carries, by the limits against the replicated portfolio, and by
-what was decided before. Nothing is looked up outside the entry and this state. In single-round execution a decision
-carries no opinions; if they veto it, the gateway's report closes it as denied.
+Two nodes that applied the same entries hold the same state and the same hash. Nothing is looked up outside the entry
+and this state. `core.state.decisions` applies decisions, and `core.state.reports` applies execution reports.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections import OrderedDict, deque
-from collections.abc import Sequence
 from dataclasses import dataclass, field, fields, replace
-from itertools import compress
 from operator import attrgetter
 from typing import Final, assert_never
 
@@ -20,13 +16,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
-from core.model.proposals import Veto, is_absent, tally, unpack_proposals
+from core.model.proposals import unpack_proposals
 from core.model.records import OrderState
 from core.model.rules import (
     RULES_OF_OWN_UNITS,
-    RULES_OF_REMAINDERS,
     RULES_OF_STOPS,
-    RULES_OF_STRATEGY_STATE,
     RULES_OF_URGENT_EXITS,
     check_known,
 )
@@ -35,6 +29,9 @@ from core.model.toggles import Toggles
 from core.runtime.session import GATEWAY_ID
 from core.state.agreed_bars import AgreedBars
 from core.state.condition import InjectedCondition
+from core.state.decisions import JUDGED_INDICES_MAX as JUDGED_INDICES_MAX
+from core.state.decisions import OPEN_DECISIONS_MAX as OPEN_DECISIONS_MAX
+from core.state.decisions import apply_decisions, apply_exits, apply_withdrawal
 from core.state.entries import (
     DECODED_KEPT,
     Applied,
@@ -53,14 +50,13 @@ from core.state.entries import (
 from core.state.exits import DueExit, UnfinishedExits
 from core.state.generations import Candidacy, Generations
 from core.state.hashing import hash_state
-from core.state.limits import Limits, assess_proposals, reduces_only, veto_orders
+from core.state.limits import Limits, assess_proposals
 from core.state.limits import marked as marked
-from core.state.order_requests import order_name, request_of
-from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, Portfolio, TradingResults
+from core.state.portfolio import Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure, exposure_of
 from core.state.reports import CLOSED_STATES as CLOSED_STATES
-from core.state.reports import apply_reports, value_deposits, value_deposits_at
+from core.state.reports import apply_reports
 from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import (
     CONSENSUS_OF,
@@ -72,8 +68,8 @@ from core.state.signed_changes import (
     TradingChange,
     TradingState,
 )
-from core.state.stop_reports import count_losses, fire, keep_closing
-from core.state.stops import StopOrder, StopOrders
+from core.state.stop_reports import count_losses, keep_closing
+from core.state.stops import StopOrders
 from core.state.validity import PRICE_MAX as PRICE_MAX
 from core.state.validity import STEP_MAX as STEP_MAX
 from core.state.validity import bars_are_valid, decisions_are_valid, exits_are_valid, is_supported
@@ -86,13 +82,8 @@ from net.former_names import first_is_not, former_arguments
 from net.identity import verify_signature
 from net.messages import ENDS_EPOCH, Committed, EntryKind, Mode
 
-OPEN_DECISIONS_MAX: Final = ORDERS_IN_FLIGHT_MAX
-"""Maximum number of decisions whose orders have not ended; further orders are denied."""
 ORDER_TERMS: Final = ("step", "instrument", "side", "quantity", "limit_price")
 """Columns of a proposal, in the order of the fields of `OpenDecision`."""
-JUDGED_INDICES_MAX: Final = 64
-"""Most log entries between a batch and the state that its limit check used. A batch that comes later is denied."""
-_DUPLICATE: Final = Veto.DUPLICATE.value
 _IS_WITHIN_BAR: Final = attrgetter("within_bar")
 _CHANGES_EXPOSURE: Final = (DecisionBatch, ReportBatch, LimitsChange)
 
@@ -165,7 +156,7 @@ class SwarmState:
     assessed: deque[tuple[tuple[object, ...], tuple[list[int], list[bool]]]] = field(
         init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
-    """Inputs and results of `_assess`, which a leader calls repeatedly. The cache is cleared after each payload."""
+    """Inputs and results of `assess`, which a leader calls repeatedly. The cache is cleared after each payload."""
     tracks: PositionTracks = field(init=False)
     """The target, stop and price extremes of each position, from the decisions that carry closing prices."""
     generations: Generations = field(init=False)
@@ -299,16 +290,16 @@ class SwarmState:
         if isinstance(payload, LateOpinions):
             return Applied(payload)
         if isinstance(payload, Withdrawal):
-            return self._apply_withdrawal(committed, payload)
+            return apply_withdrawal(self, committed, payload)
         needs_witness = committed.certificate.mode is Mode.AUTO and committed.witness is None
         witnessed = not denied and not (needs_witness and self._is_critical(payload))
         if not witnessed and not (isinstance(payload, DecisionBatch) and payload.decides_step):
             return Applied(payload, problem="critical entry without its Byzantine certificate")
         match payload:
             case ExitBatch():
-                return self._apply_exits(committed, part, hashlib.sha256(content).digest(), payload)
+                return apply_exits(self, committed, part, hashlib.sha256(content).digest(), payload)
             case DecisionBatch():
-                return self._apply_decisions(committed, part, hashlib.sha256(content).digest(), payload, witnessed)
+                return apply_decisions(self, committed, part, hashlib.sha256(content).digest(), payload, witnessed)
             case ReportBatch():
                 return self._apply_reports(payload)
             case Candidacy():
@@ -487,7 +478,7 @@ class SwarmState:
 
     def judge_limits(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> tuple[int, bytes]:
         """Check proposals against the limits. Return `judged_index` and `limit_vetoes` for their `DecisionBatch`."""
-        vetoes = bytes(self._assess(proposals, bars)[0])
+        vetoes = bytes(self.assess(proposals, bars)[0])
         return self.applied_index, vetoes if any(vetoes) else b""
 
     def content_is_valid(self, payload: bytes, *, signatures: bool) -> bool:
@@ -537,10 +528,10 @@ class SwarmState:
             instruments = unpack_proposals(value.proposals).instruments
             known = bool(instruments) and max(instruments) < len(self.spec.instruments)
             known = known and bars_are_valid(value, self.spec, self.rules)
-            return known and any(self._assess(value.proposals, value.bars)[1])
+            return known and any(self.assess(value.proposals, value.bars)[1])
         return not isinstance(value, (ReportBatch, LateOpinions, Withdrawal))
 
-    def _assess(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None) -> tuple[list[int], list[bool]]:
+    def assess(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None) -> tuple[list[int], list[bool]]:
         """Return each proposal's `Veto` code and whether it is critical, at the prices that the batch would set.
         The result is cached; do not modify it."""
         portfolio = self.portfolio
@@ -555,171 +546,9 @@ class SwarmState:
 
     def critical_rows(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> NDArray[np.bool_]:
         """Return whether each proposal needs Byzantine consensus in auto mode. For `bars`, see `DecisionBatch`."""
-        return np.array(self._assess(proposals, bars)[1], np.bool_)
+        return np.array(self.assess(proposals, bars)[1], np.bool_)
 
     @property
     def opinion_quorum(self) -> int:
         """Number of opinions that a proposal needs, including the proposer's own."""
         return byzantine_quorum(len(self.membership.voters))
-
-    def _apply_decisions(
-        self, committed: Committed, part: int, digest: bytes, batch: DecisionBatch, witnessed: bool
-    ) -> Applied:
-        if not decisions_are_valid(batch, self.spec, self.rules, self.membership, signatures=False):
-            return Applied(batch, problem="decisions are not well formed")
-        rows = batch.proposals
-        denied_by_peers = tally(rows, {s.peer: s.opinions for s in batch.opinions}, len(self.membership.voters))
-        vetoes = self._vetoes(batch, committed.entry.index, denied_by_peers, witnessed)
-        if self.exits_between_bars and witnessed:
-            self.exits.decided(
-                batch,
-                vetoes,
-                denied_by_peers.tolist(),
-                self.portfolio,
-                self.spec.step_ms,
-                levels=self.stop_levels,
-                fired=self.stops.fired,
-            )
-        accepted = self._open(committed, part, digest, batch, vetoes)
-        decided = len(vetoes) - vetoes.count(_DUPLICATE)
-        unpriced = [at for at, mark in enumerate(self.marks.tolist()) if mark <= 1]
-        if batch.bars is None:
-            self.marks = marked(self.marks, rows)
-            if self.shortfalls:
-                self.shortfalls.decided(rows.tolist())
-        else:
-            instruments = rows["instrument"]
-            # A duplicate, or a bar that the peers dispute, does not set a mark price.
-            agreed = (np.array(vetoes) != _DUPLICATE) & (denied_by_peers != Veto.BAR_DIFFERS.value)
-            priced = agreed if self.live_bars is None else agreed & ~is_absent(batch.bars)
-            self.marks[instruments[priced]] = batch.bars["close"][priced]
-            if self.rules >= RULES_OF_STRATEGY_STATE:
-                self._track(batch, priced)
-            if self.live_bars is not None:
-                self.live_bars.take(batch.bars[agreed])
-                # A starting holding without a mark price yet must still count towards equity and limits.
-                for at in instruments[agreed & ~priced].tolist():
-                    self.marks[at] = self.marks.item(at) or round(self.portfolio.average_price(at))
-        value_deposits(self, unpriced)
-        if batch.last_report is not None:
-            self._keep_firings(batch.last_report, unpack_proposals(rows).instruments, vetoes)
-        cycle_before = None if self.live_bars is None else int(self.decided_step.min())
-        for at, veto in zip(unpack_proposals(rows).instruments, vetoes, strict=True):
-            if veto != _DUPLICATE:
-                self.decided_step[at] = batch.step
-        self.cycles_decided += cycle_before is not None and int(self.decided_step.min()) > cycle_before
-        if self.venue_rules.instruments:
-            self.venue_rules.decided(rows, self.portfolio, self.marks, self.limits.price_band_bps, batch.deadline_ms)
-        denied = decided - vetoes.count(0)
-        self.decisions_committed += decided
-        self.decisions_denied += denied
-        return Applied(batch, accepted, denied, tuple(vetoes))
-
-    def _keep_firings(self, last_report: int, instruments: Sequence[int], vetoes: list[int]) -> None:
-        """Repeat the firings that a plan did not know. The gateway denies its orders in those instruments."""
-        for firing in self.stops.fired_after(last_report):
-            if firing.instrument in instruments and vetoes[instruments.index(firing.instrument)] != _DUPLICATE:
-                fire(self, firing)
-
-    def _track(self, batch: DecisionBatch, is_priced: NDArray[np.bool_]) -> None:
-        """Record the targets, extremes and stops of the rows that were decided on an agreed close."""
-        assert batch.bars is not None
-        rows = batch.proposals[is_priced].tolist()
-        closes = batch.bars["close"][is_priced].tolist()
-        held = self.portfolio.positions.tolist()
-        if self.rules >= RULES_OF_REMAINDERS:
-            for at in self.tracks.latest.remainders(held, self.marks.tolist(), self.venue_rules.grids):
-                held[at] = 0
-        self.tracks.decided(rows, closes, held, self.rules)
-        if self.shortfalls:
-            self.shortfalls.decided(rows)
-        if not (batch.missed or batch.distances):
-            return
-        instruments = batch.proposals["instrument"].tolist()
-        for row in is_priced.nonzero()[0].tolist():
-            if batch.missed:
-                self.tracks.widen(instruments[row], *batch.missed[2 * row : 2 * row + 2])
-            if batch.distances:
-                self.tracks.set_distances(instruments[row], batch.distances[row])
-
-    def _apply_withdrawal(self, committed: Committed, withdrawal: Withdrawal) -> Applied:
-        """Reopen a step, and forget its targets and stops. Its orders stay open until the gateway has denied them."""
-        if committed.certificate.mode is Mode.BFT:
-            return Applied(withdrawal, problem="a Byzantine decision cannot be withdrawn")
-        if (committed.epoch, committed.entry.term) != (withdrawal.epoch, withdrawal.term):
-            return Applied(withdrawal, problem="the withdrawal comes from an earlier leader")
-        named = set(withdrawal.instruments)
-        steps = self.decided_step.tolist()
-        instruments = [at for at, step in enumerate(steps) if step == withdrawal.step and at in named]
-        if not instruments:
-            return Applied(withdrawal, problem="the withdrawn step is not the latest one")
-        if self.live_bars is not None and self.is_decided(withdrawal.step):
-            self.cycles_decided -= 1
-        self.decided_step[instruments] = withdrawal.step - 1
-        self.tracks.withdraw(withdrawal.step, instruments)
-        self.exits.withdraw(instruments)
-        keep_closing(self, instruments)
-        return Applied(withdrawal)
-
-    def _apply_exits(self, committed: Committed, part: int, digest: bytes, batch: ExitBatch) -> Applied:
-        """Open the orders. No limit applies: the gateway, whose books are newer, checks that they only reduce."""
-        if not exits_are_valid(batch, self.spec, self.generations.keys):
-            return Applied(batch, problem="the exits are not well formed, or not signed by a gateway")
-        is_recent = 0 < committed.entry.index - batch.judged_index <= JUDGED_INDICES_MAX
-        is_current = batch.generation == self.generations.current.number
-        if self.trading is TradingState.HALTED or not (is_recent and is_current):
-            return Applied(batch, problem="the exits were priced before a halt, a change of gateway or many entries")
-        accepted = self._open(committed, part, digest, batch, [0] * batch.proposals.size)
-        if not batch.are_stops:
-            value_deposits_at(self, dict(zip(batch.proposals["instrument"].tolist(), batch.middles, strict=True)))
-            self.decisions_committed += len(accepted)
-        return Applied(batch, accepted)
-
-    def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
-        """Return the first `Veto` that applies to each row of `batch`, which is in log entry `index`."""
-        rows = batch.proposals
-        reasons: list[Sequence[int]] = [self._assess(rows, batch.bars)[0], batch.limit_vetoes]
-        if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:
-            reasons.append([Veto.STALE_STATE.value] * rows.size)
-        reasons.append(by_peers.tobytes())
-        if self.trading is TradingState.HALTED:
-            reasons.append(veto_orders(rows, Veto.HALTED))
-        elif self.trading is TradingState.REDUCING:
-            reasons.append(veto_orders(rows, Veto.REDUCING, ~reduces_only(rows, self.portfolio)))
-        if not witnessed:
-            reasons.append([Veto.EXPOSURE_LIMIT.value] * rows.size)
-        if batch.generation != self.generations.current.number:
-            reasons.append(veto_orders(rows, Veto.REPLACED_GATEWAY))
-        if self.generations.in_doubt:
-            is_blocked = np.isin(rows["instrument"], list(self.generations.in_doubt.values()))
-            reasons.append(veto_orders(rows, Veto.IN_DOUBT, is_blocked))
-        last_steps = self.decided_step.tolist()
-        vetoes = [_DUPLICATE if last_steps[at] >= batch.step else 0 for at in unpack_proposals(rows).instruments]
-        for reason in filter(any, reasons):
-            vetoes = [first or later for first, later in zip(vetoes, reason, strict=True)]
-        return vetoes
-
-    def _open(
-        self, committed: Committed, part: int, digest: bytes, batch: DecisionBatch, vetoes: list[int]
-    ) -> tuple[OpenDecision, ...]:
-        """Reserve exposure for each order without a veto, and add it to `open_decisions`. Return the new decisions.
-        Once `OPEN_DECISIONS_MAX` are open, further orders are vetoed by changing `vetoes` in place."""
-        proposals = unpack_proposals(batch.proposals)
-        opened = []
-        epoch, index, sending = committed.epoch, committed.entry.index, (batch.generation, batch.deadline_ms)
-        for at, row in compress(enumerate(proposals.rows), proposals.sides):
-            if vetoes[at]:
-                continue
-            if len(self.open_decisions) >= OPEN_DECISIONS_MAX:
-                vetoes[at] = Veto.ORDER_RATE.value
-                continue
-            step, lots, price, _, _, instrument, side, reason = row
-            name = order_name(batch, epoch, index, at, digest)
-            decision = OpenDecision(name, committed, part, at, step, instrument, side, lots, price, *sending)
-            if batch.places_stops:
-                self.stops.orders[name] = StopOrder(request_of(decision), reason)
-            else:
-                self.portfolio.reserve(name, instrument, side, lots, price)
-            self.open_decisions[name] = decision
-            opened.append(decision)
-        return tuple(opened)

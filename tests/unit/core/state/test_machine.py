@@ -262,7 +262,7 @@ def test_a_step_beyond_all_time_is_refused_and_decides_nothing(step: int) -> Non
 
 
 def test_orders_beyond_those_that_can_be_open_are_denied(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.state.machine.OPEN_DECISIONS_MAX", 3)
+    monkeypatch.setattr("core.state.decisions.OPEN_DECISIONS_MAX", 3)
     state = make_state()
     for step, accepted in ((0, 2), (1, 1), (2, 0)):
         rows = proposals(step, (0, Side.BUY, 1, 5000), (1, Side.BUY, 1, 5000))
