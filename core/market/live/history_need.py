@@ -13,6 +13,8 @@ from core.market.live.live_market import HISTORY_LEAST
 
 BARS_MIN: Final = 3
 """Past bars that every symbol needs, whatever the strategy: fewer give too few returns for a value at risk."""
+FIT_BARS_MAX: Final = 10_000
+"""The largest `Strategy.fit_history` on a live market."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +24,10 @@ class HistoryNeed:
     declared: int
     """`Strategy.history`, which includes the current bar; 0 if the strategy declares none."""
     has_patterns: bool
+    fit_bars: int = 0
+    """The number of bars that each fit gets; 0 if the strategy is not fitted."""
+    refit_every: int = 0
+    """`Strategy.refit_every`; 0 if the strategy is fitted at most once."""
 
     @property
     def past_bars(self) -> int:

@@ -8,6 +8,7 @@ from functools import partial
 
 from core.market.events import MarketData
 from core.market.live.bar_feed import BarFeed
+from core.market.live.fits.windows import FitWindows
 from core.market.live.listing_watch import watch_listings
 from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import HISTORY_ROWS, LiveMarket
@@ -42,6 +43,13 @@ def open_exchange(session: Session, settings: Settings, data: MarketData) -> Exc
     market = live_market(session)
     pause = Pause(session.pause_file)
     return ExchangeAccess(market, source_for(market, pause), pause)
+
+
+def open_fit_windows(exchange: ExchangeAccess, data: MarketData) -> FitWindows:
+    """Return the source of the bars on which this node fits a strategy."""
+    bars = data.events
+    assert isinstance(bars, LiveBars)
+    return FitWindows(exchange.market, exchange.source, bars.marked(0, data.layout.first_trading_row))
 
 
 def open_prices(

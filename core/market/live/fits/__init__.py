@@ -1,0 +1,1 @@
+"""The past bars on which a live strategy is fitted."""
