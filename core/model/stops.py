@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -98,6 +99,7 @@ def level_ticks(direction: Any, reference: Any, fraction: Any) -> Any:
     return -direction * (exact // 1 if type(exact) is float else np.floor(exact))  # Each is slow for the other type.
 
 
+@lru_cache(maxsize=1_024)  # Every step and status report needs them, but they change only with a fill or a new extreme.
 def levels_of(side: int, entry: float, best: float, distances: Distances) -> Levels:
     """Return the levels of a position with this average entry price. `best` is its best close since the entry."""
     stop_loss, take_profit, trailing_stop, _ = distances

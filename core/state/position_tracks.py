@@ -173,12 +173,16 @@ class Tracks(NamedTuple):
         stops[at] = reason
         return self._replace(targets=targets, stops=stops)
 
+    def copy(self) -> Tracks:
+        """Return equal tracks that share no list."""
+        return Tracks._make(map(list, self._columns()))
+
     def of(self, instruments: Sequence[int]) -> Tracks:
         return Tracks._make([values[at] for at in instruments] for values in self._columns())
 
     def replaced(self, instruments: Sequence[int], part: Tracks) -> Tracks:
         """Return a copy with new values for `instruments`, taken from `part`, which holds only those instruments."""
-        copy = Tracks._make(map(list, self._columns()))
+        copy = self.copy()
         for values, news in zip(copy._columns(), part._columns(), strict=True):
             for at, new in zip(instruments, news, strict=True):
                 values[at] = new
@@ -246,12 +250,17 @@ class PositionTracks:
             for row, close in zip(rows, closes, strict=True):
                 self.decided([row], [close], positions, rules)
             return
-        then = self._latest.of(instruments)
+        is_whole_step = instruments == list(range(len(self._latest.steps)))
+        then = self._latest if is_whole_step else self._latest.of(instruments)
         held = [positions[at] for at in instruments]
         recorded = confidences if rules >= RULES_OF_WEIGHTS else []
         now = then.after(steps, list(closes), targets, sides, reasons, held, recorded)
-        self._previous = self._previous.replaced(instruments, then)
-        self._latest = self._latest.replaced(instruments, now)
+        if is_whole_step:
+            self._previous = then
+            self._latest = now.copy()  # `widen` and `set_distances` change it in place.
+        else:
+            self._previous = self._previous.replaced(instruments, then)
+            self._latest = self._latest.replaced(instruments, now)
         self._newest_step = max(self._newest_step, *steps)
 
     def fire(self, at: int, side: int, reason: int) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from functools import lru_cache
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,7 +24,13 @@ def distances_in(options: Options | None) -> list[Distances]:
     if all(each is none for each in exits):
         return []
     within_bar = options.within_bar or [False] * len(none)
-    return list(map(Distances._make, zip(*np.fmax(exits, 0.0).tolist(), within_bar, strict=True)))
+    return list(_converted(np.array(exits, np.float64).tobytes(), tuple(within_bar)))
+
+
+@lru_cache(maxsize=2)  # Most strategies ask for the same distances at every step.
+def _converted(exits: bytes, within_bar: tuple[bool, ...]) -> tuple[Distances, ...]:
+    columns = np.fmax(np.frombuffer(exits), 0.0).reshape(-1, len(within_bar)).tolist()
+    return tuple(map(Distances._make, zip(*columns, within_bar, strict=True)))
 
 
 def distances_after(said: Said, logged: Sequence[Distances], held_lots: Sequence[int]) -> list[Distances]:

@@ -57,6 +57,8 @@ class ClosedTrades:
         self._causes: dict[str, OpenDecision | ExitSums] = {}
         """By client order id, the decision that closed each queued trade, or the empty sums of a stop order."""
         self._packed: bytes | None = None
+        self._rows: dict[str, bytes] = {}
+        """By client order id, the packed rows that are still up to date."""
 
     def add(self, applied: Applied) -> None:
         """Queue the trades of an entry that the state has just applied."""
@@ -85,13 +87,16 @@ class ClosedTrades:
     def packed(self) -> bytes:
         """Return `ResultsRow.trades`, newest first."""
         if self._packed is None:
-            self._packed = pack_exits(map(self._row, reversed(self.latest())))
+            exits = reversed(self.latest())
+            self._rows = {each.order: self._rows.get(each.order) or pack_exits([self._row(each)]) for each in exits}
+            self._packed = b"".join(self._rows.values())
         return self._packed
 
     def _process_queue(self) -> None:
         by_order = defaultdict[str, list[ClosedTrade]](list)
         for trade in self._queued:
             by_order[trade.closing_order].append(trade)
+            self._rows.pop(trade.closing_order, None)
         kept = list(dict.fromkeys((*self._exits, *by_order)))[-EXITS_KEPT:]
         self._exits = {order: self._exits.get(order) or _empty_sums(self._causes[order]) for order in kept}
         for order, sums in self._exits.items():
