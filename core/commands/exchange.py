@@ -40,6 +40,8 @@ LOT_MIN: Final = Decimal("1e-8")
 OPEN_ORDERS_MAX: Final = 200
 SYMBOLS_MAX: Final = 10_000
 OLDER_TRADES_MAX: Final = 1_000_000
+REPEATED_ROWS_MAX: Final = 20_000
+"""How far `--from` may lie beyond a recording's end: the longest live fit window, and as long a period after it."""
 _LIMITS: Final = (
     (
         "--weights",
@@ -286,8 +288,12 @@ def _tape(data: MarketData, arguments: argparse.Namespace, clock_ahead_ms: int =
     from core.venue.tape import Pace, Tape
 
     row = data.layout.first_trading_row if arguments.row is None else arguments.row
-    if not 0 <= row < data.spec.steps_total:
-        raise ValueError(f"--from {row}: the recording has rows 0 to {data.spec.steps_total - 1}")
+    last_row = data.spec.steps_total - 1
+    if not 0 <= row <= last_row + REPEATED_ROWS_MAX:
+        raise ValueError(
+            f"--from {row}: the recording has rows 0 to {last_row}, and repeats them up to row "
+            f"{last_row + REPEATED_ROWS_MAX}"
+        )
     if not 0.001 <= arguments.speed <= 1e6:
         raise ValueError(f"--speed {arguments.speed:g}: must be 0.001 to 1,000,000")
     bar_ms = 0 if arguments.bar is None else length_ms(arguments.bar)

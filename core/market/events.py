@@ -13,6 +13,8 @@ from core.market.depth import DepthEvents
 from core.market.layout import Layout
 from core.market.spec import MarketSpec
 
+NO_BAR: Final = 1
+"""The value of `MarketData.causes` for a bar that is missing for no known reason."""
 INACTIVE: Final = 3
 """The value of `MarketData.causes` before an instrument's first price."""
 
@@ -181,6 +183,8 @@ class MarketData:
     """What was added to the file's times, because they mark the start of each bar and not its end."""
     first_rows: NDArray[np.int64] | None = None
     """On a live market with a young symbol, the row of each instrument's first price; earlier rows are padding."""
+    has_end_times: bool = False
+    """Whether the file's times are declared to mark each bar's end, so that a midnight is not a plain date."""
 
     @property
     def first_priced_row(self) -> int:

@@ -33,7 +33,7 @@ class Pace:
     """How a recording's rows are mapped onto the exchange's clock."""
 
     first_row: int
-    """The row that begins when the exchange starts."""
+    """The row that begins when the exchange starts. Rows count on when the recording loops."""
     start_ms: int
     """The exchange's time at the start of `first_row`."""
     bar_ms: int = 0
@@ -123,7 +123,8 @@ class Tape:
             bar_us = int(np.median(np.diff(times_us)))
             self._row_ends_us = times_us - times_us[0] + bar_us
         self._lap_us = int(self._row_ends_us[-1])
-        self._origin_us = int(self._row_ends_us[pace.first_row]) - bar_us
+        laps, row = divmod(pace.first_row, len(self._row_ends_us))
+        self._origin_us = laps * self._lap_us + int(self._row_ends_us[row]) - bar_us
         self._us_per_ms = max(1, round(pace.speed * 1_000))
         self._prints = _prints_of(data, self._row_ends_us, bar_us) * copies
         self.now_ms = pace.start_ms

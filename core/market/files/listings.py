@@ -12,14 +12,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import INACTIVE
+from core.market.events import NO_BAR as NO_BAR
 from core.market.files.calendars import day, named
 from core.market.files.recording import Recording
 from core.market.spec import Instruments
 from core.market.units import LOTS_OF_CASH, PRICE_BITS, PriceRange, chosen_lots
 
-NO_BAR: Final = 1
 DELISTED: Final = 2
-"""These are values of `core.model.instrument_state.Cause`, which lies in a higher layer."""
+"""A value of `core.model.instrument_state.Cause`, which lies in a higher layer."""
 _TICKS_WANTED: Final = 100_000
 _TICKS_MIN: Final = 10_000
 """The lowest price of an instrument that is listed late should have `_TICKS_WANTED` ticks, and must have this many."""

@@ -128,7 +128,9 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         said += ("each time is taken as a bar's start and moved to its end, as on a live market (times=end keeps it)",)
     ts_ns += shift_ns
     data = finish(recording, symbols=symbols, units=units, ts_ns=ts_ns, events=events, step_label=label, step_text=text)
-    return replace(data, columns=columns, causes=causes, shift_ns=shift_ns), left_out + said
+    has_end_times = choices.times == "end" if choices.times else plain_name(files[0].time) == "ts_ns"
+    data = replace(data, columns=columns, causes=causes, shift_ns=shift_ns, has_end_times=has_end_times)
+    return data, left_out + said
 
 
 def _symbols_with_prices(files: Sequence[Prices], source: str, choices: Choices) -> tuple[list[str], tuple[str, ...]]:

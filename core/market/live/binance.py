@@ -169,6 +169,10 @@ class BinanceMarket:
         self.clock.measured(now_ms, asked_s)
         return now_ms
 
+    async def wait_for_spare_budget(self) -> None:
+        """Wait until a call of `bars` would leave enough of the rate limit for more urgent requests."""
+        await self._client.wait_for_spare_budget()
+
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
         assert self._traded is not None
         asked = {"symbol": self._traded.symbols[instrument], "interval": self._step, "startTime": from_ms}

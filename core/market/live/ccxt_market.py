@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import random
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
@@ -273,6 +274,11 @@ class CcxtMarket:
 
     def _names(self) -> list[str]:
         return [market["symbol"] for market in self.facts["markets"]]
+
+    async def wait_for_spare_budget(self) -> None:
+        """Wait until no market data request of this host is queued, so that more urgent requests go first."""
+        while wait_s := self._budget.shared.queued_s():
+            await asyncio.sleep(wait_s + random.uniform(0.001, 0.05))  # The jitter gives every process a chance.
 
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
         """See `MarketSource.bars`. A short page does not mean that no more bars exist.

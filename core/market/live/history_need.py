@@ -13,8 +13,6 @@ from core.market.live.live_market import HISTORY_LEAST
 
 BARS_MIN: Final = 3
 """Past bars that every symbol needs, whatever the strategy: fewer give too few returns for a value at risk."""
-FIT_BARS_MAX: Final = 10_000
-"""The largest `Strategy.fit_history` on a live market."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from core.market.live.budget.address_budget import (
     BACKFILL,
     BACKFILL_SHARE,
     BACKFILL_WITHOUT_STREAM,
+    FITS,
     LISTINGS,
     MARKET_SHARE,
     AddressBudget,
@@ -125,6 +126,11 @@ class PublicClient:
         if path == "klines":
             return BACKFILL_WITHOUT_STREAM if self._stream_problem and not self._streams else BACKFILL
         return LISTINGS if is_repeated and path == "exchangeInfo" else None
+
+    async def wait_for_spare_budget(self) -> None:
+        """Wait until the next request for klines fits into the share of fit windows."""
+        while wait_s := self._budget.pace(FITS, self.limits, WEIGHTS["klines"]):
+            await asyncio.sleep(wait_s + random.uniform(0, 0.1))
 
     async def _book(self, path: str, is_repeated: bool) -> int:
         """Count a request against the rate limits, and return the exchange's time. Raises SourceError."""

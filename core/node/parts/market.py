@@ -45,13 +45,6 @@ def open_exchange(session: Session, settings: Settings, data: MarketData) -> Exc
     return ExchangeAccess(market, source_for(market, pause), pause)
 
 
-def open_fit_windows(exchange: ExchangeAccess, data: MarketData) -> FitWindows:
-    """Return the source of the bars on which this node fits a strategy."""
-    bars = data.events
-    assert isinstance(bars, LiveBars)
-    return FitWindows(exchange.market, exchange.source, bars.marked(0, data.layout.first_trading_row))
-
-
 def open_prices(
     *,
     node: int,
@@ -72,6 +65,8 @@ def open_prices(
     trader.cash_rules.fee_ppm = reserved_fee_ppm(settings, exchange.market.taker_ppm)
     bars = data.events
     assert isinstance(bars, LiveBars)
+    if has_strategy:
+        trader.live_window = FitWindows(exchange.market, exchange.source, bars).window
     listings = watch_listings(
         exchange.market, exchange.source, exchange.pause, on_problem=partial(event, Severity.WARNING)
     )

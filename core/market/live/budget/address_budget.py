@@ -35,6 +35,8 @@ ORDER_CONNECTIONS: Final = Bucket("order connections", rate=0.15, burst=0.15)
 BACKFILL: Final = Bucket("backfill", rate=0.4, burst=0.2)
 BACKFILL_WITHOUT_STREAM: Final = Bucket("backfill", rate=0.4, burst=0.05)
 """The `BACKFILL` bucket while the stream is down. Its smaller burst saves requests for when the stream is back."""
+FITS: Final = Bucket("fits", rate=0.2, burst=0.1)
+"""Limits the requests for fit windows to half of `BACKFILL`, so that a late bar never waits for them."""
 LISTINGS: Final = Bucket("listings", rate=0.2, burst=0.15)
 """Keeps the sessions' repeated readings of the symbols' status from crowding out backfill requests."""
 
@@ -137,6 +139,11 @@ class AddressBudget:
             if wait_s <= wait_s_max:
                 self._extend("market queue", cost_s / CCXT_MARKET_RATE)
             return wait_s
+
+    def queued_s(self) -> float:
+        """Return the seconds that a new market data request would wait behind earlier ones."""
+        with self._counters.synced():
+            return self._backlog_s("market queue")
 
     def occupy(self, cost_s: float, unit_s: float) -> float:
         """Count a request that costs `cost_s` seconds of the rate limit and return 0, or return the seconds to wait.

@@ -20,6 +20,8 @@ from core.market.live.source import MarketSource, Page, SourceError
 
 PAGE_ROWS: Final = 999
 """Sources request one more bar than this, and Binance allows 1,000."""
+RESPONSE_S: Final = 0.2
+"""The assumed time from a request to its response."""
 PROBE_ROWS: Final = 64
 REVISED_ROWS: Final = 32
 """This many of the newest kept bars are requested again, in case the exchange has completed or corrected them."""
@@ -152,7 +154,8 @@ class ListedBars:
     async def _request(self, start: int, count: int) -> Page:
         if wait_for_spare_budget := getattr(self._source, "wait_for_spare_budget", None):
             await wait_for_spare_budget()
-        await asyncio.sleep(QUIET.left_s())
+        # Parsing a full page takes milliseconds, so the response should not arrive while a bar is being decided.
+        await asyncio.sleep(QUIET.extend(RESPONSE_S) if QUIET.left_s(RESPONSE_S) else QUIET.left_s())
         return await self._source.bars(self._instrument, max(0, self._market.opening_ms(start)), count)
 
     def _arrays(self, page: Page) -> tuple[NDArray[np.int64], NDArray[np.int64]]:

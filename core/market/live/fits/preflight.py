@@ -6,9 +6,11 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 from core.market.events import MarketData
+from core.market.live.exchange_address import parse_address
 from core.market.live.fits.listed_bars import ListedBars, ShortHistoryError
 from core.market.live.fits.windows import FitWindows
 from core.market.live.history_need import HistoryNeed
+from core.market.live.live_bars import LiveBars
 from core.market.live.opening import OpenedMarket, source_for
 from core.market.live.source import SourceError
 
@@ -18,7 +20,7 @@ async def fetch_window(opened: OpenedMarket, stop: int, count: int) -> MarketDat
     source = source_for(opened.market)
     try:
         await source.clock_ms()
-        return await FitWindows(opened.market, source, opened.history).window(stop, count)
+        return await FitWindows(opened.market, source, LiveBars(opened.history)).window(stop, count)
     finally:
         await source.close()
 
@@ -48,6 +50,8 @@ def fit_shortage(opened: OpenedMarket, need: HistoryNeed) -> str:
     alternative = f"leave out {', '.join(short)}"
     if len(short) == len(opened.bar_counts):
         alternative = "choose an exchange or a --step with more past bars"
+        if parse_address(opened.market.address).exchange.startswith("localhost"):
+            alternative = "give `tradetui exchange` a higher --from"
     return (
         f"{youngest} has too short a history at the exchange: {short[youngest]:,} bars of {step} were found, but the "
         f"strategy's fits need {needed:,}; lower {terms} to {short[youngest]} or less, or {alternative}"

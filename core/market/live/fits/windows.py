@@ -13,12 +13,12 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.events import MarketData
+from core.market.events import NO_BAR, MarketData, PanelEvents
 from core.market.layout import Layout
 from core.market.live.bar_feed import PATIENCE_MS
 from core.market.live.fits.listed_bars import ListedBars, ShortHistoryError
 from core.market.live.live_bars import UNKNOWN_VOLUME, LiveBars
-from core.market.live.live_market import LiveMarket, first_rows
+from core.market.live.live_market import LiveMarket
 from core.market.live.source import MarketSource, SourceError, UnknownSymbolError
 
 SILENT_PATIENCE_MS: Final = 11_000
@@ -31,11 +31,11 @@ RETRY_S_MAX: Final = 30.0
 class FitWindows:
     """Fetches fit windows. It keeps the latest window of each length, so that a refit requests only the new bars."""
 
-    def __init__(self, market: LiveMarket, source: MarketSource, history: NDArray[np.int64]) -> None:
-        """`history` holds the bars before step 0 that the session has stored, int64 [rows, instruments, OHLCV]."""
+    def __init__(self, market: LiveMarket, source: MarketSource, stored: LiveBars) -> None:
+        """Only the initial history of `stored` is read, which is the same on every node."""
         self._market = market
         self._source = source
-        self._history = history
+        self._stored = stored
         self._listed: dict[int, list[ListedBars]] = {}
         self._lock = asyncio.Lock()
 
@@ -47,10 +47,11 @@ class FitWindows:
         exchange's history is too short.
         """
         # An exchange that keeps few bars soon drops the window of a strategy that is fitted only once.
-        if stop == 0 and count <= len(self._history) - first_rows(self._history).max():
-            return window_data(self._market, self._history[-count:], stop)
+        rows = self._stored.first
+        if stop == 0 and count <= rows and self._stored.known(0, rows - count + 1).any(axis=0).all():
+            return window_data(self._market, self._stored.marked(rows - count, rows), stop)
         retry_s = FIRST_RETRY_S
-        reported = ""
+        is_reported = False
         while True:
             try:
                 async with self._lock:
@@ -58,9 +59,9 @@ class FitWindows:
             except SourceError as error:
                 if on_problem is None or isinstance(error, ShortHistoryError):
                     raise
-                if not reported:
-                    reported = str(error)
-                    on_problem(reported)
+                if not is_reported:
+                    is_reported = True
+                    on_problem(str(error))
                 await asyncio.sleep(max(retry_s, error.wait_s))
                 retry_s = min(2 * retry_s, RETRY_S_MAX)
 
@@ -74,7 +75,7 @@ class FitWindows:
         table = np.empty((count, len(listed), 5), np.int64)
         for at, each in enumerate(listed):
             if each in delisted:
-                table[:, at, :4] = self._history[-1, at, 3]
+                table[:, at, :4] = self._stored.bars(self._stored.first - 1).close[at]
                 table[:, at, 4] = UNKNOWN_VOLUME
             else:
                 table[:, at] = each.table(first, stop)
@@ -127,11 +128,15 @@ def window_data(market: LiveMarket, table: NDArray[np.int64], stop: int, remarks
     """Return market data whose history is `table`: the bars before step `stop`, int64 [rows, instruments, OHLCV]."""
     rows = len(table)
     ends_ms = market.opening_ms(stop) + np.arange(1 - rows, 1, dtype=np.int64) * market.step_ms
+    is_unknown = table[:, :, 4] == UNKNOWN_VOLUME
+    rest = table[:, :, [0, 1, 2, 4]]
+    rest[is_unknown, 3] = 0
     spec = market.spec
     return MarketData(
         spec=spec,
         layout=Layout(steps_total=spec.steps_total, library_rows=0, history_rows=rows),
         ts_ns=ends_ms * 1_000_000,
-        events=LiveBars(table),
+        events=PanelEvents(close=table[:, :, 3].copy(), rest=rest),
+        causes=is_unknown.astype(np.int8) * np.int8(NO_BAR),
         remarks=remarks,
     )

@@ -43,7 +43,7 @@ def test_names_without_a_common_quote_currency_are_assets_themselves(tmp_path: P
         ("--bar 0s", "must be a duration above 0"),
         ("--bar 1x", "invalid duration"),
         ("--speed 0", "--speed"),
-        ("--from 200", "rows 0 to 199"),
+        ("--from 20200", "rows 0 to 199"),
         ("--copies 0", "1 to 5,000"),
         ("--balance DOGE=1", "no asset DOGE"),
         ("--balance USDT", "expected ASSET=AMOUNT"),

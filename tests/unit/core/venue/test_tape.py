@@ -112,3 +112,10 @@ def test_the_windows_of_all_are_those_of_each(market: MarketData) -> None:
     for span in ((NOW - 50_000, NOW + 3_000), (0, NOW), (NOW + 10, NOW + 20)):
         edges = [[max(span[0], tape.began_ms(at)), span[1]] for at in range(len(market.spec.symbols))]
         assert tape.windows(*span) == [tape.bars(at, edge)[0] for at, edge in enumerate(edges)]
+
+
+def test_a_start_in_a_later_lap_has_more_history_and_the_same_prices() -> None:
+    first = Tape(panel(), Pace(first_row=100, start_ms=NOW, bar_ms=1_000))
+    later = Tape(panel(), Pace(first_row=100 + 3 * ROWS, start_ms=NOW, bar_ms=1_000))
+    assert later.began_ms(0) == first.began_ms(0) - 3 * ROWS * 1_000
+    assert later.closes(NOW + 5_000) == first.closes(NOW + 5_000)
