@@ -420,7 +420,9 @@ SCREENS: Final[dict[str, Rows]] = {
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (
     ("first line", "The tab bar names the screens; press a number or click. On the right are the zone of all times "
-     "(UTC), who is in control, and whether the swarm is trading."),
+     "(UTC), who is in control, and whether the swarm is trading. “fitting” means that the next step waits for a fit "
+     "of your strategy. “no model” means that positions are held, because a fit is late or has failed; stops still "
+     "act."),
     ("market", "The first line, or in a narrower window the second last, shows as much as fits of the market, its "
      "time (the timestamp of the step's bar, in UTC), the step, the pass through the recorded prices, and the "
      "session. A live market also shows the age of the last price and “budget”, the "

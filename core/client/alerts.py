@@ -11,6 +11,7 @@ from statistics import median_high
 
 from core.analysis.captions import CaptionKind
 from core.analysis.drift import Look
+from core.client.fits.alerts import NO_MODEL, fit_alerts
 from core.client.hangs.words import hang_text, short_hang_text
 from core.client.order_checks import DIVERGENCE, order_checks
 from core.client.positions.protection import protections, stops_off
@@ -75,6 +76,7 @@ _KINDS_WITH_REMEDY = (
     _PLAN_OF_NODE,
     _STRAY_FILLS,
     _WITHDRAWAL_OF,
+    NO_MODEL,
 )
 ALL_HALTED = "all instruments halted"
 _BANNED = 418
@@ -215,6 +217,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
     faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
+    found += [Alert(*each) for each in fit_alerts(snapshot)]
     found += _plans(snapshot)
     found += _hangs(each for each in snapshot.hangs if each.cycle is not None)
     # These two are permanent, so they come after the current problems.

@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Any
 
 from core.client.dates import SwarmDates
+from core.client.fits.events import FitEvents
 from core.client.gateways import GatewayNews
 from core.client.hangs.swarm import SwarmHangs
 from core.market.live.quiet_period import LONG_STEP_MS, QUIET
@@ -132,6 +133,7 @@ class SwarmNews:
         self.phase = ""
         self.traced: tuple[TracedCycle, ...] | None = None
         self.hosts: dict[str, str] = {}
+        self._fit_events = FitEvents()
         self._hangs = SwarmHangs(self.add_events)
 
     def add_events(self, events: Iterable[EventRow]) -> None:
@@ -209,7 +211,7 @@ class SwarmNews:
         if events:
             known = set(self._events)  # a new subscription repeats the events that were in flight
             attributed = (_attribute_refusal(event, sender) for event in events)
-            self.add_events(event for event in attributed if event not in known)
+            self.add_events(event for event in attributed if event not in known and self._fit_events.admit(event))
             self._heard_event_ns[sender] = events[-1].time_ns
 
     def wanted_of(self, peer: int) -> dict[str, int]:

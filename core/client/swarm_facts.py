@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from core.client.fits.status import awaited_fit
 from core.client.witnesses import Witnesses
 from core.model.node_status import InstrumentStatus, MarketStatus, WaitingExit
 from core.model.phase import RunState
@@ -26,6 +27,8 @@ def has_started(snapshot: SwarmSnapshot) -> bool:
     """Return whether the start-up is over. With long live bars, that is well before the first cycle."""
     if snapshot.trading == TradingState.HALTED and snapshot.leader is not None:
         return True  # A session that inherits a halt has no first cycle until it is resumed.
+    if any(node.market for node in snapshot.nodes) and awaited_fit(snapshot) is not None:
+        return True  # The first bar has closed, and positions that were taken over need their alerts.
     return snapshot.cycles_total > 0 or any(node.market and node.market.awaits_first_bar for node in snapshot.nodes)
 
 
@@ -53,6 +56,8 @@ def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
 
 def _is_overdue(snapshot: SwarmSnapshot) -> bool:
     """Return whether f + 1 voters report an undecided bar or, if fewer are reachable, all of those do."""
+    if awaited_fit(snapshot) is not None:
+        return False  # The followers replace a leader that postpones the step for too long.
     witnesses = Witnesses.of(snapshot)
     nodes = witnesses.reachable
     reports = sum(each.market is not None and each.market.is_overdue for each in nodes)

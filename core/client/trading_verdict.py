@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, StrEnum
 from typing import Final, NamedTuple
 
+from core.client.fits.status import awaited_fit, holding_fits
 from core.client.swarm_facts import STALE_AFTER_S, has_failed, has_started, market_of, voters
 from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.phase import RunState
@@ -48,6 +49,9 @@ class Activity(Enum):
     NO_CYCLES = "no cycles"
     STRATEGY_SILENT = "strategy silent"
     ORDERS_BLOCKED = "orders blocked"
+    FITTING = "fitting"
+    """The next step waits for a fit, and is then traded as usual."""
+    NO_MODEL = "no model"
 
 
 class Verdict(NamedTuple):
@@ -57,7 +61,7 @@ class Verdict(NamedTuple):
 
     @property
     def status(self) -> TradingStatus:
-        if self.activity in (Activity.TRADING, Activity.REDUCING):
+        if self.activity in (Activity.TRADING, Activity.REDUCING, Activity.FITTING):
             return TradingStatus.TRADING
         if self.activity in (Activity.NO_UPDATES, Activity.OUT_OF_REACH):
             return TradingStatus.UNKNOWN
@@ -81,12 +85,17 @@ class Observed:
 def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -> Verdict:
     """Return whether orders can be decided and sent right now, and the reason."""
     observed = observed or Observed()
+    fit = awaited_fit(snapshot)
+    if fit is not None:
+        observed = replace(observed, is_stalled=False)
     obstacle = _obstacle(snapshot, observed)
     if obstacle is not None:
         # A failure alone decides nothing, because the members can trade on without their supervisor.
         return Verdict(Activity.FAILED, snapshot.phase) if has_failed(snapshot) else obstacle
     if snapshot.trading == TradingState.REDUCING:
         return Verdict(Activity.REDUCING, f"only orders that reduce positions: {snapshot.trading_reason}")
+    if fit is not None:
+        return Verdict(Activity.FITTING, f"the next step waits while {fit.text}")
     return Verdict(Activity.TRADING, f"node {snapshot.leader} leads")
 
 
@@ -113,7 +122,7 @@ def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> Verdict | None:
     if _linked_voters(leader, voting) < needed:  # Raft commits with fewer nodes than a decision needs opinions
         reason = f"no quorum: {needed} of {len(voting)} voting nodes must check each decision"
         return Verdict(Activity.NO_QUORUM, reason)
-    return _pause(snapshot, leader) or _price_trouble(snapshot, nodes) or _cycle_trouble(leader, observed)
+    return _pause(snapshot, leader) or _price_trouble(snapshot, nodes) or _cycle_trouble(snapshot, leader, observed)
 
 
 def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> Verdict | None:
@@ -140,13 +149,16 @@ def _price_trouble(snapshot: SwarmSnapshot, nodes: Sequence[NodeStatus]) -> Verd
     return None
 
 
-def _cycle_trouble(leader: NodeStatus, observed: Observed) -> Verdict | None:
+def _cycle_trouble(snapshot: SwarmSnapshot, leader: NodeStatus, observed: Observed) -> Verdict | None:
     if leader.denied_cycles:
         return Verdict(Activity.ORDERS_BLOCKED, leader.denied_cycles)
     if reason := why_no_signals(leader):
         return Verdict(Activity.STRATEGY_SILENT, reason)
     if observed.is_stalled:
         return Verdict(Activity.NO_CYCLES, "no cycle completes")
+    holding = holding_fits(snapshot)
+    if holding and len(holding) == len(leader.strategies):
+        return Verdict(Activity.NO_MODEL, f"positions are held, because {holding[0].text}")
     if observed.are_strategies_silent:
         return Verdict(Activity.STRATEGY_SILENT, "the strategy failed at the latest steps")
     if observed.are_orders_refused:

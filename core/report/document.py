@@ -8,6 +8,7 @@ import numpy as np
 
 from core.analysis.stages import STAGES
 from core.analysis.verdict.outcome import Fills
+from core.client.fits.status import fit_summary
 from core.client.hangs.words import hang_summary
 from core.formats import ZONE, format_amount
 from core.model.node_status import strategy_faults, strategy_warnings
@@ -75,6 +76,8 @@ def _in_short(report: Report) -> Section:
         said = said[:-1]
     nodes = report.evidence.end.nodes
     said += tuple(f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes)))
+    fits = fit_summary(report.evidence.end, with_unreachable=True)
+    said += tuple(f"Your strategy at the end: {text}" for text in fits)
     said += tuple(hang_summary(report.evidence.end.hangs))
     return Section("In short", (*blocks, *((Items(said),) if said else ())))
 

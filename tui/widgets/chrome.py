@@ -12,6 +12,7 @@ from rich.cells import cell_len
 from core.analysis.captions import CaptionKind, is_injected
 from core.analysis.tour import refusal as tour_refusal
 from core.client.alerts import STALE_AFTER_S, Alert, has_failed, market_of, next_bar_s
+from core.client.fits.status import awaited_fit
 from core.client.hangs.words import hang_headline
 from core.client.trading_verdict import Activity, Observed, trading_verdict
 from core.formats import ZONE
@@ -138,7 +139,7 @@ class StatusLine(Panel):
             ago = f", {age((self.mode.now_ns - self.mode.frozen_at_ns) / 1e9)} ago" * (not self.mode.replaying)
             parts.append(Part(f" FROZEN at {clock(self.mode.frozen_at_ns)}{ago * (width >= 100)} ", "alarm"))
         trading = self.mode.trading or trading_word(view)
-        parts.append(Part(f" {trading} ", "good" if trading in ("trading", "running") else "warning"))
+        parts.append(Part(f" {trading} ", "good" if trading in ("trading", "fitting", "running") else "warning"))
         return tuple(parts)
 
 
@@ -235,7 +236,7 @@ def is_between_bars(view: View) -> bool:
         return False
     if view.cycles_per_s and view.now_ns - snapshot.cycles[-1].started_ns < RECENT_CYCLE_NS:
         return False
-    if view.silent_s > STALE_AFTER_S or market.is_overdue:
+    if view.silent_s > STALE_AFTER_S or market.is_overdue or awaited_fit(snapshot) is not None:
         return False
     return any(node.node == snapshot.leader and node.reachable and node.duty is Duty.LEADING for node in snapshot.nodes)
 
@@ -439,6 +440,8 @@ class StartupPanel(Panel):
                 if words == RunState.STARTING:  # the supervisor has reported nothing of its own yet
                     words = "waiting for the supervisor to load the code, kernels and prices"
                 out.append((Part(f"  {words}", "muted"),))
+            elif (awaited := awaited_fit(snapshot)) is not None:
+                out += [(Part(f"  the first step waits while {awaited.text}"),), ()]
             elif is_compiling(snapshot.phase):
                 out += [(Part(f"  {plain(snapshot.phase)}", "muted"),), ()]
         for node in snapshot.nodes:

@@ -15,7 +15,14 @@ from core.runtime.plain_text import plain
 from core.state.signed_changes import FOLDER_LOST
 
 _STOPS_ARE_CHECKED: Final = frozenset(
-    {Activity.TRADING, Activity.REDUCING, Activity.STRATEGY_SILENT, Activity.ORDERS_BLOCKED}
+    {
+        Activity.TRADING,
+        Activity.REDUCING,
+        Activity.STRATEGY_SILENT,
+        Activity.ORDERS_BLOCKED,
+        Activity.FITTING,
+        Activity.NO_MODEL,
+    }
 )
 _SHORT_REASONS: Final = {
     Activity.HALTED: "trading is halted",

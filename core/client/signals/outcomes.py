@@ -168,9 +168,11 @@ def _rank(cut: Cut, *, passed_band: bool) -> int:
 
 
 def _with_strategy_state(reasons: list[Why], reasoning: Reasoning, own: InstrumentReasoning) -> list[Why]:
-    """Add a strategy's warm-up or failure. It is decisive unless a stop, or another strategy's signal, applies."""
+    """Add a strategy's warm-up, missing model or failure. It is decisive unless a stop or another signal applies."""
     states = []
-    if reasoning.fault or (own.signal is None and not reasoning.is_warming_up):
+    if reasoning.is_held:
+        states.append(replace(why(Idle.NO_MODEL), message=reasoning.fault))
+    elif reasoning.fault or (own.signal is None and not reasoning.is_warming_up):
         states.append(replace(why(Idle.STRATEGY_ERROR), message=reasoning.fault))
     if reasoning.is_warming_up:
         states.append(why(Idle.WARM_UP))

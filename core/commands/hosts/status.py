@@ -67,6 +67,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
             console.print(Text(plain(f"{role}: {', '.join(document[role])}")))
     if snapshot is not None:
         print_positions(snapshot, console)
+        print_fits(snapshot, console)
     for each in document["instruments"]:
         console.print(Text(plain(f"{each['symbol']} is {each['state']}: {each['reason']}"), "yellow"))
     for text in document["waiting_exits"]:
@@ -111,6 +112,15 @@ def print_positions(snapshot: SwarmSnapshot, console: Console) -> None:
     console.print()
 
 
+def print_fits(snapshot: SwarmSnapshot, console: Console) -> None:
+    from core.client.fits.status import failed_follower_fits, fit_summary
+
+    for sentence in fit_summary(snapshot):
+        console.print(Text(sentence))
+    for fit in failed_follower_fits(snapshot):
+        console.print(Text(f"on node {fit.node}, {fit.text}", "yellow"))
+
+
 async def read_status(session: Session) -> dict[str, Any]:
     """Query every member and return the status as a JSON document. Raises SessionError if this host has no key."""
     document, _ = await _query(session)
@@ -120,6 +130,7 @@ async def read_status(session: Session) -> dict[str, Any]:
 async def _query(session: Session) -> tuple[dict[str, Any], SwarmSnapshot | None]:
     """Return the status document and, if a node has responded, the snapshot at current prices."""
     from core.client.alerts import instruments_out, next_bar_s, waiting_exits
+    from core.client.fits.status import node_fits
     from core.client.link import SwarmLink, UnreachableError
     from core.client.order_checks import UNKNOWN_CHECKS, order_checks
     from core.client.positions.prices import at_current_prices
@@ -138,7 +149,7 @@ async def _query(session: Session) -> tuple[dict[str, Any], SwarmSnapshot | None
     document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
     document |= {"instruments": [], "books": asdict(BooksCheck()), "condition": None}
     document |= {"next_bar_s": None, "waiting_exits": [], "verification": UNKNOWN_CHECKS.as_dict()}
-    document |= {"positions": None, "at_risk": None}
+    document |= {"positions": None, "at_risk": None, "fits": []}
     if session.running() is None and not session.is_remote():
         return document, None
     link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -174,6 +185,7 @@ async def _query(session: Session) -> tuple[dict[str, Any], SwarmSnapshot | None
             document[f"{entry.role}s"].append(entry.name)
     document["instruments"] = [each.as_dict() for each in instruments_out(snapshot)]
     document["verification"] = order_checks(snapshot).as_dict()
+    document["fits"] = [each.as_dict() for each in node_fits(snapshot)]
     document["books"] = asdict(snapshot.books)
     members = [asdict(member_status(each, snapshot)) for each in contacts]
     return document | {"state": state, "reason": reason, "members": members}, priced

@@ -25,6 +25,7 @@ class Idle(Enum):
     OPEN_PURCHASE = "a spot account cannot sell what an open order has yet to buy"
     STRATEGY_ERROR = "the strategy failed at this step"
     NOT_RECORDED = "only the node that led this step knows the reason"
+    NO_MODEL = "the position is held, because the strategy had no fitted model for this step"
 
 
 class Exit(Enum):

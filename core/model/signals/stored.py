@@ -111,6 +111,8 @@ class Reasoning(msgspec.Struct, frozen=True, kw_only=True):
     """If this step keeps no matches, how many steps earlier they were last due."""
     has_weights: bool = False
     """Whether the strategy returned `Weights`."""
+    is_held: bool = False
+    """Whether a fitted strategy kept its positions for lack of a model. `fault` then says why its fit failed."""
 
 
 class StoredStep(msgspec.Struct, frozen=True):

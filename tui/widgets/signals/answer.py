@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from core.client.alerts import market_of
+from core.client.fits.status import awaited_fit
 from core.model.market_time import market_time
 from core.model.signals import Missing, StepSignals
 from core.state.signed_changes import TradingState
@@ -63,6 +64,8 @@ class SignalAnswerPanel(SelectionPanel):
             parts.append(Part(f" · not updated: {outside(selection.problem.message)}", "warning"))
         elif selection.is_following and view.snapshot.trading == TradingState.HALTED:
             parts.append(Part(" · halted: no further step is decided", "warning"))
+        elif selection.is_following and awaited_fit(view.snapshot) is not None:
+            parts.append(Part(" · the next step waits for a fit", "muted"))
         if step.sample_interval_s:
             parts.append(Part(f" · sampled every {step.sample_interval_s:g} s", "muted"))
         return tuple(parts)

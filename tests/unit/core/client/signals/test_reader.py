@@ -51,7 +51,7 @@ OWN = InstrumentReasoning(
 )
 
 
-def read(*, ordered_lots=0, logged_mask=0, gauges=(), instruments=1, **own):
+def read(*, ordered_lots=0, logged_mask=0, gauges=(), instruments=1, is_held=False, **own):
     """Return the reasons and the detail of an instrument whose target is 10."""
     decision = Decision(proposer=0, target_lots=10, ordered_lots=ordered_lots, reason=0, cut_mask=logged_mask)
     logged = InstrumentDecisions("KO", lot_size=1.0, held_lots=0, pending_lots=0, decision=decision)
@@ -63,6 +63,7 @@ def read(*, ordered_lots=0, logged_mask=0, gauges=(), instruments=1, **own):
         band_steps=1,
         is_warming_up=False,
         fault="",
+        is_held=is_held,
     )
     stored = StoredStep(0, 0, 1, pack_part(Decisions(0, 0.0, [logged] * instruments)), pack_part(reasoning))
 
@@ -124,3 +125,9 @@ def test_a_skipped_match_is_not_recorded():
 def test_an_order_that_only_closes_names_an_exceeded_limit(value, setting):
     (reason,), _ = read(cut_mask=1 << Cut.CLOSING_ONLY - 1, gauges=(Gauge(GaugeKind.VALUE_AT_RISK, value, 0.1),))
     assert reason.setting == setting
+
+
+def test_a_step_without_a_model_is_not_blamed_on_an_error() -> None:
+    reasons, _ = read(is_held=True, signal=None, wanted_lots=None)
+    assert reasons[0].code is Idle.NO_MODEL
+    assert Idle.STRATEGY_ERROR not in [each.code for each in reasons]

@@ -1,0 +1,98 @@
+"""Judges from the nodes' fit statuses whether the swarm waits for a fit, or holds its positions for lack of a model."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from core.model.fit_events import WAITING_FOR_FIT, fit_duration
+from core.model.node_status import FitState, FitStatus
+from core.model.records import SwarmSnapshot
+from core.runtime.masking import mask_text
+from core.runtime.plain_text import age, one_line, plain
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFit:
+    """The latest fit of one strategy on one node."""
+
+    node: int
+    strategy: str
+    status: FitStatus
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether the strategy keeps its positions for lack of a model. A fit that is on time holds nothing."""
+        if self.status.state is FitState.FITTING:
+            return self.status.held_steps > 0
+        return self.status.state is not FitState.READY
+
+    @property
+    def text(self) -> str:
+        """A clause about the fit's state, which is safe to print."""
+        status = self.status
+        if status.state is FitState.READY:
+            text = f"the model of {self.strategy} is ready"
+        elif status.state is FitState.TOO_FEW_BARS:
+            text = f"{self.strategy} has too few bars for a fit"
+        elif status.state is FitState.FAILED:
+            text = f"{self.strategy} has no model"
+        elif status.held_steps:
+            text = f"the fit of {self.strategy} is {_counted(status.held_steps, 'bar')} late"
+        else:
+            text = f"{self.strategy} is being fitted"
+        if status.state is FitState.FITTING and status.running_s is not None:
+            text += f" ({age(status.running_s)} so far)"
+        if status.problem:
+            text += f": {one_line(mask_text(status.problem))}"
+        return plain(text)
+
+    def as_dict(self) -> dict[str, Any]:
+        return {"node": self.node, "strategy": self.strategy, "is_holding": self.is_holding, **asdict(self.status)}
+
+
+def node_fits(snapshot: SwarmSnapshot, *, with_unreachable: bool = False) -> list[NodeFit]:
+    """Return the fit of each fitted strategy on each reachable node, the leader's first."""
+    fits = [
+        NodeFit(node.node, strategy.name, strategy.fit)
+        for node in snapshot.nodes
+        for strategy in node.strategies
+        if strategy.fit is not None and (node.reachable or with_unreachable)
+    ]
+    return sorted(fits, key=lambda fit: fit.node != snapshot.leader)
+
+
+def awaited_fit(snapshot: SwarmSnapshot) -> NodeFit | None:
+    """Return the running fit for which the leader postpones a step; None if it postpones none."""
+    leaders = (node for node in snapshot.nodes if node.node == snapshot.leader and node.reachable)
+    if not any(leader.activity.startswith(WAITING_FOR_FIT) for leader in leaders):
+        return None
+    return next((fit for fit in node_fits(snapshot) if fit.status.state is FitState.FITTING), None)
+
+
+def holding_fits(snapshot: SwarmSnapshot) -> list[NodeFit]:
+    """Return the fits for which positions are held. Only the leader's count, because the leader plans the orders."""
+    return [fit for fit in node_fits(snapshot) if fit.node == snapshot.leader and fit.is_holding]
+
+
+def failed_follower_fits(snapshot: SwarmSnapshot) -> list[NodeFit]:
+    """Return the failed fits of followers, for the strategies whose model the leader has."""
+    fits = node_fits(snapshot)
+    ready = {fit.strategy for fit in fits if fit.node == snapshot.leader and fit.status.state is FitState.READY}
+    return [fit for fit in fits if fit.strategy in ready and fit.status.state is FitState.FAILED]
+
+
+def fit_summary(snapshot: SwarmSnapshot, *, with_unreachable: bool = False) -> list[str]:
+    """Return a sentence about each fitted strategy, preferably from the leader's status."""
+    sentences: dict[str, str] = {}
+    for fit in node_fits(snapshot, with_unreachable=with_unreachable):
+        text = fit.text
+        if fit.status.last_duration_s is not None:
+            count = _counted(fit.status.fits, "fit")
+            text += f"; node {fit.node} has completed {count}, the last in {fit_duration(fit.status.last_duration_s)}"
+        sentences.setdefault(fit.strategy, text)
+    return list(sentences.values())
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"1 {noun}" if count == 1 else f"{count:,} {noun}s"

@@ -1,0 +1,85 @@
+"""What alerts, notifications, `status` and the monitor say about fits."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from core.client.alerts import alerts
+from core.client.fits.events import FitEvents
+from core.client.fits.status import fit_summary
+from core.client.positions.protection import stops_off
+from core.client.trading_verdict import Activity, trading_verdict
+from core.model.fit_events import fitted_text
+from core.model.node_status import FitStatus, MarketStatus
+from core.model.records import EventRow, Severity, StopState, SwarmSnapshot
+from core.recorder.notify.watch import IDLE_LOOKS, STANDS_LOOKS, AlertWatch
+from tests.support.tui.fits import FAILED, LATE, ON_TIME, READY, fitted_swarm
+from tui.view import ViewBuilder
+from tui.widgets.chrome import Mode, trading_word
+from tui.widgets.overview.headline import headline
+
+
+def notified(watch: AlertWatch, snapshot: SwarmSnapshot, looks: int = STANDS_LOOKS) -> list[str]:
+    return [alert.text for _ in range(looks) for alert in watch.look(snapshot, (), snapshot.taken_ns)]
+
+
+def test_held_positions_notify_once_for_each_cause_and_the_alert_clears() -> None:
+    watch = AlertWatch()
+    assert notified(watch, fitted_swarm(ON_TIME)) == []
+    (late,) = notified(watch, fitted_swarm(LATE))
+    assert late.startswith("positions are held, because the fit of Forecast is 2 bars late")
+    assert notified(watch, fitted_swarm(replace(LATE, held_steps=3))) == []
+    (failed,) = notified(watch, fitted_swarm(FAILED))
+    assert failed.endswith(FAILED.problem)
+    assert notified(watch, fitted_swarm(READY)) == []
+    assert not watch.standing
+
+
+def test_a_failure_on_followers_holds_nothing() -> None:
+    snapshot = fitted_swarm(READY, followers=FAILED)
+    assert trading_verdict(snapshot).activity is Activity.TRADING
+    assert ["cannot verify plans" in alert.text for alert in alerts(snapshot, snapshot.taken_ns)] == [True] * 3
+
+
+@pytest.mark.parametrize(
+    ("fit", "waits", "activity"), [(ON_TIME, True, Activity.FITTING), (FAILED, False, Activity.NO_MODEL)]
+)
+def test_stops_stay_on(fit: FitStatus, waits: bool, activity: Activity) -> None:
+    snapshot = fitted_swarm(fit, waits=waits)
+    snapshot = replace(snapshot, positions=tuple(replace(row, stop=StopState.SET) for row in snapshot.positions))
+    assert trading_verdict(snapshot).activity is activity
+    assert not stops_off(snapshot)
+    assert stops_off(replace(snapshot, trading="halted"))
+
+
+@pytest.mark.parametrize("market", [None, MarketStatus(3_600_000, 500.0, 0, 0, 0, is_overdue=True)])
+def test_a_wait_for_a_fit_is_not_a_stall(market: MarketStatus | None) -> None:
+    snapshot = fitted_swarm(ON_TIME, waits=True)
+    snapshot = replace(snapshot, nodes=tuple(replace(node, market=market) for node in snapshot.nodes))
+    watch = AlertWatch()
+    assert notified(watch, snapshot, 3 * IDLE_LOOKS) == []
+    assert watch.is_trading
+    view = ViewBuilder().update(snapshot, snapshot.taken_ns)
+    assert trading_word(view) == "fitting"
+    assert "waits while Forecast is being fitted" in headline(view, Mode(), 80)[0].text
+
+
+def test_a_wait_without_a_running_fit_is_a_stall() -> None:
+    (text,) = notified(AlertWatch(), fitted_swarm(READY, waits=True), 3 * IDLE_LOOKS)
+    assert "no cycle completes" in text
+
+
+def test_the_summary_names_each_strategy_once() -> None:
+    snapshot = fitted_swarm(READY, followers=ON_TIME)
+    expected = f"the model of Forecast is ready; node {snapshot.leader} has completed 3 fits, the last in 61.5 s"
+    assert fit_summary(snapshot) == [expected]
+
+
+def test_a_fit_is_shown_once_whatever_it_took_on_each_node() -> None:
+    fits = [(-1_200, 0.02), (-1_200, 1_234.5), (300, 0.02)]
+    texts = [fitted_text("Forecast", bars=5_000, first_step=step, duration_s=took_s) for step, took_s in fits]
+    events = FitEvents()
+    admitted = [events.admit(EventRow(0, Severity.INFO, "node", text)) for text in (*texts, "other", "other")]
+    assert admitted == [True, False, True, True, True]
