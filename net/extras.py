@@ -22,7 +22,11 @@ def install_command(extra: str) -> str:
 
     It names the dependency and not `tradetui[extra]`, which pip would look for in a package index.
     """
+    return f"{installer()} {shlex.join(REQUIREMENTS[extra].split())}"
+
+
+def installer() -> str:
+    """Return the start of a shell command that installs packages into the running environment."""
     python = shlex.quote(sys.executable)
     # An environment that uv made has no pip.
-    installer = f"{python} -m pip install" if find_spec("pip") else f"uv pip install --python {python}"
-    return f"{installer} {shlex.join(REQUIREMENTS[extra].split())}"
+    return f"{python} -m pip install" if find_spec("pip") else f"uv pip install --python {python}"

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import hashlib
 import importlib.util
+import os
 import re
 from collections import Counter
 from dataclasses import dataclass
 from math import isfinite
 from pathlib import Path
 
-from core.runtime.strategy_files import modules_beside
+from core.runtime.project.imports import modules_beside
+from core.runtime.project.manifest import enclosing_copy
 
 FORMS = "a file such as my_strategy.py (or my_strategy.py:CLASS), or MODULE:CLASS of an installed module"
 
@@ -49,11 +51,11 @@ class StrategySource:
         return re.sub(r"\W", "_", self.span_name)
 
     def digest(self) -> bytes:
-        """Return the SHA-256 of the code: the file and the modules that it imports from its folder, or every Python
+        """Return the SHA-256 of the code: the file and the user's modules that go with it, or every Python
         file of the module's package. Raises OSError if the code cannot be read.
         """
         if self.file is not None:
-            if modules := modules_beside(self.file):
+            if modules := _own_modules(self.file):
                 return _digest_of([self.file, *modules], self.file.parent)
             return hashlib.sha256(self.file.read_bytes()).digest()
         spec = importlib.util.find_spec(self.module.partition(".")[0])
@@ -66,10 +68,17 @@ class StrategySource:
         return _digest_of(files, origin.parent)
 
 
+def _own_modules(file: Path) -> list[Path]:
+    if (copy := enclosing_copy(file)) is None:
+        return modules_beside(file)
+    top, manifest = copy
+    return [top / name for name in manifest.files if name.endswith(".py") and name not in manifest.strategies]
+
+
 def _digest_of(files: list[Path], folder: Path) -> bytes:
     whole = hashlib.sha256()
     for file in files:
-        whole.update(str(file.relative_to(folder)).encode() + hashlib.sha256(file.read_bytes()).digest())
+        whole.update(os.path.relpath(file, folder).encode() + hashlib.sha256(file.read_bytes()).digest())
     return whole.digest()
 
 

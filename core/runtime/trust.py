@@ -76,15 +76,15 @@ def _code(session: Session, settings: Settings) -> Iterator[Action]:
 
 
 def _files_of_strategies(session: Session) -> Iterator[Action]:
-    """Yield one `Action` per strategy folder that holds other files, since a strategy could import or unpickle them."""
+    """Yield an `Action` for the other files of the strategies' copy, which a strategy could import or unpickle."""
     strategies = {source.file for source in session.strategies() if source.file is not None}
-    for folder in {file.parent for file in strategies}:
-        if others := sorted(set(_files_in(folder, session.directory)) - strategies):
-            names = [str(path.relative_to(folder)) for path in others]
-            shown = ", ".join(names[:_NAMES_SHOWN])
-            more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
-            identity = ascii([(name, _digest(path)) for name, path in zip(names, others, strict=True)])
-            yield Action(f"let the strategy import or read the other files in {folder}: {shown}{more}", identity)
+    folder = session.directory / "strategy"
+    if strategies and (others := sorted(set(_files_in(folder, session.directory)) - strategies)):
+        names = [str(path.relative_to(folder)) for path in others]
+        shown = ", ".join(names[:_NAMES_SHOWN])
+        more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+        identity = ascii([(name, _digest(path)) for name, path in zip(names, others, strict=True)])
+        yield Action(f"let the strategy import or read the other files in {folder}: {shown}{more}", identity)
 
 
 def _files_in(folder: Path, directory: Path) -> Iterator[Path]:

@@ -19,9 +19,9 @@ from core.runtime.hosts.invitation import (
     invitation_to,
 )
 from core.runtime.hosts.own_keys import own_identities
+from core.runtime.project.project import copy_files
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, create_session
 from core.runtime.settings import ConfigError, Settings, write_settings
-from core.runtime.strategy_files import copy_files
 from net.consensus.epoch import RULES_OF_ROSTERS
 from net.identity import Identity, Roster, RosterEntry
 from net.storage.files import sync_folder

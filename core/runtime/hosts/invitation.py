@@ -12,6 +12,7 @@ import msgspec
 
 from core.market.shipped import SHIPPED_MARKETS
 from core.runtime.masking import mask_url
+from core.runtime.project.sharing import SharedFiles, shared_files
 from core.runtime.session import Session, SessionError
 from core.runtime.session.takeover import TAKEOVER
 from core.runtime.settings import URL_SETTINGS, Settings
@@ -95,7 +96,7 @@ def invitation_to(session: Session, chain: RosterChain) -> Invitation:
     files = {
         file.relative_to(session.directory).as_posix(): file.read_bytes()
         for name in SESSION_FILES
-        for file in _files_of(session.directory / name)
+        for file in (strategy_files(session).sent if name == "strategy" else _files_of(session.directory / name))
         if file != session.pause_file
     }
     inputs = {}
@@ -112,6 +113,12 @@ def invitation_to(session: Session, chain: RosterChain) -> Invitation:
     return Invitation(
         session.directory.name, public, withheld, files, inputs, tuple(chain.first), tuple(chain.changes), is_founded
     )
+
+
+def strategy_files(session: Session) -> SharedFiles:
+    """Return the strategies' files that an invitation includes, and the secrets that it omits. Raises OSError."""
+    strategies = [source.file for source in session.strategies() if source.file is not None]
+    return shared_files(session.directory / "strategy", strategies)
 
 
 def input_path(name: str, value: str) -> Path | None:

@@ -20,6 +20,7 @@ from core.market.symbols import resolve_symbol
 from core.runtime.errors import SessionError
 from core.runtime.home import unnamed_session_directory
 from core.runtime.machine import machine
+from core.runtime.project.project import Project, tried_project
 from core.runtime.session.directory import Session
 from core.runtime.session.members import (
     GATEWAY_ID,
@@ -30,7 +31,6 @@ from core.runtime.session.members import (
     OPERATORS,
     gateway_name,
 )
-from core.runtime.strategy_files import copy_files, files_beside
 from core.runtime.strategy_source import strategy_sources
 from net.identity import Identity, Roster, RosterEntry
 from net.transport.loopback import family_of, loopback
@@ -84,16 +84,15 @@ def create_session(
     if directory is None:
         directory = unnamed_session_directory()
     session = Session(directory.resolve())
-    strategies, beside = _strategy_code(settings)
+    project = _project_of(settings)
     was_there = os.path.lexists(directory)
     try:
         if session.settings_file.exists():
             raise SessionError(f"{directory} already holds a session; choose another --session or attach to it")
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         _fill(session, settings, traded or _market_of(settings), add_members)
-        for file, code in strategies.items():
-            session.keep_strategy(file, code)
-        copy_files(beside, session.directory / "strategy")
+        if project.strategies:
+            project.copy_to(session.folder("strategy"))
     except OSError as error:
         if not was_there:  # a partial session would block the next attempt
             shutil.rmtree(directory, ignore_errors=True)
@@ -105,11 +104,11 @@ def create_session(
     return session
 
 
-def _strategy_code(settings: Settings) -> tuple[dict[Path, bytes], dict[Path, Path]]:
-    """Return the code of each strategy file, and the other files that they use. Raises SessionError."""
+def _project_of(settings: Settings) -> Project:
+    """Return the strategy files, and the other files that they use. Raises SessionError."""
     files = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
     try:
-        return {file: file.read_bytes() for file in files}, files_beside(files)
+        return tried_project(files)
     except OSError as error:
         raise SessionError(f"--strategy {error.filename}: {error.strerror}") from None
 

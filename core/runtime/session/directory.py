@@ -21,6 +21,7 @@ from core.model.records import EventRow, Fault, Severity
 from core.runtime.errors import SessionError
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_text
+from core.runtime.project.manifest import copied_strategy
 from core.runtime.session.use import is_in_use
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
@@ -234,7 +235,10 @@ class Session:
         )
 
     def _strategy_copy(self, file: Path) -> Path:
-        return self.directory / "strategy" / file.name
+        try:
+            return copied_strategy(file, self.directory / "strategy")
+        except OSError as error:
+            raise SessionError(f"{error.filename}: {error.strerror}") from None
 
     def keep_strategy(self, file: Path, code: bytes) -> None:
         """Store the session's copy of a strategy file."""

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime import strategy_files
+from core.runtime.project import named
+from core.runtime.project.project import find_project
 from core.runtime.session import create_session
 from core.runtime.settings import ConfigError, load_settings
-from core.runtime.strategy_files import files_beside
 from core.runtime.strategy_source import strategy_source
 from core.runtime.trust import remember_consent, untrusted_actions
 from core.strategy.load import check_strategies
@@ -84,7 +84,7 @@ def test_each_folder_gets_its_own_modules_and_digest(tmp_path: Path) -> None:
     assert strategy_source(str(first)).digest() != strategy_source(str(second)).digest()
     second.rename(other := second.with_name("other.py"))
     with pytest.raises(OSError, match="two strategies use different files named"):
-        files_beside([first, other])
+        find_project([first, other])
 
 
 @pytest.mark.parametrize(
@@ -96,6 +96,8 @@ def test_each_folder_gets_its_own_modules_and_digest(tmp_path: Path) -> None:
         ("Path(__file__).with_suffix('.toml')", ["mine.toml"]),
         ("Path(__file__).parent / '../outside.txt' / f'{a}{b}' / '' / '.'", []),
         ("settings['models']", []),
+        ("__file__, settings['models']", []),
+        ("Path(__file__).parent / 'models' / 'other.pkl'", []),
         ("importlib.import_module('helper')", ["helper.py"]),
         ("import json", []),
     ],
@@ -103,20 +105,20 @@ def test_each_folder_gets_its_own_modules_and_digest(tmp_path: Path) -> None:
 def test_which_files_are_copied(tmp_path: Path, code: str, copied: list[str]) -> None:
     names = ("models/AAA.pkl", "models/.hidden", "AAA.npy", "mine.toml", "helper.py", "json.py", "../outside.txt")
     file = project(tmp_path / "project", dict.fromkeys(names, "") | {"mine.py": code})
-    assert list(map(str, files_beside([file]))) == copied
+    assert list(map(str, find_project([file]).named)) == ["mine.py", *copied]
 
 
 def test_more_than_the_limit_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(strategy_files, "BYTES_MAX", 5)
+    monkeypatch.setattr(named, "BYTES_MAX", 5)
     with pytest.raises(ConfigError, match="open it by its absolute path"):
         check_strategies(load_settings(strategy=str(project(tmp_path, PROJECT))))
 
 
 @pytest.mark.slow
-def test_a_file_that_no_session_would_copy_is_refused_before_the_start(tmp_path: Path) -> None:
-    code = "from pathlib import Path\nPath(__file__).with_name('WEIGHTS.JSON'.lower()).read_text()\n"
+def test_a_missing_file_is_refused_before_the_start(tmp_path: Path) -> None:
+    code = "from pathlib import Path\nPath(__file__).with_name('model.json').read_text()\n"
     file = project(tmp_path, PROJECT | {"mine.py": code})
-    with pytest.raises(ConfigError, match=r"mine.py, line 2: weights.json was not found next to the strategy"):
+    with pytest.raises(ConfigError, match=r"mine.py, line 2: model.json was not found next to the strategy"):
         check_strategies(load_settings(strategy=str(file)))
 
 

@@ -1,0 +1,251 @@
+"""Records which of the user's files a strategy uses while it runs in this process.
+
+Modules come from `sys.modules`, and opened files from an audit hook. Python raises no audit event for `exists()` or for
+a file that native code opens, so a trace function also looks at the paths that are passed to libraries.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import glob
+import inspect
+import itertools
+import os
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from pathlib import PurePath
+from types import FrameType
+from typing import Any, Final, Self
+
+import msgspec
+
+from core.own_packages import NAMES
+from core.runtime.project.named import FILES_MAX, has_suffix
+from core.runtime.project.ownership import STANDARD_LIBRARY, is_own_folder, is_own_import_root, own_search_path
+
+_EVENTS: Final = frozenset(("open", "sqlite3.connect", "ctypes.dlopen", "os.listdir", "os.scandir", "os.chdir"))
+_PROBES: Final = frozenset(("exists", "is_file", "isfile", "is_dir", "isdir", "stat", "getsize", "getmtime"))
+_RESOLVERS: Final = frozenset(("resolve", "realpath", "absolute", "abspath"))
+_JOINS: Final = frozenset(("__truediv__", "joinpath", "join"))
+_GLOBS: Final = frozenset(("glob", "iglob", "rglob"))
+_PATH_CHARACTERS_MAX: Final = 4096
+
+_active: Final[list[FileRecorder]] = []
+
+
+class Usage(msgspec.Struct, frozen=True, kw_only=True):
+    """What a strategy used in one run, as absolute paths in which symbolic links are not resolved."""
+
+    modules: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+    folders: tuple[str, ...] = ()
+    """The folders that it listed, wrote to, or built paths from."""
+    inherited_path: tuple[str, ...] = ()
+    """The user's import folders that come from the environment, such as PYTHONPATH or an editable installation."""
+    added_path: tuple[str, ...] = ()
+    """The folders that were added to `sys.path` during the run."""
+    working_directory: str | None = None
+    """The working directory, if the strategy read something relative to it."""
+
+
+class FileRecorder:
+    """Records file use inside a `with` block. `traces_calls` finds more files, but slows Python code down."""
+
+    def __init__(self, *, traces_calls: bool = True) -> None:
+        self._traces_calls = traces_calls
+        self._earlier_trace = sys.gettrace()
+        self._earlier_modules = dict(sys.modules)
+        self._earlier_entries = list(sys.path)
+        self._inherited_path = own_search_path()
+        self._directory = os.getcwd()
+        self._read: set[str] = set()
+        self._mentioned: set[str] = set()
+        self._written: set[str] = set()
+        self._relative: set[str] = set()
+        self._listed: set[str] = set()
+        self._folders: set[str] = set()
+        self._links: dict[str, str] = {}
+        """The paths that the strategy resolved, keyed by their targets."""
+        self._busy_threads: set[int] = set()
+
+    def __enter__(self) -> Self:
+        _install_audit_hook()
+        _active.append(self)
+        if self._traces_calls:
+            sys.settrace(self._trace)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._traces_calls:
+            sys.settrace(self._earlier_trace)
+        _active.remove(self)
+
+    def usage(self) -> Usage:
+        """Return what has been used so far."""
+        with self._paused():
+            added = [folder for folder in own_search_path() if folder not in self._inherited_path]
+            roots = dict(self._imported())
+            inherited = dict.fromkeys([*self._inherited_path, *roots.values()])
+            paths = self._with_links(self._read | (self._mentioned - self._written))
+            files = {path for path in paths if os.path.isfile(path)}
+            folders = paths | self._with_links(self._folders | self._listed | set(map(os.path.dirname, self._written)))
+            is_relative = any(not os.path.isabs(entry) for entry in sys.path if entry not in self._earlier_entries)
+            is_relative |= not self._relative.isdisjoint(files)
+            return Usage(
+                modules=tuple(sorted(roots)),
+                files=tuple(sorted(files - roots.keys())),
+                folders=tuple(sorted(path for path in folders if os.path.isdir(path) and is_own_folder(path))),
+                inherited_path=tuple(folder for folder in inherited if folder and folder not in added),
+                added_path=tuple(added),
+                working_directory=self._directory if is_relative else None,
+            )
+
+    def _imported(self) -> Iterator[tuple[str, str]]:
+        """Yield the file of each new module of the user's, and the folder that it was imported from, or ""."""
+        for name, module in list(sys.modules.items()):
+            if module is self._earlier_modules.get(name):
+                continue
+            file = inspect.getattr_static(module, "__file__", None)  # A lazy module must not be loaded by this.
+            if not isinstance(file, str) or not _is_own_code(file) or not os.path.isfile(file):
+                continue
+            file = os.path.abspath(file)
+            stem = file.removesuffix(".py").removesuffix("/__init__")
+            root = stem.removesuffix("/" + name.replace(".", "/"))
+            if root == stem:
+                yield file, ""
+            elif is_own_import_root(root):
+                yield file, root
+
+    def _with_links(self, paths: set[str]) -> set[str]:
+        """Add the names that `paths` had before the strategy resolved them, since a copy has no symbolic links."""
+        return paths | {
+            link + path.removeprefix(target)
+            for target, link in self._links.items()
+            for path in paths
+            if f"{path}/".startswith(f"{target}/")
+        }
+
+    @contextlib.contextmanager
+    def _paused(self) -> Iterator[None]:
+        self._busy_threads.add(threading.get_ident())
+        try:
+            yield
+        finally:
+            self._busy_threads.discard(threading.get_ident())
+
+    def _observe(self, note: Callable[..., None], *arguments: object) -> None:
+        if threading.get_ident() not in self._busy_threads:
+            # An exception would surface in the user's code. The run from the copy reports a file that was missed.
+            with self._paused(), contextlib.suppress(Exception):
+                note(*arguments)
+
+    def _add(self, paths: set[str], value: object) -> None:
+        if not isinstance(value, (str, bytes, PurePath, os.DirEntry)):
+            return
+        text = os.fsdecode(value)
+        if not 0 < len(text) < _PATH_CHARACTERS_MAX:
+            return
+        path = os.path.abspath(text)
+        if not is_own_folder(os.path.dirname(path)):
+            return
+        if paths is self._written or (path not in self._written and os.path.exists(path)):
+            paths.add(path)
+            if not os.path.isabs(text) and os.getcwd() == self._directory:
+                self._relative.add(path)
+
+    def _note_event(self, event: str, arguments: tuple[Any, ...], caller: FrameType) -> None:
+        if _is_for_tradetui(caller):
+            return
+        path = arguments[0]
+        if event == "open":
+            is_output = arguments[2] & (os.O_WRONLY | os.O_TRUNC | os.O_EXCL)
+            self._add(self._written if is_output else self._read, path)
+        elif event == "sqlite3.connect":
+            database = os.fsdecode(path).removeprefix("file:").removeprefix("//").partition("?")[0]
+            if database != ":memory:":
+                self._add(self._read if os.path.exists(database) else self._written, database)
+                self._add(self._read, f"{database}-wal")
+        elif event in ("ctypes.dlopen", "os.chdir"):
+            self._add(self._read, path)
+        elif _is_own_code(_initiator(caller).f_code.co_filename):
+            self._add(self._listed, path or ".")
+
+    def _trace(self, frame: FrameType, event: str, argument: object) -> None:
+        code = frame.f_code
+        caller = frame.f_back
+        if caller is None or _is_own_code(code.co_filename):
+            return
+        if code.co_name in _PROBES or _is_own_code(caller.f_code.co_filename):
+            self._observe(self._note_call, frame)
+
+    def _note_call(self, frame: FrameType) -> None:
+        name = frame.f_code.co_name
+        values = _path_arguments(frame)
+        if not values or _is_for_tradetui(frame):
+            return
+        if not _is_standard(frame.f_code.co_filename):
+            for value in values:
+                if "." in value or "/" in value:  # A plain word is more likely the name of a column.
+                    self._add(self._mentioned, value)
+        elif name in _GLOBS:
+            self._note_glob(os.path.join(values[0], *(["**"] if name == "rglob" else []), *values[1:2]))
+        elif name in _JOINS:
+            self._add(self._folders, values[0])
+        elif name in _PROBES or name in _RESOLVERS or name in ("__str__", "__fspath__"):
+            path = os.path.abspath(values[0])
+            # Code that filters a folder's listing looks at unrelated files too.
+            if os.path.dirname(path) not in self._listed:
+                self._add(self._mentioned, values[0])
+            if name in _RESOLVERS and (target := os.path.realpath(path)) != path:
+                self._links[target] = path
+                if path.endswith(".py"):
+                    self._links[os.path.dirname(target)] = os.path.dirname(path)
+
+    def _note_glob(self, pattern: str) -> None:
+        if has_suffix(pattern) and pattern not in self._listed:
+            self._listed.add(pattern)  # A generator is traced again for each match.
+            for match in itertools.islice(glob.iglob(pattern, recursive=True), FILES_MAX + 1):
+                self._add(self._mentioned, match)
+
+
+def _path_arguments(frame: FrameType) -> list[str]:
+    """Return the strings and paths among the arguments of the call that `frame` runs."""
+    names, rest, keywords, local = inspect.getargvalues(frame)
+    values = [local.get(name) for name in names]
+    values += local.get(rest or "", ())
+    values += local.get(keywords or "", {}).values()
+    return [str(value) for value in values if issubclass(type(value), (str, PurePath))]
+
+
+@functools.cache
+def _is_own_code(file: str) -> bool:
+    return file.startswith("/") and is_own_folder(os.path.dirname(file))
+
+
+def _is_standard(file: str) -> bool:
+    return file.startswith(("<frozen", STANDARD_LIBRARY)) and "site-packages" not in file
+
+
+def _initiator(frame: FrameType) -> FrameType:
+    """Return the innermost frame, from `frame` outwards, that imports or is outside the standard library."""
+    while frame.f_back and _is_standard(file := frame.f_code.co_filename) and "importlib" not in file:
+        frame = frame.f_back
+    return frame
+
+
+def _is_for_tradetui(frame: FrameType) -> bool:
+    return _initiator(frame).f_globals.get("__name__", "").partition(".")[0] in NAMES
+
+
+@functools.cache
+def _install_audit_hook() -> None:
+    """Install one hook for all recorders, because Python cannot remove an audit hook."""
+
+    def audit(event: str, arguments: tuple[Any, ...]) -> None:
+        if _active and event in _EVENTS:
+            for recorder in _active:
+                recorder._observe(recorder._note_event, event, arguments, sys._getframe().f_back)
+
+    sys.addaudithook(audit)

@@ -1,0 +1,64 @@
+"""Warns in a backtest of the files that a session would refuse or lack."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from core.runtime.project.imports import is_self_contained, package_root
+from core.runtime.project.named import limit_error
+from core.runtime.project.project import find_project
+from core.runtime.project.recorder import FileRecorder, Usage
+
+
+class FileWatch:
+    """Compares the files that strategies use inside a `with` block with those that a session's trial would see."""
+
+    def __init__(self, strategies: Iterable[Path]) -> None:
+        self._strategies = tuple(strategies)
+        self._recorder = None if is_self_contained(self._strategies) else FileRecorder(traces_calls=False)
+        self._recording = contextlib.ExitStack()
+        self._in_trial: Usage | None = None
+
+    def __enter__(self) -> Self:
+        if self._recorder is not None:
+            self._recording.enter_context(self._recorder)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._recording.close()
+
+    def trial_ends(self) -> None:
+        """Mark the end of the first call of `signals`. Later calls of this method do nothing."""
+        if self._in_trial is None and self._recorder is not None:
+            self._in_trial = self._recorder.usage()
+
+    def warnings(self) -> list[str]:
+        if self._recorder is None:
+            return []
+        usage = self._nearby(self._recorder.usage())
+        try:
+            project = find_project(self._strategies, self._nearby(self._in_trial or usage))
+        except OSError as error:
+            return [f"a swarm would refuse {Path(error.filename).name}: {error.strerror}"]
+        if project.excess:
+            problem = limit_error(self._strategies[0], project.excess[0]).strerror
+            return [f"a swarm may refuse {self._strategies[0].name}: {problem}"]
+        if late := set(map(Path, usage.modules + usage.files)) - project.files - project.secrets:
+            return [
+                f"a session would not copy {project.listing(late)}, which the strategy first used after its first"
+                " step; load such files in start(), unless you open them by absolute paths"
+            ]
+        return []
+
+    def _nearby(self, usage: Usage) -> Usage:
+        """Drop the data files that are far from the code, and are therefore probably opened by absolute paths."""
+        folders = [*map(package_root, self._strategies), *map(Path, usage.added_path)]
+        if usage.working_directory:
+            folders.append(Path(usage.working_directory))
+        files = tuple(file for file in usage.files if any(map(Path(file).is_relative_to, folders)))
+        return msgspec.structs.replace(usage, files=files)

@@ -1,0 +1,268 @@
+"""A session's copy works without the original project, and holds neither secrets nor unrelated files."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import sqlite3
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from core.runtime.hosts.invitation import invitation_to
+from core.runtime.project import importing, named
+from core.runtime.project.imports import is_self_contained
+from core.runtime.project.manifest import MANIFEST
+from core.runtime.project.project import Project, changed_files, find_project, remember
+from core.runtime.project.recorder import FileRecorder, Usage
+from core.runtime.project.secrets import holds_secret
+from core.runtime.project.sharing import shared_files
+from core.runtime.project.watch import FileWatch
+from core.runtime.session import SessionError, create_session
+from core.runtime.settings import load_settings
+from core.runtime.strategy_source import strategy_source
+from core.runtime.trust import session_actions
+from core.strategy.load import StrategyError, load_strategy
+
+STRATEGY = """\
+import importlib, os, pickle, sqlite3, sys
+from pathlib import Path
+from paths import HERE
+from tradetui import Strategy
+{early}
+class Mine(Strategy):
+    def value(self):
+        {late}
+        return int(X)
+"""
+SURROUNDINGS = {
+    "app/paths.py": "from pathlib import Path\nHERE = Path(__file__).resolve().parent",
+    "app/unrelated.txt": "",
+    "unrelated.py": "",
+    "env/pyvenv.cfg": "",
+    "env/lib/native.py": "import subprocess\ndef read(*, file): return subprocess.check_output(['cat', file])",
+}
+SEVEN = "X = 7"
+ABOVE = "sys.path.append(str(HERE.parent)); "
+LAYOUTS = {
+    "relative import": ("from .values import X", "", {"app/__init__.py": "", "app/values.py": SEVEN}),
+    "two levels": ("from ..values import X", "", {"values.py": SEVEN}),
+    "absolute import": ("from app.values import X", "", {"app/values.py": SEVEN}),
+    "code above": (ABOVE + "from common.values import X", "", {"common/values.py": SEVEN}),
+    "relative sys.path": ("sys.path.append('common'); from values import X", "", {"common/values.py": SEVEN}),
+    "rare import above": (ABOVE, "from values import X", {"values.py": SEVEN}),
+    "PYTHONPATH": ("import lib", "from lib.rare import X", {"src/lib/__init__.py": "", "src/lib/rare.py": SEVEN}),
+    "pickle": ("X = pickle.loads((HERE / 'm').read_bytes())", "", {"app/m": "cvalues\nX\n.", "app/values.py": SEVEN}),
+    "through the parent": ("X = (HERE.parent / 'app' / 'w').read_text()", "", {"app/w": "7"}),
+    "exists": ("X = 7 * (HERE / 'flag').exists()", "", {"app/flag": ""}),
+    "glob": ("found = list(HERE.glob('*.w'))", "X = found[0].read_text()", {"app/a.w": "7"}),
+    "listing": ("X = min(p for p in HERE.iterdir() if p.is_file()).read_text()", "", {"app/a": "7"}),
+    "native": ("import native; X = native.read(file=f'{HERE}/w')", "", {"app/w": "7"}),
+    "working directory": ("X = Path('data/w').read_text()", "", {"data/w": "7"}),
+    "output": ("X = (HERE / 'out/log').write_text('7 bytes')", "", {"app/out/unrelated.log": ""}),
+}
+
+
+@pytest.fixture
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    folder = tmp_path / "user"
+    folder.mkdir()
+    monkeypatch.setenv("HOME", str(folder))
+    monkeypatch.chdir(folder)
+    monkeypatch.setattr(sys, "path", [*sys.path, str(folder / "src"), str(folder / "env/lib")])
+    monkeypatch.setattr(sys, "dont_write_bytecode", False)
+    return folder
+
+
+def write(home: Path, early: str, late: str, files: dict[str, str]) -> Path:
+    for name, text in (SURROUNDINGS | files | {"app/mine.py": STRATEGY.format(early=early, late=late)}).items():
+        (home / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / name).write_text(text, encoding="utf-8")
+    return home / "app/mine.py"
+
+
+@contextlib.contextmanager
+def own_process() -> Iterator[None]:
+    """Undo what loading a strategy does to this process."""
+    with pytest.MonkeyPatch.context() as patch, contextlib.chdir("."):
+        patch.setattr(sys, "path", sys.path[:])
+        patch.setattr(importing, "_appended", [])
+        try:
+            yield
+        finally:
+            for name in list(sys.modules):
+                if name.partition(".")[0] in ("app", "common", "lib", "native", "paths", "user", "values"):
+                    del sys.modules[name]
+
+
+def load(file: Path) -> Any:
+    return load_strategy(strategy_source(str(file)))()
+
+
+def value(file: Path) -> int:
+    with own_process():
+        return int(load(file).value())
+
+
+def usage_of(file: Path) -> Usage:
+    with own_process(), FileRecorder() as recorder:
+        load(file)
+        return recorder.usage()
+
+
+def tried(file: Path) -> Project:
+    project = find_project([file], usage_of(file))
+    folder = file.parents[2] / "trial"
+    return project.confirmed(usage_of(project.copy_to(folder)[file]), folder)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_the_copy_works_after_the_project_has_changed(home: Path, layout: str) -> None:
+    early, late, files = LAYOUTS[layout]
+    file = write(home, early, late, files)
+    assert value(file) == 7
+    folder = home.parent / "copy"
+    copy = tried(file).copy_to(folder)[file]
+    for name in (*files, "app/paths.py"):
+        (home / name).write_text("not valid any more", encoding="utf-8")
+    assert value(copy) == 7
+    assert not {"unrelated", "native", "__pycache__"} & {path.stem for path in folder.rglob("*")}
+
+
+def test_a_database_behind_a_symbolic_link_is_copied(home: Path) -> None:
+    early = "db = sqlite3.connect((HERE / 'data').resolve() / 'db'); [[X]] = db.execute('select * from t'); db.close()"
+    file = write(home, early, "", {"disk/unrelated": ""})
+    (home / "app/data").symlink_to(home / "disk")
+    with contextlib.closing(sqlite3.connect(home / "disk/db")) as database:
+        database.execute("create table t as select 7")
+    project = tried(file)
+    copy = project.copy_to(home.parent / "copy")[file]
+    shutil.rmtree(home / "disk")
+    assert value(copy) == 7
+    assert project.summary() == "copied with the strategy: data/db, paths.py"
+
+
+def test_only_an_absolute_path_may_exceed_the_limits(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(named, "BYTES_MAX", 1_000)
+    file = write(home, "(Path.home() / 'large').read_text()", "", {"large": "7" * 1_000})
+    project = tried(file)
+    assert project.outside == (home / "large",)
+    assert project.copy_to(home.parent / "copy") == {file: home.parent / "copy/mine.py"}
+    shutil.rmtree(home.parent / "trial")
+    with pytest.raises(OSError, match=r"with \.\./large, the files that it uses exceed"):
+        tried(write(home, "(HERE.parent / 'large').read_text()", "", {}))
+
+
+def test_a_secret_is_readable_on_this_host_but_is_neither_stored_nor_sent(home: Path) -> None:
+    file = write(home, "X = len((HERE / '.env').read_text())", "", {"app/.env": "A=12345"})
+    project = tried(file)
+    folder = home.parent / "copy"
+    copy = project.copy_to(folder)[file]
+    assert value(copy) == 7
+    assert "left out of the session as secret: .env" in project.warnings()[0]
+    assert [path.name for path in shared_files(folder, [copy]).sent] == [MANIFEST, "mine.py", "paths.py"]
+    (home / "app/.env").unlink()
+    with pytest.raises(StrategyError, match=r"\.env holds a secret, so the session has no copy of it; put it at"):
+        value(copy)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "is_secret"),
+    [
+        ("binance_key.txt", "", True),
+        ("config.json", '{"apiKey": "made-up-value"}', True),
+        ("config.yaml", "exchange:\n  key: a1b2c3d4e5f6a7b8c9", True),
+        ("config.py", "API_SECRET: str = 'made-up-value'", True),
+        ("config.ini", "url = postgres://me:made-up@localhost/prices", True),
+        ("deploy", "-----BEGIN PRIVATE KEY-----", True),
+        ("config.py", "api_key = os.environ['KEY']\nsecret = 'MY_SECRET'\nkey = 'momentum_20'", False),
+        ("tokenizer.json", '{"secret": 123456, "pad_token": "<|endoftext|>", "token": "BTCUSDT"}', False),
+    ],
+)
+def test_which_files_are_secret(tmp_path: Path, name: str, text: str, is_secret: bool) -> None:
+    (tmp_path / name).write_text(text, encoding="utf-8")
+    assert holds_secret(tmp_path / name) == is_secret
+
+
+def test_naming_an_environment_or_a_folder_of_the_home_copies_nothing(home: Path) -> None:
+    code = "__file__, 'app', 'venv', f'{name}.txt'"
+    write(home, "", "", {"a.py": code, "notes.txt": "", "b/b.py": code, "b/venv/pyvenv.cfg": ""})
+    files = {home / "a.py", home / "b/b.py"}
+    assert find_project(files).files == files
+
+
+def test_two_strategies_keep_their_own_data_of_the_same_name(home: Path) -> None:
+    write(home, "", "", {"a/a.py": "__file__, 'w'", "a/w": "1", "b/b.py": "__file__, 'w'", "b/w": "2"})
+    copies = find_project([home / "a/a.py", home / "b/b.py"]).copy_to(home.parent / "copy")
+    assert [copy.with_name("w").read_text() for copy in copies.values()] == ["1", "2"]
+
+
+@pytest.mark.slow
+def test_invitation_consent_and_digest_cover_code_above_the_strategy(home: Path) -> None:
+    file = write(home, *LAYOUTS["code above"])
+    remember(tried(file))
+    session = create_session(load_settings(strategy=str(file)), home.parent / "session")
+    folder = session.directory / "strategy"
+    for name, data in invitation_to(session, session.roster_chain()).files.items():
+        (home.parent / "host" / name).parent.mkdir(parents=True, exist_ok=True)
+        (home.parent / "host" / name).write_bytes(data)
+    remote = home.parent / "host/strategy/app/mine.py"
+    assert value(remote) == 7
+    digest = strategy_source(str(remote)).digest()
+    assert session.strategies()[0].digest() == digest
+    actions = session_actions(session, session.settings(), session.roster())
+    assert not changed_files([file], folder)
+
+    (folder / "common/values.py").write_text("X = 8", encoding="utf-8")
+    assert session.strategies()[0].digest() != digest
+    assert session_actions(session, session.settings(), session.roster()) != actions
+    assert changed_files([file], folder) == [home / "common/values.py"]
+
+    (folder / MANIFEST).write_text((folder / MANIFEST).read_text().replace("app/", "../"))
+    with pytest.raises(SessionError, match="damaged"):
+        session.strategies()
+
+
+@pytest.mark.parametrize("layout", ["pickle", "code above", "relative import"])
+def test_a_notebook_sees_an_edited_module(home: Path, layout: str) -> None:
+    file = write(home, *LAYOUTS[layout])
+    with own_process():
+        assert load(file).value() == 7
+        next(home.rglob("values.py")).write_text("X = 8", encoding="utf-8")
+        assert load(file).value() == 8
+
+
+def test_a_backtest_warns_of_a_file_that_the_trial_would_not_see(home: Path) -> None:
+    file = write(home, "(HERE / 'a').read_text()", "X = (HERE / 'b').read_text()", {"app/a": "", "app/b": "7"})
+    with own_process(), FileWatch([file]) as watch:
+        strategy = load(file)
+        watch.trial_ends()
+        assert not watch.warnings()
+        strategy.value()
+        assert watch.warnings()[0].startswith("a session would not copy b, which")
+
+
+@pytest.mark.parametrize(("code", "expected"), [("import numpy", True), ("np.load(x)", False), ("import a", False)])
+def test_which_strategies_need_no_recording(tmp_path: Path, code: str, expected: bool) -> None:
+    (tmp_path / "mine.py").write_text(code, encoding="utf-8")
+    assert is_self_contained([tmp_path / "mine.py"]) == expected
+
+
+@pytest.mark.parametrize(
+    ("code", "message"),
+    [
+        ("raise ModuleNotFoundError(name='sklearn')", "`pipx inject tradetui scikit-learn`"),
+        ("from net import Net", "your net.py cannot be imported.*rename"),
+        ("import core.features", "your core/ cannot be imported.*rename"),
+        (r"pickle.loads(b'c__main__\nNet\n.')", "the class Net was pickled by the script"),
+        ("open('w')", "w was not found in the working directory"),
+    ],
+)
+def test_a_failure_names_its_cause(home: Path, code: str, message: str) -> None:
+    with pytest.raises(StrategyError, match=message) as raised:
+        value(write(home, code, "", {"app/net.py": "", "app/core/features.py": ""}))
+    assert raised.value.__cause__ is not None
