@@ -19,11 +19,12 @@ from core.backtest.extras import Extras
 from core.backtest.ledger import Ledger
 from core.backtest.levels import Levels
 from core.backtest.outcome import BacktestOutcome, FillRule
-from core.backtest.period import BARS_MIN, Period, choose_period, time_text
+from core.backtest.period import BARS_MIN, LESS_HISTORY, Period, choose_period, time_text
 from core.backtest.plan_samples import PlanSamples
 from core.backtest.signals import Signals
 from core.backtest.skipping import Holdings, Skipper
 from core.backtest.stops import BarStops
+from core.backtest.time_limits import timed_load
 from core.backtest.vectorised import SignalTable
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
@@ -36,6 +37,7 @@ from core.model.records import OrderState
 from core.model.rules import NEWEST_RULES, RULES_OF_WHOLE_DATA
 from core.model.scale import scale_of
 from core.model.trade_changes import DENIED, UNFILLED, TradeChanges
+from core.runtime.project.watch import FileWatch
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.state.position_tracks import Tracks
@@ -43,7 +45,8 @@ from core.state.snapshot import starting_limits, starting_portfolio
 from core.strategy.api import Strategy
 from core.strategy.checks import check_classes
 from core.strategy.ensemble import Said
-from core.strategy.load import history_of, load_strategy, signals_method
+from core.strategy.fits.schedule import FitSchedule, fit_terms
+from core.strategy.load import history_of, signals_method
 from core.strategy.planner import Planner
 from core.strategy.sizing import Windows
 from core.strategy.step.books import Books
@@ -88,9 +91,12 @@ class Backtester:
             )
         self.settings = settings
         self.fill = fill
+        self._load_warnings: list[str] = []
+        self._files: list[Path] = []
         if strategy_class is None:
             self.sources = strategy_sources(settings.strategy)
-            self.classes = [load_strategy(source) for source in self.sources]
+            self.classes = [timed_load(source, self._load_warnings) for source in self.sources]
+            self._files = [source.file for source in self.sources if source.file is not None]
             self.name = ", ".join(source.name for source in self.sources)
         else:
             self.sources, self.classes = (_source_of(strategy_class),), [strategy_class]
@@ -117,11 +123,19 @@ class Backtester:
         """Return the bars to trade. Raises ConfigError if the dates leave too little history or too few bars."""
         layout = self.data.layout
         history = max(HISTORY_MIN, *(history_of(each) or layout.history_rows for each in self.classes))
-        if "patterns" not in self.needs:
-            return choose_period(self.data, history, start, until)
-        # The library holds the returns of the first part of the data, so trading there would look ahead.
-        history = max(history, self.settings.window_steps if self.settings.patterns else layout.library_rows)
-        return choose_period(self.data, history, start, until, "or trade without `patterns` in `needs`")
+        remedy = LESS_HISTORY
+        if "patterns" in self.needs:
+            # The library holds the returns of the first part of the data, so trading there would look ahead.
+            history = max(history, self.settings.window_steps if self.settings.patterns else layout.library_rows)
+            remedy = "or trade without `patterns` in `needs`"
+        for terms in filter(None, map(fit_terms, self.classes)):
+            first_row = FitSchedule(terms, self.data).first_row()
+            if first_row > history:
+                history = first_row
+                remedy = f"or set `fit_history` to fewer than {terms.bars:,} bars"
+                if wait := first_row - terms.bars:
+                    remedy += f" (with `refit_every = {terms.every}`, the first fit is due {wait:,} bars after those)"
+        return choose_period(self.data, history, start, until, remedy)
 
     def run(
         self, period: Period, parameters: Mapping[str, float] | None = None, progress: Progress | None = None
@@ -130,7 +144,9 @@ class Backtester:
         values = {name: each.default for name, each in self.parameters.items()}
         values |= parse_parameters(self.settings.strategy_parameters) | dict(parameters or {})
         checked = {name: self.checked("--strategy-parameters", name, value) for name, value in values.items()}
-        return _Run(self, period, checked).trade(progress)
+        with FileWatch(self._files) as files:
+            outcome = _Run(self, period, checked).trade(progress, files)
+        return replace(outcome, warnings=(*outcome.warnings, *self._load_warnings, *files.warnings()))
 
 
 def _source_of(strategy_class: type[Strategy]) -> StrategySource:
@@ -175,8 +191,12 @@ class _Run:
         )
         self._signals = Signals(self._data, settings, backtester.sources, backtester.classes, parameters)
 
-    def trade(self, progress: Progress | None) -> BacktestOutcome:
+    def trade(self, progress: Progress | None, files: FileWatch) -> BacktestOutcome:
         """Trade until the period ends or the account is bankrupt. Raises StrategyError."""
+        with self._signals.limits.one_time_costs.recorded():
+            return self._trade(progress, files)
+
+    def _trade(self, progress: Progress | None, files: FileWatch) -> BacktestOutcome:
         backtester, data, period, signals = self._backtester, self._data, self._period, self._signals
         skipper, advance = Skipper(data, backtester.settings, self._limits, self._cuts), signals.advance
         if signals.simple and backtester.classes[0].signals is Strategy.signals:
@@ -201,6 +221,8 @@ class _Run:
                     row, said = advance(held, recents.shape[-1], stop - 1, due_row)
                 else:
                     row, said = held.row, signals.ask(held, recents.shape[-1], self._extras)
+                if row == period.first:
+                    files.trial_ends()
                 books, recent = skipper.skip(held, row).books(data, row), recents[row - first]
                 if books.equity <= 0:
                     self._period = Period(period.first, row + 1)
@@ -412,6 +434,7 @@ class _Run:
             plans=self._plans,
             unlisted_fraction=self._signals.unlisted_fraction(),
             cuts=frozenset(+self._cuts),
+            fits_s=tuple(duration for each in self._signals.fits for duration in each.durations_s),
         )
 
 

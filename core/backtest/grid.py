@@ -23,6 +23,7 @@ from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import is_parameter
 from core.strategy.load import StrategyError
 from core.strategy.mining.workers import DaskCluster, LocalProcesses, WorkersError
+from core.strategy.user.tracebacks import WorkerError, user_traceback
 from net.bounded import shorten
 
 TRAIN_FRACTION: Final = 0.7
@@ -36,6 +37,8 @@ class Trial:
     parameters: dict[str, float]
     figures: dict[str, Any]
     error: str = ""
+    traceback: str = ""
+    """The traceback of the strategy's exception, as text, because not every exception can be pickled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +161,7 @@ def search(
         raise StrategyError(
             f"the backtest failed for every parameter combination of --grid; with {in_words(every[0])}: "
             f"{trials[0].error}"
-        )
+        ) from (WorkerError(trials[0].traceback) if trials[0].traceback else None)
     outcome = backtester.run(test, trials[0].parameters, lambda done, _: progress(total - len(test) + done, total))
     data = backtester.data
     return outcome, Search((time_text(data, train.first), time_text(data, train.stop - 1)), tuple(trials))
@@ -210,7 +213,7 @@ def run_task(task: Task) -> Trial:
     try:
         backtester = _backtester(task.settings, task.fill, task.search_id)
     except (ConfigError, StrategyError) as error:
-        return Trial(task.parameters, {}, f"in a worker: {error}")
+        return Trial(task.parameters, {}, f"in a worker: {error}", user_traceback(error))
     return _trial(backtester, task.period, task.parameters)
 
 
@@ -223,4 +226,4 @@ def _trial(backtester: Backtester, period: Period, parameters: dict[str, float])
     try:
         return Trial(parameters, backtester.run(period, parameters).figures())
     except StrategyError as error:
-        return Trial(parameters, {}, str(error))
+        return Trial(parameters, {}, str(error), user_traceback(error))

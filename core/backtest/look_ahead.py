@@ -48,7 +48,9 @@ class Results(Protocol):
 class LookAheadCheck:
     """Recomputes single bars of `results` from the `length` bars that a swarm would have."""
 
-    def __init__(self, results: Results, symbols: Sequence[str], length: int) -> None:
+    def __init__(self, results: Results, symbols: Sequence[str], length: int, rounding: float = 0.0) -> None:
+        """`rounding` is a further difference that never counts, for results that were not computed in float64."""
+        self._rounding = rounding
         self._results = results
         self._symbols = symbols
         self._length = length
@@ -120,8 +122,8 @@ class LookAheadCheck:
         return ""
 
     def _is_close(self, name: str, whole: NDArray[Any], cut: NDArray[Any], *, is_lenient: bool) -> NDArray[np.bool_]:
-        relative = 1e-7
-        absolute: Any = 1e-7 if name in ("signals", "weights") else 1e-9
+        relative = 1e-7 + self._rounding
+        absolute: Any = relative if name in ("signals", "weights") else 1e-9
         if is_lenient and name == "limit_prices":
             relative = _PRICE_TOLERANCE
         elif is_lenient:

@@ -23,6 +23,7 @@ from core.runtime.consoles import PlainConsole
 from core.runtime.settings import ConfigError, load_settings
 from core.strategy import api
 from core.strategy.load import StrategyError
+from core.strategy.user.tracebacks import user_traceback
 
 _FRAME_FILE: Final = "data.csv"
 
@@ -63,7 +64,9 @@ def run_backtest(
         try:
             outcome, search = carry_out(request, console)
         except (ConfigError, MarketDataError, StrategyError) as error:
-            raise ValueError(str(error).replace(str(frame_file), "the DataFrame")) from None
+            is_users = isinstance(error, StrategyError) and user_traceback(error)
+            cause = error.__cause__ if is_users else None
+            raise ValueError(str(error).replace(str(frame_file), "the DataFrame")) from cause
     figures, said = outcome.to_dict(), notes(outcome, search)
     for sentence in said:
         console.print(sentence, style="yellow", highlight=False, soft_wrap=True)

@@ -100,6 +100,8 @@ class BacktestOutcome:
     low_investment: LowInvestment | None = None
     stop_prices: dict[int, int] = field(default_factory=dict)
     """The price in ticks at which each stop was triggered within a bar, by its index in `orders`."""
+    fits_s: tuple[float, ...] = ()
+    """The duration of each fit; empty unless a strategy is fitted."""
 
     @property
     def is_bankrupt(self) -> bool:
@@ -206,8 +208,11 @@ class BacktestOutcome:
         }
 
     def to_dict(self) -> dict[str, Any]:
-        """Return what `--json` writes. The result has no wall-clock time, so equal backtests give equal files."""
-        return dict(self._summary)
+        """Return what `--json` writes. Equal backtests differ only in the times of fits and of too slow calls."""
+        summary = dict(self._summary)
+        if self.fits_s:
+            summary["fits"] = {"count": len(self.fits_s), "total_s": sum(self.fits_s), "longest_s": max(self.fits_s)}
+        return summary
 
     @cached_property
     def _summary(self) -> dict[str, Any]:

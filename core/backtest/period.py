@@ -16,7 +16,7 @@ from net.bounded import shorten
 
 BARS_MIN: Final = 2
 """The shortest period: one bar to open a position, and the last bar, which only closes positions."""
-_LESS_HISTORY: Final = "or set `history` in the strategy's class to fewer bars"
+LESS_HISTORY: Final = "or set `history` in the strategy's class to fewer bars"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY_NS: Final = 86_400 * 10**9
 
@@ -68,7 +68,7 @@ def time_text(data: MarketData, row: int, *, with_zone: bool = False) -> str:
 
 
 def choose_period(
-    data: MarketData, history: int, start: str = "", until: str = "", remedy: str = _LESS_HISTORY
+    data: MarketData, history: int, start: str = "", until: str = "", remedy: str = LESS_HISTORY
 ) -> Period:
     """Return the bars from `start` to `until`, both included. Raises ConfigError if too few remain.
 

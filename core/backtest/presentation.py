@@ -80,7 +80,14 @@ def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
         ("spread charged, bps", "–" if spread is None else f"{spread:,.2f}"),
         ("buy and hold: return", f"{found['buy_and_hold_return']:+.2%}"),
         ("buy and hold: drawdown", f"{found['buy_and_hold_max_drawdown']:.2%}"),
+        *_fit_rows(outcome.fits_s),
     )
+
+
+def _fit_rows(fits_s: tuple[float, ...]) -> tuple[tuple[str, str], ...]:
+    if not fits_s:
+        return ()
+    return (("fits", f"{len(fits_s):,}"), ("longest / all fits, seconds", f"{max(fits_s):,.2f} / {sum(fits_s):,.2f}"))
 
 
 def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:

@@ -82,6 +82,8 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
                 scheduler=request.scheduler,
                 progress=progress,
             )
+    if found is not None and found.failed and found.failed[0].traceback:
+        console.print(found.failed[0].traceback, markup=False, highlight=False, soft_wrap=True)
     if request.whole_account:
         outcome = mark_whole_account(outcome)
     outcome = with_advice(outcome, settings)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache, partial
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,6 +14,8 @@ from numpy.typing import NDArray
 from core.backtest.extras import Extras
 from core.backtest.period import time_text
 from core.backtest.skipping import Holdings
+from core.backtest.time_limits import TimeLimits
+from core.backtest.walk_forward import WalkForward
 from core.market.events import MarketData
 from core.market.files.calendars import named
 from core.model.instrument_state import Cause
@@ -21,9 +24,9 @@ from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Strategy, _locked
 from core.strategy.ensemble import Ensemble, Said
-from core.strategy.guarded import GuardedStrategy, Question
 from core.strategy.load import StrategyError
 from core.strategy.market_view import market_before
+from core.strategy.runner import Question, StrategyRunner
 from core.strategy.user.answers import fingerprint
 from core.strategy.user.history import BarHistory, strict_window
 
@@ -52,10 +55,14 @@ class Signals:
         self.ensemble.restrict_weights(is_spot=settings.account == "spot")
         self.ensemble.start_now(partial(market_before, data, self._bars, settings.starting_cash), parameters, classes)
         if self._faults:
-            raise self._failure("before its first bar")
-        self.simple: GuardedStrategy | None = None
+            self._fail("before its first bar")
+        self.simple: StrategyRunner | None = None
         """The only strategy, if it has no agents or needs, and enough history. Only then can bars be skipped."""
-        only = self.ensemble.only
+        self._runners = [member.runner for member in self.ensemble.members]
+        self.limits = TimeLimits(settings.strategy_time_max_ms)
+        self.fits = [WalkForward(each, data, parameters, self._cash) for each in self._runners if each.terms]
+        self.fit_for(data.layout.first_trading_row)
+        only = self._runners[0] if len(self._runners) == 1 else None
         if only and not (only.agents or only.needs) and only.history <= data.layout.first_trading_row:
             self.simple = only
             only.set_switches(self._toggles)
@@ -65,13 +72,22 @@ class Signals:
         """The positions that `_shared` holds."""
         self._shared = dict(vars(self.market(data.layout.first_trading_row, 1)), _wrap=strict_window)
 
+    def fit_for(self, row: int) -> None:
+        """Give each fitted strategy the model that serves `row`."""
+        for each in self.fits:
+            each.reach(row)
+        if self.simple is not None:
+            self.simple.set_switches(self._toggles)
+
     def warnings(self, length: int) -> list[str]:
         """Return the warnings of a finished run. A strategy without `history` has seen `length` bars."""
         layout = self.data.layout
         rows = np.linspace(layout.steps_total - 1, layout.first_trading_row, _HISTORY_SAMPLES, dtype=int).tolist()
-        for member in self.ensemble.members:
+        for member in self._runners:
             member.check_history(self.market(row, max(length, member.history), cash=self._cash) for row in rows)
-        return [*self.ensemble.warnings, *self.remarks]
+        of_time = [warning for each in self._runners for warning in self.limits.warnings(each, self.data)]
+        of_fits = [warning for each in self.fits for warning in each.warnings()]
+        return [*self.ensemble.warnings, *self.remarks, *of_time, *of_fits]
 
     def early_entries(self, orders: NDArray[np.void], length: int) -> list[str]:
         """Warn of positions that were opened on a history with bars from before the instrument's listing.
@@ -81,7 +97,7 @@ class Signals:
         if self._bars.was_known_read:
             return []
         data = self.data
-        seen = max(length, *(member.history for member in self.ensemble.members))
+        seen = max(length, *(member.history for member in self._runners))
         listing_rows = data.listing_rows()
         entries = []
         for at in np.flatnonzero(listing_rows).tolist():
@@ -102,12 +118,12 @@ class Signals:
 
     def unlisted_fraction(self) -> float:
         """Return the fraction of a finished run's signals that was for instruments that were not listed yet."""
-        members = self.ensemble.members
+        members = self._runners
         return sum(each.listings.ignored_fraction() for each in members if each.listings) / len(members)
 
-    def _failure(self, when: str) -> StrategyError:
-        fault = next(status.fault for status in self.ensemble.status if status.fault)
-        return StrategyError(f"the backtest stopped {when}: {fault}")
+    def _fail(self, when: str) -> NoReturn:
+        failed = next(member for member in self.ensemble.members if member.status.fault)
+        raise StrategyError(f"the backtest stopped {when}: {failed.status.fault}") from failed.error
 
     def stopped(self, row: int, error: BaseException) -> StrategyError:
         """Describe an `error` of the strategy `simple` at `row`."""
@@ -132,17 +148,27 @@ class Signals:
 
     def ask(self, held: Holdings, length: int, extras: Extras | None) -> Said:
         """Return the result of any strategies at `held.row`, computed as on a node."""
+        if self.fits:
+            self.fit_for(held.row)
         inputs = extras.at(held.row - self.data.layout.first_trading_row) if extras else {}
         market = self.market(held.row, length, held, **inputs)
         said = self.ensemble.ask_now(Question(market, self._toggles, self._parameters, True))
         if said is None or self._faults:
-            raise self._failure(f"at {time_text(self.data, held.row)}")
+            self._fail(f"at {time_text(self.data, held.row)}")
+        for member in self.ensemble.members:
+            if member.call_ns:
+                self.limits.note(member.runner, held.row, *member.call_ns)
         return said
 
     def advance(self, held: Holdings, length: int, last: int, due_row: Callable[[int], int]) -> tuple[int, Said]:
         """Call the strategy `simple` from `held.row` on; return the first row to plan, at most `last`, and its result.
         `due_row(stop)` gives the first row that must be planned even if the result stays the same."""
         assert self.simple is not None
+        if self.fits:
+            self.fit_for(held.row)
+            last = min(last, self.fits[0].next_row - 1)
+        clock_ns = time.perf_counter_ns
+        limit_ns = self.limits.limit_ns
         data, call, bars_at, courses = self.data, self.simple.call, self._bars.at, self._courses
         origin = data.layout.first_trading_row
         times = self._times
@@ -162,7 +188,10 @@ class Signals:
             if data.causes is not None:
                 market.states = _states_of(data.causes[row].tobytes())
             try:
+                began_ns = clock_ns()
                 result = call(market)
+                if clock_ns() - began_ns > limit_ns:
+                    self.limits.note(self.simple, row, began_ns, clock_ns())
                 if (found := fingerprint(result)) != self._fingerprint:
                     self._fingerprint, self._said = (
                         found,
@@ -170,7 +199,7 @@ class Signals:
                     )
                     return row, self._said
             except (Exception, SystemExit) as error:
-                raise self.stopped(row, error) from None
+                raise self.stopped(row, error) from error
             if row == last or row == (due := due or due_row(last)):
                 return row, self._said
             row += 1

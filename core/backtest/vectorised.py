@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import pairwise
@@ -16,6 +17,7 @@ from core.backtest.signals import Signals
 from core.backtest.skipping import Holdings
 from core.strategy.api import Market, Targets, Weights
 from core.strategy.ensemble import Said
+from core.strategy.fits.schedule import MODEL_ROUNDING
 from core.strategy.load import StrategyError
 from core.strategy.user.answers import Answer, table_of
 from core.strategy.user.history import HistoryError, strict_window
@@ -40,7 +42,8 @@ class _Prices(Market):
 class SignalTable:
     """The results of a vectorised strategy at all bars. Raises StrategyError if a swarm would get other results.
 
-    A listing changes what the strategy sees of earlier bars too, so each one begins a new part of the table.
+    A listing changes what the strategy sees of earlier bars too, so each one begins a new part of the table. So
+    does each fit.
     """
 
     def __init__(self, signals: Signals, length: int) -> None:
@@ -52,11 +55,14 @@ class SignalTable:
         listings = {row for row in signals.data.listing_rows().tolist() if first < row < stop}
         parts = []
         shifted = 0
-        for start, end in pairwise([first, *sorted(listings), stop]):
+        rounding = MODEL_ROUNDING if signals.fits else 0.0
+        for start, end in pairwise([first, *sorted(listings.union(*(each.refit_rows for each in signals.fits))), stop]):
+            signals.fit_for(start)
             parts.append(_Part(signals, range(start, end), length))
             samples = max(_PART_SAMPLES_MIN, math.ceil(SAMPLES * (end - start) / (stop - first)))
+            check = LookAheadCheck(parts[-1], signals.data.spec.symbols, length, rounding)
             try:
-                shifted += LookAheadCheck(parts[-1], signals.data.spec.symbols, length).check(parts[-1].sample(samples))
+                shifted += check.check(parts[-1].sample(samples))
             except DifferenceError as error:
                 raise signals.stopped(error.row, error) from None
         if shifted:
@@ -81,18 +87,21 @@ class SignalTable:
 
 
 class _Part:
-    """The results of one call of `all_signals`, for `rows` in which no further instrument is listed."""
+    """The results of one call of `all_signals`, for `rows` with one model and no further listing."""
 
     def __init__(self, signals: Signals, rows: range, length: int) -> None:
         assert signals.simple is not None
         self._signals = signals
         self._strategy = signals.simple
         self._symbols = signals.data.spec.symbols
+        self._length = length
         self.rows = rows
         self.origin = max(0, rows.start - FADING_FACTOR * length)
         """The first row that the strategy is given."""
-        if rows.start == signals.data.layout.first_trading_row:
+        is_first = rows.start == signals.data.layout.first_trading_row
+        if is_first:
             self.origin = 0
+        if is_first or signals.fits:
             # Whatever the strategy caches or fits at its first call must come from the past, as in a swarm.
             with suppress(StrategyError):
                 self.answer(rows.start, length)
@@ -101,7 +110,7 @@ class _Part:
         try:
             result = listings.call(self._all_signals, market) if listings else self._all_signals(market)
         except (Exception, SystemExit) as error:
-            raise signals.stopped(rows.start, error) from None
+            raise signals.stopped(rows.start, error) from error
         self._kind: type[Targets | Weights] = type(result)
         self._fields: dict[str, Any] = result._asdict()
         names = [name for name, each in self._fields.items() if is_table(each)]
@@ -151,11 +160,15 @@ class _Part:
         try:
             if length:
                 market = self._market(row, length)
-                return self._strategy.watched(self._strategy.call(market), market)
+                began_ns = time.perf_counter_ns()
+                result = self._strategy.call(market)
+                if length == self._length:  # the call that a swarm makes
+                    self._signals.limits.note(self._strategy, row, began_ns, time.perf_counter_ns())
+                return self._strategy.watched(result, market)
             values = {name: table[row - self.rows.start] for name, table in self._tables.items()}
             return self._strategy.checked(self._kind(**self._fields, **values), self._symbols)
         except (Exception, SystemExit) as error:
-            raise self._signals.stopped(row, error) from None
+            raise self._signals.stopped(row, error) from error
 
     def largest(self, field: str) -> NDArray[np.float64] | float:
         """Return each instrument's largest absolute value of `field`, or 0 if the field does not vary."""

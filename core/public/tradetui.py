@@ -79,7 +79,7 @@ def backtest(
     or Polars DataFrame in any layout that `--data` reads. `start` corresponds to the command's flag `--from`, and the
     other arguments to the flags of the same name. Any setting can be given too, such as `starting_cash=10_000`.
     `grid` may be a dict, such as `{"fast": range(5, 50, 5)}`.
-    Raises ValueError for invalid input, and if the strategy fails.
+    Raises ValueError for invalid input, and if the strategy fails; its `__cause__` then has the strategy's traceback.
     """
     costs = {"venue_fee_bps": fee_bps, "venue_spread_bps": spread_bps}
     given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings

@@ -520,12 +520,14 @@ class Strategy:
     """Names of sub-strategies. `signals` returns a column for each; the results of closed trades set their weights."""
     history: ClassVar[int] = 0
     """Number of bars that `signals` needs, including the current one. 0 gives 252 bars, or fewer from a short file."""
+    fit_history: ClassVar[int] = 0
+    """Exact number of bars that `start` gets for [a fit](strategies.md#fits); at most 10,000 on a live market."""
+    refit_every: ClassVar[int] = 0
+    """Number of bars after which `start` is called again, on a fresh instance. 0 means never."""
 
     def start(self, market: Market) -> None:
-        """Prepare the strategy, for example by fitting a model. Called once, with all prices before the first step.
-
-        In `start`, the strategy's parameters have the values with which the session started.
-        """
+        """Prepare the strategy, for example by fitting a model. Without `fit_history` and `refit_every`, it is called
+        once, with all prices before the first step. Parameters have the values with which the session started."""
 
     def signals(self, market: Market) -> Any:
         """Return each instrument's target position: n numbers from -1 (short) to +1 (long), `Targets` or `Weights`.

@@ -19,37 +19,26 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from types import FrameType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-from core.model.node_status import OwnParameter, StrategyStatus
+from core.model.node_status import StrategyStatus
 from core.model.records import Severity
-from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.probe.agent.stacks import Frame, stack_from, stack_of
 from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
-from core.strategy.api import Market, Parameter, Strategy, Switch, Weights
-from core.strategy.load import (
-    FAULT_CHARACTERS_MAX,
-    StrategyError,
-    described,
-    history_need,
-    history_of,
-    is_of,
-    load_strategy,
-    parameters_of,
-    sentence,
-    signals_method,
-    told,
-)
+from core.strategy.api import Market, Strategy
+from core.strategy.load import FAULT_CHARACTERS_MAX, StrategyError, is_of, load_strategy, sentence, told
+from core.strategy.runner import Question as Question
+from core.strategy.runner import StrategyRunner
+from core.strategy.runner import TimedPart as TimedPart
 from core.strategy.user import trial
-from core.strategy.user.answers import Answer, AnswerError, checked_answer
-from core.strategy.user.history import PastBars, strict_window
-from core.strategy.user.listings.late_listings import LateListings, late_listings
-from core.strategy.user.result_watch import HISTORY_CHECK_STEPS, ResultWatch
-from core.strategy.user.state_watch import StateWatch, state_warning
+from core.strategy.user.answers import Answer
+from core.strategy.user.history import PastBars
+from core.strategy.user.result_watch import HISTORY_CHECK_STEPS
+from core.strategy.user.tracebacks import TracebackLog
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.processor_time import run_queue_s
 from core.tracing.thread_sampling import sampled_thread
@@ -59,6 +48,11 @@ START_MAX_S: Final = 120.0
 """Time limit for the import, and separately for `Strategy.start`. A node waits for both before it trades."""
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
 """CPU time limit for the import. It is above the limit in `trial`, so that a strategy that passed there also loads."""
+REMEDIES: Final = {
+    "signals": "raise the setting strategy_time_max_ms, or train in start() and set `refit_every`",
+    "start": "set `fit_history` in the strategy's class, because a fit has no time limit",
+}
+"""What to do about a method that exceeds its time limit."""
 CPU_POLL_S: Final = 0.25
 QUEUED_LIMITS_MAX: Final = 3
 """A time limit excludes waits for a free CPU, up to this multiple of itself. The nodes of a host compute at once."""
@@ -73,29 +67,12 @@ WAITS_S: Final = ALARM_S / 2
 """Elapsed time from which a call counts as blocking, however little CPU time it used."""
 PRINTED_BYTES_MAX: Final = 1_000_000
 """Maximum amount of a strategy's printed output that goes to the node's log."""
-PARTS_MAX: Final = 1_000
-"""Maximum number of spans recorded within one call. Further spans count towards the call's own time."""
 LINES_TOLD: Final = 10
 """Maximum number of a strategy's printed lines shown in the event log."""
-
-TimedPart: TypeAlias = tuple[str, int, int]
-"""A span's name, start and end; the times come from `time.perf_counter_ns`."""
 
 
 class _StoppedError(BaseException):
     """Raised inside a strategy to end a call that takes too long. `except Exception` does not catch it."""
-
-
-@dataclass(frozen=True, slots=True)
-class Question:
-    """The inputs of a strategy at one step."""
-
-    market: Market
-    toggles: Toggles
-    parameters: Mapping[str, float]
-    """Parameter values, keyed by their names in the log (`core.strategy.load.parameters_of`)."""
-    leads: bool
-    """Whether this node leads. Only the leader reports faults and printed lines, which are the same on all nodes."""
 
 
 @dataclass(slots=True)
@@ -204,40 +181,20 @@ class GuardedStrategy:
         self._source = source
         self._limit_s = limit_s
         self._event = event
-        self._prefix = prefix
+        self.runner = StrategyRunner(source, prefix)
+        self.rules = self.runner.rules
         self._thread = _Thread()
-        self.strategy: Strategy | None = None
-        """The instance; None until it has loaded and started."""
-        self._switches: dict[str, tuple[str, Switch]] = {}
-        """The attribute name and the switch, for each toggle key."""
-        self._parameters: dict[str, Parameter[Any]] = {}
-        """The declared parameters, keyed by their names in the log."""
-        self._values: dict[str, float] = {}
-        """Parameter values used at the last step."""
+        self._tracebacks = TracebackLog(source.name)
+        self._is_started = False
+        """Whether the start has succeeded in time. A start that was given up may still finish in its thread."""
+        self.error: BaseException | None = None
+        """The strategy's latest exception, if it runs unguarded. A node logs the traceback instead."""
+        self.call_ns: Sequence[int] = ()
+        """The start and end of the last step's call, if one was made."""
         self._fault = ""
         self._is_quick = True
         self._told: set[str] = set()
         self._steps = self._silent = self._lines = self._bytes = 0
-        self._watch: StateWatch | None = None
-        self._results: ResultWatch | None = None
-        self.listings: LateListings | None = None
-        """Set if some instrument has no price yet when trading starts."""
-        self.is_warming_up = False
-        """Whether the last step had fewer bars than the strategy's `history`."""
-        self._first_step: float = 0
-        """The first step at which every symbol of a live market is old enough for the strategy."""
-        self._waited = 0
-        """Number of steps at which there were fewer bars than `history`."""
-        self.history = 0
-        """Number of bars that the strategy declares in `Strategy.history`, or 0."""
-        self.options_refusal = "they need a session with one strategy" if prefix else ""
-        """Why the exits of `Targets` and `rebalance=False` cannot be used; empty if they can."""
-        self.weights_refusal = self.options_refusal
-        """Why `Weights` cannot be used; empty if they can."""
-        self.within_bar_refusal = ""
-        """Why stops cannot act within the bar; empty if they can."""
-        self.is_spot = False
-        """Whether the account has no credit, so that `Weights` that need some are an error."""
         self.said: Answer | None = None
         """The result of the last step; None if the strategy failed."""
         self.parts: tuple[TimedPart, ...] = ()
@@ -264,43 +221,35 @@ class GuardedStrategy:
             self._silent,
             self._fault,
             self._lines,
-            tuple(OwnSwitch(key, each.name, each.off, each.on) for key, (_, each) in self._switches.items()),
-            tuple(
-                OwnParameter(name, self._values.get(name, each.default), each.low, each.high)
-                for name, each in self._parameters.items()
-            ),
+            self.runner.switches,
+            self.runner.parameters,
             tuple(self.warnings()),
         )
 
     def warnings(self) -> Iterator[str]:
-        if self._waited and self._first_step:
-            yield (
-                f"{self._source.name} was not called at {self._waited:,} of {self._steps:,} steps, because a symbol has"
-                " too short a history at the exchange; `tradetui doctor` with the same settings names the remedy"
-            )
-        elif self._waited:
-            yield (
-                f"{self._source.name} was not called at {self._waited:,} of {self._steps:,} steps, because there were"
-                f" fewer bars than its history = {self.history}; lower `history` or use data that begins earlier"
-            )
-        if self._watch is not None and self._watch.changed:
-            yield state_warning(self._source.name, without_controls(self._watch.changed)[:60])
-        for source in (self.listings, self._results):
-            if source is not None:
-                yield from source.warnings(self._source.name)
+        return self.runner.warnings(self._steps)
+
+    @property
+    def strategy(self) -> Strategy | None:
+        """The instance; None until it has loaded and started."""
+        return self.runner.strategy if self._is_started else None
+
+    @property
+    def is_warming_up(self) -> bool:
+        return self.runner.is_warming_up
 
     @property
     def needs(self) -> tuple[str, ...]:
-        return () if self.strategy is None else self.strategy.needs
+        return self.runner.needs if self._is_started else ()
 
     @property
     def agents(self) -> tuple[str, ...]:
-        return () if self.strategy is None else self.strategy.agents
+        return self.runner.agents if self._is_started else ()
 
     @property
     def is_quick(self) -> bool:
         """Whether the strategy may be called directly on the event loop, because its last call was fast enough."""
-        if self.strategy is None or self._limit_s == math.inf:
+        if self._limit_s == math.inf or self.strategy is None:
             return True
         # The alarm can interrupt only the main thread.
         return self._is_quick and threading.current_thread() is threading.main_thread()
@@ -309,53 +258,34 @@ class GuardedStrategy:
         """Load the strategy and start it with `history`. A failure is reported and disables the strategy permanently.
 
         `parameters` are the session's initial values. The strategy's switches take the next free toggle keys from
-        `keys`.
+        `keys`. A fitted strategy is only loaded, because its schedule decides when it starts and on which bars.
         """
         try:
             kind = await self._call(partial(load_strategy, self._source), START_MAX_S, "the import", IMPORT_CPU_MAX_S)
-            self._began(await self._call(partial(self._begin, kind, history, parameters), START_MAX_S, "start"), keys)
+            await self._call(partial(self._begin, kind, history, parameters), START_MAX_S, "start")
+            self._began(keys)
         except StrategyError as error:
-            self._is_wrong(str(error), tell=True)
+            self._is_wrong(self._failed(error, "to start"), tell=True)
 
     def start_now(
         self, history: Market, parameters: Mapping[str, float], keys: Iterator[str], kind: type[Strategy] | None = None
     ) -> None:
         """Load and start the strategy in this thread, without time limits. `kind` is its class, if already loaded."""
         try:
-            self._began(self._begin(kind or load_strategy(self._source), history, parameters), keys)
+            self._begin(kind or load_strategy(self._source), history, parameters)
+            self._began(keys)
         except (Exception, SystemExit) as error:
-            self._is_wrong(self.described(error), tell=True)
+            self._is_wrong(self._failed(error, "to start"), tell=True)
 
-    def _begin(self, kind: type[Strategy], history: Market, parameters: Mapping[str, float]) -> Strategy:
-        def started(market: Market) -> Strategy:
-            instance = kind()
-            self._take(instance, parameters)
-            instance.start(market)
-            return instance
+    def _begin(self, kind: type[Strategy], history: Market, parameters: Mapping[str, float]) -> None:
+        self.runner.prepare(kind, history._past.data if isinstance(history._past, PastBars) else None)
+        if self.runner.terms is None:
+            self.runner.start(history, parameters)
 
-        self.history = history_of(kind)
-        if isinstance(past := history._past, PastBars) and past.data is not None:
-            self._first_step = history_need(kind).first_step(past.data)
-        self._parameters = parameters_of(kind, self._prefix)
-        self.listings = late_listings(history, self.history)
-        strategy = self.listings.start(kind, started, history) if self.listings else started(history)
-        self._results = ResultWatch(strategy, self.listings)
-        self._watch = StateWatch(strategy)
-        return strategy
-
-    def _began(self, strategy: Strategy, keys: Iterator[str]) -> None:
-        switches = described(type(strategy), Switch).items()
-        self._switches = {key: switch for switch, key in zip(switches, keys, strict=False)}
-        # The first call may import and compile.
-        self.strategy, self._is_quick = strategy, False
-
-    def _take(self, strategy: Strategy, values: Mapping[str, float]) -> None:
-        """Set the strategy's parameters from `values`. Raises ValueError for an invalid value."""
-        for name, each in self._parameters.items():
-            value = values.get(name, each.default)
-            if value != getattr(strategy, each.name) or name not in self._values:
-                self._values[name] = value = each.checked(value)
-                setattr(strategy, each.name, value)
+    def _began(self, keys: Iterator[str]) -> None:
+        self.runner.assign_keys(keys)
+        self._is_started = True
+        self._is_quick = False  # The first call may import and compile.
 
     async def ask(self, question: Question) -> None:
         """Call the strategy and store its result in `said`. A slow strategy runs in its own thread."""
@@ -365,10 +295,10 @@ class GuardedStrategy:
         times: list[int] = []
         said, fault = None, ""
         try:
-            work = partial(self._work, self.strategy, question, times)
+            work = partial(self._work, question, times)
             said = await self._call(work, self._limit_s, "signals", compiling_s=START_MAX_S)
         except StrategyError as error:
-            fault = str(error)
+            fault = self._failed(error, f"at step {question.market.step}")
         self._answered(question, said, fault, times)
 
     def ask_now(self, question: Question) -> bool:
@@ -378,111 +308,52 @@ class GuardedStrategy:
         said, fault = None, ""
         if self.strategy is not None and self._limit_s == math.inf:
             try:
-                said = self._signals(self.strategy, question, times)
+                said = self.runner.signals(question, times)
             except (Exception, SystemExit) as error:  # Ctrl+C must end a backtest
-                fault = self.described(error)
+                fault = self._failed(error, f"at step {question.market.step}")
         elif self.strategy is not None:
             try:
                 with _alarm(ALARM_S), contextlib.redirect_stdout(self._thread.printed):
-                    said = self._work(self.strategy, question, times)
+                    said = self._work(question, times)
             except _StoppedError:
                 self._is_quick = False
                 return False
             except BaseException as error:
-                fault = self.described(error)
+                fault = self._failed(error, f"at step {question.market.step}")
         self._answered(question, said, fault, times)
         return True
 
-    def described(self, error: BaseException) -> str:
-        """Describe a failure of the strategy in one sentence, with its file and line."""
-        if isinstance(error, AnswerError):
-            error = self._mistake(str(error))
-        return str(error) if isinstance(error, StrategyError) else told(self._source, error)
+    def _failed(self, error: BaseException, when: str) -> str:
+        """Keep or log the traceback of a failure, and return its description."""
+        raised = error.__cause__ if isinstance(error, StrategyError) else error
+        if self._limit_s == math.inf:
+            self.error = raised
+        elif raised is not None:
+            self._tracebacks.write(raised, when)
+        return self.runner.described(error)
 
-    def _work(self, strategy: Strategy, question: Question, times: list[int]) -> Answer | None:
-        """Call `_signals`, and note whether the next call may run on the event loop."""
+    def _work(self, question: Question, times: list[int]) -> Answer | None:
+        """Call the strategy, and note whether the next call may run on the event loop."""
         began_cpu_s, began_s = time.thread_time(), time.perf_counter()
+        # The extra calls must not push a slow strategy over its time limit.
+        checks_history = self._is_quick and self._steps in HISTORY_CHECK_STEPS
         try:
-            return self._signals(strategy, question, times)
+            return self.runner.signals(question, times, checks_history=checks_history)
         finally:
             self._is_quick = time.thread_time() - began_cpu_s < QUICK_S and time.perf_counter() - began_s < WAITS_S
-
-    def _signals(self, strategy: Strategy, question: Question, times: list[int]) -> Answer | None:
-        """Call the strategy and validate its result, or return None while there are too few bars for it.
-        The start and end of the call are appended to `times`."""
-        is_too_young = self._first_step > 0 and question.market.step < self._first_step
-        market = None if is_too_young else question.market._for_strategy(self.history, strict_window)
-        self.is_warming_up = market is None
-        if market is None:
-            self._waited += 1
-            return None
-        self.set_switches(question.toggles)
-        self._take(strategy, question.parameters)
-        times.append(time.perf_counter_ns())
-        try:
-            answer = self.watched(self.call(market), market)
-        except AnswerError as error:
-            raise self._mistake(str(error)) from None
-        finally:
-            times.append(time.perf_counter_ns())
-        if answer.options is not None and self.options_refusal:
-            names = "stop_loss, take_profit, trailing_stop and rebalance=False"
-            raise self._mistake(f"{names} cannot be used: {self.options_refusal}")
-        if answer.options is not None and answer.options.within_bar and self.within_bar_refusal:
-            raise self._mistake(f"stops with within_bar=True cannot be used: {self.within_bar_refusal}")
-        # The extra calls must not push a slow strategy over its time limit.
-        if self._is_quick and self._steps in HISTORY_CHECK_STEPS:
-            self.check_history((market,))
-        return answer
-
-    def watched(self, result: Any, market: Market) -> Answer:
-        """Validate the strategy's result at `market`, and look for likely mistakes in it. Raises AnswerError."""
-        assert self._results is not None
-        answer = self.checked(result, market.symbols)
-        self._results.look(answer, market)
-        return answer
-
-    def check_history(self, markets: Iterable[Market]) -> None:
-        """Try the strategy on longer versions of `markets`, unless it keeps state, which that would disturb."""
-        if self._results is not None and self._watch is not None and not self._watch.changed:
-            self._results.check_history(markets)
-
-    def checked(self, result: Any, symbols: Sequence[str]) -> Answer:
-        """Validate a result of `signals` for this session and its account. Raises AnswerError."""
-        if self.weights_refusal and isinstance(result, Weights):
-            raise AnswerError(f"Weights cannot be used: {self.weights_refusal}")
-        return checked_answer(result, symbols, self.agents, is_spot=self.is_spot)
-
-    def set_switches(self, toggles: Toggles) -> None:
-        for key, (attribute, _) in self._switches.items():
-            setattr(self.strategy, attribute, getattr(toggles, SWITCH_OF_KEY[key]))
-
-    def call(self, market: Market) -> Any:
-        """Return the unchecked result of `signals`, without time limits or handling of errors."""
-        assert self.strategy is not None
-        self.strategy.__dict__.pop("_parts", None)
-        if self.listings is None:
-            result = self.strategy.signals(market)
-        else:
-            result = self.listings.call(self.strategy.signals, market, self.strategy.agents)
-        if self._watch is not None:
-            self._watch.look()
-        return result
 
     def _answered(self, question: Question, said: Answer | None, fault: str, times: list[int]) -> None:
         """Store the result and timing of a step's call, and report the error message `fault`, if any.
         `times` holds the start and end of the call, if one was made."""
-        self.said, self.parts = said, ()
+        self.said = said
+        self.call_ns = times
         self._steps += 1
         self._silent += said is None and not self.is_warming_up
         if fault:
             self._is_wrong(fault, tell=question.leads)
         if self._limit_s == math.inf:
             return
-        if self.strategy is not None and len(times) == 2:
-            parts = self.strategy.__dict__.get("_parts", [])[:PARTS_MAX]
-            name = self._source.span_name
-            self.parts = ((name, times[0], times[1]), *((f"{name}/{part}", a, b) for part, a, b in parts))
+        self.parts = self.runner.timed_parts(times)
         self._pass_on_prints(tell=question.leads)
 
     async def _call(
@@ -509,12 +380,15 @@ class GuardedStrategy:
         if exceeded := await self._wait(call, limit_s, cpu_limit_s, compiling_s):
             line = self._thread.line(self._source)
             self._thread.interrupt()
-            raise StrategyError(sentence(self._source, line, f"{what} took more than {exceeded} and was stopped"))
+            problem = f"{what} took more than {exceeded} and was stopped"
+            if what in REMEDIES:
+                problem += f"; {REMEDIES[what]}"
+            raise StrategyError(sentence(self._source, line, problem))
         answer, error = call.done.result()
         if isinstance(error, StrategyError):
             raise error
         if error is not None:
-            raise StrategyError(told(self._source, error))
+            raise StrategyError(told(self._source, error)) from error
         return answer
 
     async def _wait(self, call: _Call, limit_s: float, cpu_limit_s: float, compiling_s: float) -> str:
@@ -534,11 +408,6 @@ class GuardedStrategy:
             if compiled_s < compiling_s and self._thread.is_compiling():
                 compiled_s += now_s - before_s
         return f"{compiling_s:g} s to compile or import" if compiled_s >= compiling_s > 0.0 else f"{limit_s:g} s"
-
-    def _mistake(self, problem: str) -> StrategyError:
-        assert self.strategy is not None
-        code = getattr(signals_method(type(self.strategy)), "__code__", None)
-        return StrategyError(sentence(self._source, code and code.co_firstlineno, problem))
 
     def _is_wrong(self, fault: str, *, tell: bool) -> None:
         self._fault = fault

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
@@ -12,12 +12,14 @@ from numpy.typing import ArrayLike, NDArray
 from core.market.events import MarketData
 from core.market.feed import Feed, Step
 from core.market.spec import MarketSpec
-from core.state.portfolio import Portfolio
 from core.strategy.api import Market
-from core.strategy.inputs import AgentInputs
-from core.strategy.patterns.library import PatternForecast
 from core.strategy.step.books import Books, books_at
 from core.strategy.user.history import BarHistory as BarHistory
+
+if TYPE_CHECKING:
+    from core.state.portfolio import Portfolio
+    from core.strategy.inputs import AgentInputs
+    from core.strategy.patterns.library import PatternForecast
 
 Levels: TypeAlias = tuple[ArrayLike, ArrayLike]
 """An order book's bids and asks, best first; each level is a price and a quantity."""
@@ -73,7 +75,7 @@ def book_in_units(book: Callable[[int], Levels], spec: MarketSpec, instrument: i
 
 
 def market_before(data: MarketData, bars: BarHistory, cash: float) -> Market:
-    """Return the `Market` for `Strategy.start`: all data before the first trading step, identical on every node."""
+    """Return the `Market` for `start` of a strategy that is not fitted: all data before the first trading step."""
     rows = data.layout.first_trading_row
     return Market(
         data.closes(data.first_priced_row, rows),

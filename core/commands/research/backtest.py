@@ -97,6 +97,8 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     with ended_by_interrupt():
         from core.backtest.presentation import Outputs
         from core.backtest.request import Request, carry_out
+        from core.strategy.load import StrategyError
+        from core.strategy.user.tracebacks import user_traceback
 
     finish_loading()
     request = Request(
@@ -111,7 +113,12 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
         scheduler=arguments.scheduler,
         whole_account=arguments.whole_account,
     )
-    outcome, search = carry_out(request, remarks(console))
+    try:
+        outcome, search = carry_out(request, remarks(console))
+    except StrategyError as error:
+        if traceback := user_traceback(error):
+            remarks(console).print(traceback, markup=False, highlight=False, soft_wrap=True)
+        raise
     _show(outcome, search, console)
     return 0
 

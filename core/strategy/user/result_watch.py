@@ -6,7 +6,6 @@ import copy
 import inspect
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from functools import cached_property
 from types import CodeType
 from typing import Final
 
@@ -23,6 +22,8 @@ HISTORY_CHECK_STEPS: Final = frozenset(32 << doublings for doublings in range(7)
 """The numbers of steps after which a node checks the history of a strategy whose signals have never changed."""
 _LENGTHS_TRIED: Final = 4
 _LENGTH_MAX: Final = 10_000
+_NO_LENGTHS: Final = ("__", "fit_history", "refit_every")
+"""Prefixes of the attributes that cannot be the length of a window in `signals`."""
 _ITEMS_MAX: Final = 16
 _GAIN_MAX: Final = 10.0
 """A `take_profit` of this or more, +1,000 %, is hardly meant as a gain."""
@@ -33,9 +34,7 @@ _NEVER_MIN: Final = 999.0
 class ResultWatch:
     """Follows the results of one strategy."""
 
-    def __init__(self, strategy: Strategy, listings: LateListings | None) -> None:
-        self._strategy = strategy
-        self._listings = listings
+    def __init__(self) -> None:
         self._first_signals = b""
         self._has_changed = False
         self._take_profit: NDArray[np.float64] | None = None
@@ -77,55 +76,27 @@ class ResultWatch:
                 )
                 return
 
-    def check_history(self, markets: Iterable[Market]) -> None:
+    def check_history(self, strategy: Strategy, listings: LateListings | None, markets: Iterable[Market]) -> None:
         """If the signals have never changed, find out whether more bars would change them at one of `markets`.
 
         A comparison with NaN is False, so an average that is longer than the history gives valid, constant signals.
         """
         if self._has_changed or self._history_problem or not self._first_signals:
             return
-        if signals_have_effects(self._strategy):
+        if signals_have_effects(strategy):
             return
+        lengths = _lengths(strategy)
         for market in markets:
             seen = market.closes.shape[1]
-            for length in [each for each in self._lengths if each >= seen][:_LENGTHS_TRIED]:
+            for length in [each for each in lengths if each >= seen][:_LENGTHS_TRIED]:
                 # A return over `length` bars needs one more close.
                 longer = market._for_strategy(length + 1, strict_window)
-                if longer is not None and self._differ(market, longer):
+                if longer is not None and _differ(strategy, listings, market, longer):
                     self._history_problem = (
                         f"never changed its signals on the {seen:,} bars that it sees, but would on {length + 1:,}:"
                         f" an indicator is probably NaN for lack of bars; set `history = {length + 1}` in its class"
                     )
                     return
-
-    def _differ(self, market: Market, longer: Market) -> bool:
-        with suppress(Exception), silenced():
-            return not np.array_equal(self._signals(market), self._signals(longer))
-        return False
-
-    def _signals(self, market: Market) -> NDArray[np.float64]:
-        trial = copy.copy(self._strategy)
-        vars(trial).pop("_parts", None)
-        result = self._listings.call(trial.signals, market, trial.agents) if self._listings else trial.signals(market)
-        return checked_answer(result, market.symbols, trial.agents).signals
-
-    @cached_property
-    def _lengths(self) -> list[int]:
-        """The integers in the strategy's attributes, methods and helpers, any of which may be a window's length."""
-        classes = [kind for kind in type(self._strategy).__mro__ if kind not in (Strategy, object)]
-        owners = [vars(self._strategy), *(dict(vars(kind)) for kind in classes)]
-        pending: list[object] = [value for each in owners for name, value in each.items() if not name.startswith("__")]
-        modules = {kind.__module__ for kind in classes}
-        visited: set[int] = set()
-        found: set[int] = set()
-        while pending:
-            value = pending.pop()
-            if isinstance(value, int):
-                found.add(value)
-            elif id(value) not in visited:
-                visited.add(id(value))
-                pending += _parts_of(value, modules)
-        return sorted(each for each in found if each <= _LENGTH_MAX)
 
     def warnings(self, name: str) -> Iterator[str]:
         if self._sizes_problem:
@@ -134,6 +105,39 @@ class ResultWatch:
             yield f"{name} {self._take_profit_problem}"
         if self._history_problem and not self._has_changed:
             yield f"{name} {self._history_problem}"
+
+
+def _differ(strategy: Strategy, listings: LateListings | None, market: Market, longer: Market) -> bool:
+    with suppress(Exception), silenced():
+        return not np.array_equal(_signals(strategy, listings, market), _signals(strategy, listings, longer))
+    return False
+
+
+def _signals(strategy: Strategy, listings: LateListings | None, market: Market) -> NDArray[np.float64]:
+    trial = copy.copy(strategy)
+    vars(trial).pop("_parts", None)
+    result = listings.call(trial.signals, market, trial.agents) if listings else trial.signals(market)
+    return checked_answer(result, market.symbols, trial.agents).signals
+
+
+def _lengths(strategy: Strategy) -> list[int]:
+    """Return the integers in the strategy's attributes, methods and helpers, which may be lengths of windows."""
+    classes = [kind for kind in type(strategy).__mro__ if kind not in (Strategy, object)]
+    owners = [vars(strategy), *(dict(vars(kind)) for kind in classes)]
+    pending: list[object] = [
+        value for each in owners for name, value in each.items() if not name.startswith(_NO_LENGTHS)
+    ]
+    modules = {kind.__module__ for kind in classes}
+    visited: set[int] = set()
+    found: set[int] = set()
+    while pending:
+        value = pending.pop()
+        if isinstance(value, int):
+            found.add(value)
+        elif id(value) not in visited:
+            visited.add(id(value))
+            pending += _parts_of(value, modules)
+    return sorted(each for each in found if each <= _LENGTH_MAX)
 
 
 def _looks_like_price(take_profit: float, close: float) -> bool:

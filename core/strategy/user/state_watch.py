@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import pickle
+import sys
 import zlib
 from typing import Any, Final
 
@@ -14,6 +15,8 @@ _BYTES_MAX: Final = 64 * 1024
 _CONTENT_EVERY: Final = 251
 """Calls between full comparisons of the attributes. It is prime, so that it does not align with a strategy's period."""
 _FIRST_CALLS: Final = 8
+_TORCH_IGNORED: Final = ("training", "_flat_weight_refs")
+"""The second holds the weak references of a recurrent layer, which cannot be pickled."""
 _OURS: Final = ("_parts", "_switch_", "_parameter_")
 """Prefixes of the attributes in which tradetui keeps spans, switches and parameters."""
 
@@ -25,13 +28,17 @@ class StateWatch:
     detect, so they are checked at the first calls and then at growing intervals.
     """
 
-    def __init__(self, strategy: Strategy) -> None:
-        self._strategy = strategy
-        self._values = dict(vars(strategy))
-        self._checksums = self._current_checksums()
+    def __init__(self, strategy: Strategy | None = None) -> None:
+        self.follow(strategy)
         self._calls = 0
         self.changed = ""
         """Name of the first attribute that was seen to change."""
+
+    def follow(self, strategy: Strategy | None) -> None:
+        """Watch another instance from now on, or none. The intervals keep growing, so frequent fits cost little."""
+        self._strategy = Strategy() if strategy is None else strategy
+        self._values = dict(vars(self._strategy))
+        self._checksums = self._current_checksums()
 
     def look(self) -> None:
         """Update `changed`. Call it after each `signals`, inside the error handling: pickling runs the strategy's
@@ -85,9 +92,19 @@ class _Checksum:
             raise OverflowError
 
 
+class _TorchPickler(pickle.Pickler):
+    """Leaves out the mode of PyTorch's modules, because `self.model.eval()` in `signals` keeps no state."""
+
+    def reducer_override(self, value: Any) -> Any:
+        if not isinstance(value, sys.modules["torch.nn"].Module):
+            return NotImplemented
+        return list, ([each for name, each in vars(value).items() if name not in _TORCH_IGNORED],)
+
+
 def _checksum(value: Any) -> tuple[int, int]:
     checksum = _Checksum()
-    pickler = pickle.Pickler(checksum, protocol=5)
+    kind = _TorchPickler if "torch.nn" in sys.modules else pickle.Pickler
+    pickler = kind(checksum, protocol=5)
     pickler.fast = True  # without the memo, equal values give equal bytes
     with contextlib.suppress(Exception):  # too large, cyclic or not picklable: compare what was written until then
         pickler.dump(value)

@@ -12,6 +12,7 @@ How a strategy sees an instrument that is not listed yet depends on a trial with
 
 A strategy is not tried if its own code writes to `self`, a shared variable or a file; effects inside other modules go
 unnoticed. If `start` fails on the NaN or stores it, a new instance is started with the first price, with a warning.
+A fitted strategy is started only once per fit, on the bars of `core.strategy.fits.window`.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from core.market.files.calendars import named
 from core.strategy.api import Market, Strategy
 from core.strategy.user.answers import AnswerError, fingerprint
 from core.strategy.user.history import PastBars, _Block
-from core.strategy.user.listings.treatment import Treatment, choose_treatment, view_for
+from core.strategy.user.listings.treatment import ROUNDING, Treatment, choose_treatment, view_for
 from core.strategy.user.listings.trial_markets import trial_markets
 from core.strategy.user.listings.views import View
 from core.strategy.user.side_effects import start_has_effects
@@ -41,12 +42,9 @@ _PICKLED_NAN: Final = re.compile(rb"\0{6}\xf8[\x7f\xff]|G[\x7f\xff]\xf8\0{6}|\0\
 _REMEDY: Final = "use only the rows where market.known[:, -1] is True"
 
 
-def late_listings(before: Market, history: int) -> LateListings | None:
-    """Return None if every instrument has a price in `before`, the market that `Strategy.start` gets."""
-    past = before._past
-    if not isinstance(past, PastBars) or past.data is None or past.data.listed(past.available - 1) is None:
-        return None
-    return LateListings(past.data, history)
+def late_listings(data: MarketData, history: int) -> LateListings | None:
+    """Return None if every instrument has a price before the first trading step."""
+    return None if data.listed(data.layout.first_trading_row - 1) is None else LateListings(data, history)
 
 
 class LateListings:
@@ -59,6 +57,8 @@ class LateListings:
         self._listing_rows = data.listing_rows()
         self._sorted_rows: list[int] = sorted(self._listing_rows.tolist())
         self._treatment = Treatment.NAN
+        self._treatments: set[Treatment] = set()
+        """The treatments of all instances so far."""
         self._count = -1
         """The number of listed instruments that `_view` and `_closes` are for."""
         self._view: View
@@ -75,8 +75,19 @@ class LateListings:
     def start(self, kind: type[Strategy], started: Callable[[Market], Strategy], before: Market) -> Strategy:
         """Return the strategy that `started` makes from a view of `before`, and choose how it sees later steps."""
         strategy = self._started(kind, started, before)
-        self._treatment = choose_treatment(strategy, trial_markets(self._data, self._history, before.cash))
+        self.adapt_to(strategy, before)
         return strategy
+
+    def adapt_to(self, strategy: Strategy, before: Market, rounding: float = ROUNDING) -> None:
+        """Choose how an instance that was started on `before` sees later steps.
+
+        Each fit gets its own choice, because a node that has restarted knows nothing of earlier models.
+        """
+        if int(before.time.astype(np.int64)) >= self._data.time_ns(self._sorted_rows[-1]):
+            return
+        self._treatment = choose_treatment(strategy, trial_markets(self._data, self._history, before.cash), rounding)
+        self._treatments.add(self._treatment)
+        self._count = -1
 
     def _started(self, kind: type[Strategy], started: Callable[[Market], Strategy], before: Market) -> Strategy:
         if not _has_start(kind):
@@ -141,13 +152,13 @@ class LateListings:
         return self._ignored / max(self._calls, 1) * steps / layout.steps_per_lap
 
     def warnings(self, name: str) -> Iterator[str]:
-        if self._unlisted and self._treatment is Treatment.OMITTED:
+        if self._unlisted and Treatment.OMITTED in self._treatments:
             yield (
-                f"{name} seems to compare or count instruments, so `market` has no row for"
+                f"{name} rejects NaN or seems to compare or count instruments, so `market` has no row for"
                 f" {self._named(self._unlisted)} before the listing; find rows with market.symbols.index(), not by"
                 " number"
             )
-        if self._unlisted and self._treatment is Treatment.DOUBTFUL_NAN:
+        if self._unlisted and Treatment.DOUBTFUL_NAN in self._treatments:
             yield (
                 f"{name} sees NaN for {self._named(self._unlisted)} before the listing, which would spoil a mean or a"
                 f" ranking across instruments; if it has one, {_REMEDY}"

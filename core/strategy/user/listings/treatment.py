@@ -11,7 +11,8 @@ import copy
 from collections.abc import Sequence
 from contextlib import suppress
 from enum import Enum, auto
-from typing import NamedTuple
+from functools import partial
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -22,6 +23,8 @@ from core.strategy.user.listings.trial_markets import Sample
 from core.strategy.user.listings.views import View
 from core.strategy.user.side_effects import signals_have_effects, silenced
 from core.strategy.user.state_watch import StateWatch
+
+ROUNDING: Final = 1e-9
 
 
 class Treatment(Enum):
@@ -49,41 +52,47 @@ def view_for(treatment: Treatment, symbols: Sequence[str], listed: NDArray[np.bo
     return View(symbols, listed, blanks=treatment is not Treatment.FIRST_PRICE)
 
 
-def choose_treatment(strategy: Strategy, samples: Sequence[Sample]) -> Treatment:
-    """Return the treatment under which unlisted instruments do not change the others' results at the `samples`."""
+def choose_treatment(strategy: Strategy, samples: Sequence[Sample], rounding: float) -> Treatment:
+    """Return the treatment under which unlisted instruments do not change the others' results at the `samples`.
+
+    Results that differ by no more than `rounding` count as equal.
+    """
     # A NaN may stay in a strategy's state for good, and the state may have an entry for each row.
     if signals_have_effects(strategy):
         return Treatment.FIRST_PRICE
     trial = _copy_of(strategy)
     watch = StateWatch(trial)
     with silenced():
-        treatment = _tried(trial, samples)
+        treatment = _tried(trial, samples, rounding)
     watch.look()
     return Treatment.FIRST_PRICE if watch.changed else treatment
 
 
-def _tried(trial: Strategy, samples: Sequence[Sample]) -> Treatment:
+def _tried(trial: Strategy, samples: Sequence[Sample], rounding: float) -> Treatment:
     def results(treatment: Treatment) -> list[_Result | None]:
         return [_result(trial, market, view_for(treatment, market.symbols, listed)) for market, listed in samples]
 
+    agree = partial(_agree, rounding)
     with_nan = results(Treatment.NAN)
     omitted = results(Treatment.OMITTED)
     is_active = any(each and each.wants_listed for each in with_nan)
-    if is_active and all(with_nan) and all(map(_agree, with_nan, omitted)):
+    if is_active and all(with_nan) and all(map(agree, with_nan, omitted)):
         return Treatment.NAN
     filled = results(Treatment.FIRST_PRICE)
     if any(filled):
         orders = [np.argsort(~listed, kind="stable") for _, listed in samples]
-        may_omit = _ignores_order(trial, samples, orders, filled)
+        may_omit = _ignores_order(trial, samples, orders, expected=filled, rounding=rounding)
     else:  # It fails on a constant price too. Two rows prove nothing, because a pair may be symmetric.
         orders = [np.roll(np.flatnonzero(listed), 1) for _, listed in samples]
-        may_omit = max(map(len, orders)) > 2 and _ignores_order(trial, samples, orders, omitted)
-    if may_omit and any(one and not _agree(one, other) for one, other in zip(omitted, with_nan, strict=True)):
+        may_omit = max(map(len, orders)) > 2 and _ignores_order(
+            trial, samples, orders, expected=omitted, rounding=rounding
+        )
+    if may_omit and any(one and not agree(one, other) for one, other in zip(omitted, with_nan, strict=True)):
         return Treatment.OMITTED
-    if all(map(_agree, with_nan, filled)):
+    if all(map(agree, with_nan, filled)):
         return Treatment.NAN if is_active else Treatment.DOUBTFUL_NAN
     for one, other in zip(with_nan, filled, strict=True):
-        if one and one.wants_unlisted and not _agree(one, other):  # NaN wins its ranking
+        if one and one.wants_unlisted and not agree(one, other):  # NaN wins its ranking
             return Treatment.FIRST_PRICE
     return Treatment.DOUBTFUL_NAN if is_active else Treatment.FIRST_PRICE
 
@@ -92,7 +101,9 @@ def _ignores_order(
     strategy: Strategy,
     samples: Sequence[Sample],
     orders: Sequence[NDArray[np.intp]],
+    *,
     expected: Sequence[_Result | None],
+    rounding: float,
 ) -> bool:
     """Return whether the strategy wants some position, and gives the `expected` results with its rows in `orders`."""
     moved = (
@@ -100,7 +111,7 @@ def _ignores_order(
         for (market, listed), rows in zip(samples, orders, strict=True)
     )
     is_active = any(each and (each.wants_listed or each.wants_unlisted) for each in expected)
-    return is_active and all(map(_agree, expected, moved))
+    return is_active and all(map(partial(_agree, rounding), expected, moved))
 
 
 def _copy_of(strategy: Strategy) -> Strategy:
@@ -123,8 +134,8 @@ def _result(strategy: Strategy, market: Market, view: View) -> _Result | None:
     return _Result(np.column_stack(answer[:3])[view.listed], bool(answer.signals.any()), wants_unlisted)
 
 
-def _agree(one: _Result | None, other: _Result | None) -> bool:
+def _agree(rounding: float, one: _Result | None, other: _Result | None) -> bool:
     if one is None or other is None:
         return one is other
     is_identical = one.listed.tobytes() == other.listed.tobytes()
-    return is_identical or np.allclose(one.listed, other.listed, rtol=1e-6, atol=1e-9, equal_nan=True)
+    return is_identical or np.allclose(one.listed, other.listed, rtol=1e-6, atol=rounding, equal_nan=True)

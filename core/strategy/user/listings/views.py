@@ -6,14 +6,16 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.strategy.api import Book, Market, Targets, Weights, _Columns, _Symbols
-from core.strategy.inputs import AgentInputs, with_listings
 from core.strategy.user.answers import in_row_order
+
+if TYPE_CHECKING:
+    from core.strategy.inputs import AgentInputs
 
 
 class View:
@@ -109,6 +111,8 @@ class _ViewedMarket(Market):
         return self._whole._wrap(self._prices(values))
 
     def _agent_inputs(self, inputs: AgentInputs) -> AgentInputs:
+        from core.strategy.inputs import AgentInputs, with_listings  # imports numba, which most trials do not need
+
         names = (each.name for each in fields(inputs) if each.name not in ("returns", "listed"))
         arrays: dict[str, Any] = {name: self._prices(getattr(inputs, name)) for name in names}
         returns = np.ascontiguousarray(self._prices(inputs.returns.T).T)

@@ -57,6 +57,14 @@ def test_a_search_shows_both_periods(capsys: pytest.CaptureFixture[str], monkeyp
     assert "3 of 6 combinations failed" in out
 
 
+def test_it_shows_the_strategys_traceback(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("cross.py").write_text(CROSS.replace("0.05", "{}['[red]']"), encoding="utf-8")
+    code, _, errors = said(capsys, monkeypatch, *COMMAND)
+    assert code == 2
+    assert 'cross.py", line 12, in signals' in errors
+    assert "sizes={}['[red]']" in errors
+
+
 def test_it_says_when_the_data_ends_early(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     code, _, error = said(capsys, monkeypatch, *COMMAND, "--until", "2031-01-01")
     assert (code, f"the market data ends at {day(199)}, before the date given with --until" in error) == (0, True)

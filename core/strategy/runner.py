@@ -1,0 +1,300 @@
+"""Starts and calls one user strategy in the caller's thread, without time limits.
+
+A backtest, a node and a model process all use this runner, so that a strategy sees the same in each of them.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import gc
+import time
+import weakref
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, TypeAlias
+
+from core.market.events import MarketData
+from core.model.node_status import OwnParameter
+from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
+from core.runtime.plain_text import without_controls
+from core.runtime.strategy_source import StrategySource
+from core.strategy.api import Market, Parameter, Strategy, Switch, Weights
+from core.strategy.fits.schedule import MODEL_ROUNDING, FitTerms, fit_terms, ignored_attributes
+from core.strategy.fits.seeds import seeded
+from core.strategy.load import (
+    StrategyError,
+    described,
+    history_need,
+    history_of,
+    parameters_of,
+    sentence,
+    signals_method,
+    told,
+)
+from core.strategy.user.answers import Answer, AnswerError, checked_answer
+from core.strategy.user.history import strict_window
+from core.strategy.user.listings.late_listings import LateListings, late_listings
+from core.strategy.user.result_watch import ResultWatch
+from core.strategy.user.state_watch import StateWatch, state_warning
+from net.frozen import dataclass
+
+PARTS_MAX: Final = 1_000
+"""Maximum number of spans recorded within one call. Further spans count towards the call's own time."""
+
+TimedPart: TypeAlias = tuple[str, int, int]
+"""A span's name, start and end; the times come from `time.perf_counter_ns`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """The inputs of a strategy at one step."""
+
+    market: Market
+    toggles: Toggles
+    parameters: Mapping[str, float]
+    """Parameter values, keyed by their names in the log (`core.strategy.load.parameters_of`)."""
+    leads: bool
+    """Whether this node leads. Only the leader reports faults and printed lines, which are the same on all nodes."""
+
+
+@dataclasses.dataclass(slots=True)
+class ResultRules:
+    """Which results a session and its account can carry out."""
+
+    options_refusal: str = ""
+    """Why the exits of `Targets` and `rebalance=False` cannot be used; empty if they can."""
+    weights_refusal: str = ""
+    """Why `Weights` cannot be used; empty if they can."""
+    within_bar_refusal: str = ""
+    """Why stops cannot act within the bar; empty if they can."""
+    is_spot: bool = False
+    """Whether the account has no credit, so that `Weights` that need some are an error."""
+
+
+class StrategyRunner:
+    """Holds a strategy's current instance, sets its parameters and switches, and validates its results.
+
+    Call `prepare` and `assign_keys` once, `start` for each fit, and `signals` at each step. The strategy's exceptions
+    pass through, and `described` turns them into a sentence.
+    """
+
+    def __init__(self, source: StrategySource, prefix: str = "") -> None:
+        """`prefix` distinguishes the strategy's parameter names from those of other strategies."""
+        self.source = source
+        self.prefix = prefix
+        refusal = "they need a session with one strategy" if prefix else ""
+        self.rules = ResultRules(options_refusal=refusal, weights_refusal=refusal)
+        self.kind: type[Strategy] = Strategy
+        self.terms: FitTerms | None = None
+        """Set if the strategy is fitted."""
+        self.history = 0
+        """Number of bars that the strategy declares in `Strategy.history`, or 0."""
+        self.strategy: Strategy | None = None
+        """The instance; None unless the latest `start` has succeeded."""
+        self.start_s = 0.0
+        """Duration of the latest successful `start`."""
+        self.listings: LateListings | None = None
+        """Set if some instrument has no price yet when trading starts."""
+        self.is_warming_up = False
+        """Whether the last step had fewer bars than the strategy's `history`."""
+        self._first_step: float = 0
+        """The first step at which every symbol of a live market is old enough for the strategy."""
+        self._waited = 0
+        """Number of steps at which there were fewer bars than `history`."""
+        self._switches: dict[str, tuple[str, Switch]] = {}
+        """The attribute name and the switch, for each toggle key."""
+        self._parameters: dict[str, Parameter[Any]] = {}
+        """The declared parameters, keyed by their names in the log."""
+        self._values: dict[str, float] = {}
+        """Parameter values used at the last step."""
+        self._results = ResultWatch()
+        self._watch = StateWatch()
+        self._ignored: tuple[str, ...] = ()
+        """The fit attributes that the strategy uses for something else."""
+
+    def prepare(self, kind: type[Strategy], data: MarketData | None) -> None:
+        """Read what the class declares. Without `data`, late listings and young symbols get no special treatment."""
+        self.kind = kind
+        self.history = history_of(kind)
+        self.terms = fit_terms(kind)
+        self._parameters = parameters_of(kind, self.prefix)
+        if data is not None:
+            self._first_step = history_need(kind).first_step(data)
+            self.listings = late_listings(data, self.history)
+
+    def assign_keys(self, keys: Iterator[str]) -> None:
+        """Give the strategy's switches the next free toggle keys from `keys`."""
+        switches = described(self.kind, Switch).items()
+        self._switches = {key: switch for switch, key in zip(switches, keys, strict=False)}
+
+    def start(self, market: Market, parameters: Mapping[str, float]) -> None:
+        """Replace the instance by a fresh one, started on `market` with the session's initial `parameters`.
+
+        A fitted strategy is seeded first, and its `market` comes from `FitBars.market`.
+        """
+        self.release()
+        began_s = time.perf_counter()
+        started = partial(self._started, parameters)
+        if self.terms is None:
+            strategy = self.listings.start(self.kind, started, market) if self.listings else started(market)
+        else:
+            with seeded():
+                strategy = started(market)
+                if self.listings:
+                    self.listings.adapt_to(strategy, market, MODEL_ROUNDING)
+        self.start_s = time.perf_counter() - began_s
+        self._ignored = tuple(ignored_attributes(strategy))
+        self._watch.follow(strategy)
+        self.strategy = strategy
+
+    def _started(self, parameters: Mapping[str, float], market: Market) -> Strategy:
+        instance = self.kind()
+        self._values.clear()
+        self._take(instance, parameters)
+        instance.start(market)
+        return instance
+
+    def release(self) -> None:
+        """Drop the instance, so that two models never need memory at once."""
+        if self.strategy is None:
+            return
+        instance = weakref.ref(self.strategy)
+        self.strategy = None
+        self._watch.follow(None)
+        if instance() is not None:  # a reference cycle, such as a lambda that uses `self`
+            gc.collect()
+
+    def _take(self, strategy: Strategy, values: Mapping[str, float]) -> None:
+        """Set the strategy's parameters from `values`. Raises ValueError for an invalid value."""
+        for name, each in self._parameters.items():
+            value = values.get(name, each.default)
+            if value != getattr(strategy, each.name) or name not in self._values:
+                self._values[name] = value = each.checked(value)
+                setattr(strategy, each.name, value)
+
+    def signals(self, question: Question, times: list[int], *, checks_history: bool = False) -> Answer | None:
+        """Call the strategy and validate its result, or return None while there are too few bars for it.
+
+        The start and end of the call are appended to `times`. `checks_history` allows the calls of `check_history`.
+        """
+        assert self.strategy is not None
+        is_too_young = self._first_step > 0 and question.market.step < self._first_step
+        market = None if is_too_young else question.market._for_strategy(self.history, strict_window)
+        self.is_warming_up = market is None
+        if market is None:
+            self._waited += 1
+            return None
+        self.set_switches(question.toggles)
+        self._take(self.strategy, question.parameters)
+        times.append(time.perf_counter_ns())
+        try:
+            answer = self.watched(self.call(market), market)
+        except AnswerError as error:
+            raise self._mistake(str(error)) from None
+        finally:
+            times.append(time.perf_counter_ns())
+        if answer.options is not None and self.rules.options_refusal:
+            names = "stop_loss, take_profit, trailing_stop and rebalance=False"
+            raise self._mistake(f"{names} cannot be used: {self.rules.options_refusal}")
+        if answer.options is not None and answer.options.within_bar and self.rules.within_bar_refusal:
+            raise self._mistake(f"stops with within_bar=True cannot be used: {self.rules.within_bar_refusal}")
+        if checks_history:
+            self.check_history((market,))
+        return answer
+
+    def watched(self, result: Any, market: Market) -> Answer:
+        """Validate the strategy's result at `market`, and look for likely mistakes in it. Raises AnswerError."""
+        answer = self.checked(result, market.symbols)
+        self._results.look(answer, market)
+        return answer
+
+    def check_history(self, markets: Iterable[Market]) -> None:
+        """Try the strategy on longer versions of `markets`, unless it keeps state, which that would disturb."""
+        if self.strategy is not None and not self._watch.changed:
+            self._results.check_history(self.strategy, self.listings, markets)
+
+    def checked(self, result: Any, symbols: Sequence[str]) -> Answer:
+        """Validate a result of `signals` for this session and its account. Raises AnswerError."""
+        if self.rules.weights_refusal and isinstance(result, Weights):
+            raise AnswerError(f"Weights cannot be used: {self.rules.weights_refusal}")
+        return checked_answer(result, symbols, self.agents, is_spot=self.rules.is_spot)
+
+    def set_switches(self, toggles: Toggles) -> None:
+        for key, (attribute, _) in self._switches.items():
+            setattr(self.strategy, attribute, getattr(toggles, SWITCH_OF_KEY[key]))
+
+    def call(self, market: Market) -> Any:
+        """Return the unchecked result of `signals`, without time limits or handling of errors."""
+        assert self.strategy is not None
+        self.strategy.__dict__.pop("_parts", None)
+        if self.listings is None:
+            result = self.strategy.signals(market)
+        else:
+            result = self.listings.call(self.strategy.signals, market, self.strategy.agents)
+        self._watch.look()
+        return result
+
+    def timed_parts(self, times: Sequence[int]) -> tuple[TimedPart, ...]:
+        """Return the timing of the call that filled `times`, followed by the spans that the strategy timed in it."""
+        if self.strategy is None or len(times) != 2:
+            return ()
+        parts = self.strategy.__dict__.get("_parts", [])[:PARTS_MAX]
+        name = self.source.span_name
+        return ((name, times[0], times[1]), *((f"{name}/{part}", a, b) for part, a, b in parts))
+
+    @property
+    def needs(self) -> tuple[str, ...]:
+        if self.terms is not None:
+            return self.kind.needs
+        return () if self.strategy is None else self.strategy.needs
+
+    @property
+    def agents(self) -> tuple[str, ...]:
+        if self.terms is not None:
+            return self.kind.agents
+        return () if self.strategy is None else self.strategy.agents
+
+    @property
+    def switches(self) -> tuple[OwnSwitch, ...]:
+        return tuple(OwnSwitch(key, each.name, each.off, each.on) for key, (_, each) in self._switches.items())
+
+    @property
+    def parameters(self) -> tuple[OwnParameter, ...]:
+        return tuple(
+            OwnParameter(name, self._values.get(name, each.default), each.low, each.high)
+            for name, each in self._parameters.items()
+        )
+
+    def warnings(self, steps: int) -> Iterator[str]:
+        """Yield the likely mistakes that were noticed in `steps` steps."""
+        name = self.source.name
+        if self._waited and self._first_step:
+            yield (
+                f"{name} was not called at {self._waited:,} of {steps:,} steps, because a symbol has"
+                " too short a history at the exchange; `tradetui doctor` with the same settings names the remedy"
+            )
+        elif self._waited:
+            yield (
+                f"{name} was not called at {self._waited:,} of {steps:,} steps, because there were"
+                f" fewer bars than its history = {self.history}; lower `history` or use data that begins earlier"
+            )
+        for attribute in self._ignored:
+            yield (
+                f"{name} has a `{attribute}` that is not a plain number in its class, so it does not affect when or on"
+                f" which bars start() is called; write it like `{attribute} = 500`, or rename it"
+            )
+        if self._watch.changed:
+            yield state_warning(name, without_controls(self._watch.changed)[:60])
+        if self.listings is not None:
+            yield from self.listings.warnings(name)
+        yield from self._results.warnings(name)
+
+    def described(self, error: BaseException) -> str:
+        """Describe a failure of the strategy in one sentence, with its file and line."""
+        if isinstance(error, AnswerError):
+            error = self._mistake(str(error))
+        return str(error) if isinstance(error, StrategyError) else told(self.source, error)
+
+    def _mistake(self, problem: str) -> StrategyError:
+        code = getattr(signals_method(self.kind), "__code__", None)
+        return StrategyError(sentence(self.source, code and code.co_firstlineno, problem))
