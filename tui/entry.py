@@ -7,7 +7,7 @@ import contextlib
 import gc
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
@@ -17,8 +17,8 @@ from core.runtime.interrupts import ended_by_interrupt
 
 _STARTING_SWARMS: Final = ("monitor", "tour", "run")
 _OPENING_MONITORS: Final = ("monitor", "tour", "attach")
-_EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop", "backtest")
-"""These commands skip Python's shutdown. Only `backtest` runs the user's code, and first checks that it may."""
+_EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop")
+"""These commands skip Python's shutdown. They run the user's code only in other processes."""
 _FINISHING_LOADING: Final = (*_OPENING_MONITORS, "backtest")
 """These commands call `finish_loading`."""
 _YOUNG_OBJECTS_MAX: Final = 50_000
@@ -68,15 +68,14 @@ def _showing_status(is_wanted: bool) -> Iterator[None]:
         os.write(2, b"\r" + b" " * len(text) + b"\r")
 
 
-def _exit_at_once(codes: list[int], objections: list[Callable[[], bool]]) -> None:
-    """Exit without Python's final freeing of all objects, which takes 0.3 s. This `atexit` handler is registered first,
-    so that it runs after all others. Python shuts down as usual if one of the `objections` returns True."""
+def _exit_at_once(codes: list[int]) -> None:
+    """Exit without Python's final freeing of all objects, which takes 0.3 s. This `atexit` handler is registered before
+    our others, so that it runs after them."""
     with contextlib.suppress(OSError, ValueError, AttributeError):  # Python then reports the stream's failure
         for stream in filter(None, (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)):
             stream.flush()
-        if codes and not any(objection() for objection in objections):
+        if codes:
             os._exit(codes[0])
-    gc.unfreeze()  # Otherwise duckdb reports the objects that `finish_loading` froze as leaked.
 
 
 def _run(command: str, words: list[str]) -> None:
@@ -91,6 +90,10 @@ def _run(command: str, words: list[str]) -> None:
                 _halt_first()
             elif command in _STARTING_SWARMS and not only_prints:
                 _launch_supervisor(command, words)
+            elif command == "node":
+                from core.strategy.user.process_exit import limited_exit
+
+                stack.enter_context(limited_exit())
             with _showing_status(command in _OPENING_MONITORS):
                 if command in _FINISHING_LOADING and is_certain and not only_prints:
                     stack.enter_context(loading(command))
@@ -110,15 +113,9 @@ def main() -> None:
             return
     command = next((word for word in words if word in COMMANDS), "monitor")
     codes: list[int] = []
-    objections: list[Callable[[], bool]] = []
     if command in _EXITING_AT_ONCE:
-        atexit.register(_exit_at_once, codes, objections)
+        atexit.register(_exit_at_once, codes)
     try:
-        if command == "backtest":
-            from core.launch.loading.shutdown import ShutdownCheck, flush_native_streams
-
-            atexit.register(flush_native_streams)
-            objections.append(ShutdownCheck().is_needed)
         _run(command, words)
     except KeyboardInterrupt:
         sys.exit(130)

@@ -14,7 +14,7 @@ import sys
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Final, TextIO
+from typing import Final, NoReturn, TextIO
 
 import uvloop
 
@@ -34,6 +34,7 @@ from core.runtime.registry.index import register_or_warn
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
+from core.strategy.user.process_exit import has_run_user_code, limited_exit
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.identity import IdentityError
 from net.known_signatures import KNOWN_SIGNATURES
@@ -263,6 +264,15 @@ def run_supervised(name: str, directory: Path, recording_mb_max: int | None = No
         raise
 
 
+def run_and_exit(name: str, directory: Path, recording_mb_max: int | None = None) -> NoReturn:
+    """Call `run_supervised`, and exit. Python's shutdown is skipped unless the process has run the user's code."""
+    with limited_exit(functools.partial(Session(directory).add_event, Severity.WARNING, name)):
+        run_supervised(name, directory, recording_mb_max)
+    if not has_run_user_code():
+        end_at_once()
+    sys.stdout = sys.stderr  # What the user's exit handlers print belongs in the log.
+    sys.exit(0)
+
+
 if __name__ == "__main__":
-    run_supervised(sys.argv[1], Path(sys.argv[2]), int(sys.argv[3]) if len(sys.argv) > 3 else None)
-    end_at_once()
+    run_and_exit(sys.argv[1], Path(sys.argv[2]), int(sys.argv[3]) if len(sys.argv) > 3 else None)

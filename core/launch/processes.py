@@ -15,7 +15,7 @@ from typing import NoReturn
 from core.gateway.adapters.live_venue import take_leave_away
 from core.launch import supervisor
 from core.launch.forking import Forking, can_fork
-from core.launch.process import run_supervised
+from core.launch.process import run_and_exit
 from core.runtime.kernel_compiling import KernelSwitch, all_compiled
 from core.runtime.module_command import KEY_VARIABLES
 from core.runtime.plain_text import write_plain_errors
@@ -33,7 +33,7 @@ def main(packed_market: bytes = b"") -> None:
     begun = _begin(packed_market) if _may_fork() else None
     gc.enable()
     if isinstance(begun, str):
-        run_supervised(begun, directory)
+        run_and_exit(begun, directory)
     else:
         supervisor.main(directory, owned="--owned" in sys.argv[2:], forking=begun)
 
@@ -84,7 +84,10 @@ def _load_market(session: Session, packed_market: bytes) -> None:
 
 
 def _begin(packed_market: bytes) -> Forking | str | None:
-    """Load what the processes share, then call `Forking.begin`."""
+    """Load what the processes share, then call `Forking.begin`.
+
+    A forked node may run the `atexit` handlers that exist by now, so the supervisor must register its own only later.
+    """
     preload()
     _load_market(Session(Path(sys.argv[1])), packed_market)
     tune_garbage_collection(collect=False)  # a collection would write to the pages that all share

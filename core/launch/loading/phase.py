@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import gc
 from collections.abc import Iterator
@@ -36,5 +37,6 @@ def finish_loading() -> None:
     if _phase is None:
         return
     gc.freeze()
+    atexit.register(gc.unfreeze)  # Otherwise duckdb reports its frozen objects as leaked.
     _phase.close()
     _phase = None

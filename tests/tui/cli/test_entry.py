@@ -12,6 +12,7 @@ from core.commands.usage.overview import COMMANDS, overview
 from core.launch import early_supervisor
 from core.runtime.session import Session, stop_session
 from tests.support.paths import REPOSITORY
+from tests.support.processes.diarist import complete_diaries, write_diarist
 from tests.support.tui.terminal import Terminal
 from tui import entry
 from tui.cli import commands
@@ -82,42 +83,14 @@ def test_the_monitor_draws_its_first_frame_without_the_code_of_the_members(tmp_p
     assert collects_garbage == "True"
 
 
-STRATEGY = """
-import atexit, ctypes, gc
-import numpy as np
-from tradetui import Strategy
-
-assert gc.isenabled()
-{statement}
-
-class Flat(Strategy):
-    def signals(self, market):
-        return np.zeros(len(market.closes))
-"""
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("statement", "shuts_down"),
-    [
-        ("log = open('/dev/stdout', 'a'); log.write('last words')", True),
-        (
-            "def save(): global log; log = open('/dev/stdout', 'a'); log.write('last words')\natexit.register(save)",
-            True,
-        ),
-        ("atexit.register(ctypes.CDLL(None).printf, b'last words')", False),
-    ],
-)
-def test_a_backtest_skips_the_shutdown_unless_output_would_be_lost(tmp_path, monkeypatch, statement, shuts_down):
-    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
-    strategy = tmp_path / "flat.py"
-    strategy.write_text(STRATEGY.format(statement=statement), encoding="utf-8")
-    script = "import atexit; atexit.register(print, 'shutting down'); from tui.entry import main; main()"
-    command = [sys.executable, "-c", script, "backtest", f"--strategy={strategy}", "--from=2022-01-01"]
-    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, encoding="utf-8", check=True)
-    assert "final equity" in done.stdout
-    assert "last words" in done.stdout
-    assert ("shutting down" in done.stdout) is shuts_down
+@pytest.mark.parametrize("flags", ["", "--grid bars=1/2 --processes 2"], ids=["alone", "search"])
+@pytest.mark.ci_cases("alone")
+def test_a_backtest_and_its_workers_shut_down_normally(tmp_path, monkeypatch, flags):
+    strategy = write_diarist(tmp_path, monkeypatch)
+    command = [sys.executable, "-m", "tui.entry", "backtest", f"--strategy={strategy}", "--from=2022-01-01"]
+    done = subprocess.run([*command, *flags.split()], cwd=REPOSITORY, capture_output=True, encoding="utf-8", check=True)
+    assert len(complete_diaries(tmp_path)) >= (2 if flags else 1)
     assert "leaked" not in done.stderr
 
 

@@ -68,7 +68,7 @@ def test_no_process_is_forked_from_one_that_has_a_venues_keys(monkeypatch: pytes
     begun: list[object] = []
     monkeypatch.setattr(sys, "argv", ["core.launch.processes", "session"])
     monkeypatch.setattr("core.launch.processes._begin", lambda _: "a process that has them in its environment")
-    monkeypatch.setattr("core.launch.processes.run_supervised", lambda name, directory: begun.append(name))
+    monkeypatch.setattr("core.launch.processes.run_and_exit", lambda name, directory: begun.append(name))
     monkeypatch.setattr("core.launch.supervisor.main", lambda directory, owned, forking: begun.append(forking))
     monkeypatch.setenv(KEY_VARIABLE, "key")
     processes.main()
