@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Mapping, Sequence
 from datetime import date
 from functools import lru_cache
@@ -15,6 +16,7 @@ from numpy.typing import NDArray
 from core.market.symbols import resolve_symbol
 from core.model.orders.weights import PPM
 from core.strategy.api import Targets, Weights
+from core.strategy.user.tables import tensor_as_array
 
 _NAMES_SHOWN: Final = 5
 _PLAIN: Final = (np.ndarray, float, int, list, tuple)
@@ -147,10 +149,12 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
         hint = "; to keep the positions, return the same signals or Weights again" if value is None else ""
         raise AnswerError(f"signals() returned {value!r:.60}, but must return {expected}{hint}")
     if signals.shape != shape:
-        raise AnswerError(
-            f"signals() returned numbers of shape {signals.shape}, but the shape must be {shape}: one for each "
-            "instrument"
-        )
+        if agents or signals.shape != (n, 1):
+            raise AnswerError(
+                f"signals() returned numbers of shape {signals.shape}, but the shape must be {shape}: one for each "
+                "instrument"
+            )
+        signals = signals.ravel()
     for signal in (signals.ravel() if agents else signals).tolist():
         if not -1.0 <= signal <= 1.0:  # NaN fails too
             symbol = symbols[np.argwhere(~(np.abs(signals) <= 1.0))[0, 0]]
@@ -179,11 +183,12 @@ def _weights_answer(result: Weights, symbols: Sequence[str], *, is_spot: bool) -
 
 def _weights(value: Any, symbols: Sequence[str]) -> NDArray[np.float64]:
     weights = _numbers(_aligned("weights", value, symbols, 0.0))
-    if weights is None or weights.shape != (len(symbols),):
+    if weights is None or weights.shape not in ((len(symbols),), (len(symbols), 1)):
         raise AnswerError(
             f"signals() returned the weights {value!r:.60}, but Weights needs a list with one number for each"
             f" instrument ({len(symbols)}), or a dict by symbol"
         )
+    weights = weights.ravel()
     for symbol, weight in zip(symbols, weights.tolist(), strict=True):
         if not math.isfinite(weight):
             raise AnswerError(
@@ -287,21 +292,28 @@ def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = ma
     if isinstance(value, (float, int)) and not _is_invalid(name, value):
         return unset(n) if math.isnan(value) else constant(n, float(value))
     values = _numbers(_aligned(name, value, symbols, missing))
-    if values is None or values.shape not in ((), (n,)):
+    if values is None or values.shape not in ((), (n,), (n, 1)):
         raise AnswerError(
             f"signals() returned invalid {name}: expected one value, or one for each instrument ({n});"
             f" a value must be {_EXPECTED[name]}"
         )
     if (wrong := values[_is_invalid(name, values)]).size:
         raise AnswerError(f"signals() returned invalid {name}: {wrong[0]:g} must be {_EXPECTED[name]}")
-    return values + np.zeros(n)
+    return values.ravel() + np.zeros(n)
 
 
 def _numbers(value: Any) -> NDArray[np.float64] | None:
     try:
-        return np.array(value, np.float64)
+        return np.array(value if type(value) is np.ndarray else _without_tensors(value), np.float64)
     except (ValueError, TypeError):
         return None
+
+
+def _without_tensors(value: Any) -> Any:
+    """Convert a tensor, or the tensors in a list, to arrays."""
+    if "torch" not in sys.modules:
+        return value
+    return [tensor_as_array(each) for each in value] if isinstance(value, (list, tuple)) else tensor_as_array(value)
 
 
 def _labelled(value: Any) -> list[tuple[Any, Any]] | None:
@@ -315,9 +327,9 @@ def _labelled(value: Any) -> list[tuple[Any, Any]] | None:
 
 def in_row_order(field: str, value: Any, symbols: Sequence[str], missing: float, agents: Sequence[str] = ()) -> Any:
     """Convert a labelled `field` of a result to a list in the order of `symbols`. Raises AnswerError."""
-    if isinstance(value, _PLAIN):
-        return value
-    return _aligned_signals(value, symbols, agents) if agents else _aligned(field, value, symbols, missing)
+    if not isinstance(value, _PLAIN):
+        value = _aligned_signals(value, symbols, agents) if agents else _aligned(field, value, symbols, missing)
+    return _without_tensors(value)
 
 
 def _aligned_signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> Any:
@@ -338,8 +350,10 @@ def _aligned(field: str, value: Any, names: Sequence[str], missing: Any, kind: s
 
 def _in_order(field: str, pairs: list[tuple[Any, Any]], names: Sequence[str], missing: Any, kind: str) -> list[Any]:
     values = [missing] * len(names)
+    expects_numbers = type(missing) in _SCALARS
     for index, (_, value) in zip(_indices(field, [label for label, _ in pairs], names, kind), pairs, strict=True):
-        values[index] = value
+        is_row_of_column = expects_numbers and getattr(value, "shape", None) == (1,)
+        values[index] = value[0] if is_row_of_column else value
     return values
 
 

@@ -16,6 +16,22 @@ def is_table(value: Any) -> bool:
     return getattr(value, "ndim", 0) > 1
 
 
+def tensor_as_array(value: Any) -> Any:
+    """Convert a PyTorch tensor to an array, whatever its gradient, device or type. Return other values unchanged."""
+    return value.detach().cpu().double().numpy() if hasattr(value, "requires_grad") else value
+
+
+def _flattened(value: Any, shape: tuple[int, ...]) -> Any:
+    """Convert a column with one value per instrument to a vector, unless it could also be a table by bar."""
+    n, bars = shape
+    value = tensor_as_array(value)
+    if getattr(value, "shape", None) != (n, 1):
+        return value
+    if hasattr(value, "iloc"):
+        return value if bars == n else value.iloc[:, 0]
+    return value if bars == 1 else value[:, 0]
+
+
 def by_bar(result: Any, shape: tuple[int, ...]) -> Targets | Weights:
     """Return `result` with each field that varies by bar as a table; plain numbers become `Targets`.
 
@@ -24,9 +40,10 @@ def by_bar(result: Any, shape: tuple[int, ...]) -> Targets | Weights:
     fields = getattr(result, "_fields", ())
     found: Targets | Weights
     if fields == Weights._fields:
-        found = _weights_by_bar(Weights(*result), shape)
+        found = _weights_by_bar(Weights._make(_flattened(each, shape) for each in result), shape)
     else:
-        targets = Targets(*result) if fields == Targets._fields else Targets(result)
+        signals, *others = result if fields == Targets._fields else (result,)
+        targets = Targets(tensor_as_array(signals), *(_flattened(each, shape) for each in others))
         found = targets if is_table(targets.signals) else targets._replace(signals=np.atleast_2d(targets.signals))
     n, bars = shape
     for name, each in found._asdict().items():

@@ -9,8 +9,10 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from core.strategy.api import Targets
+from core.strategy.api import Targets, Weights
 from core.strategy.user.answers import AnswerError, checked_answer
+from core.strategy.user.listings.views import View
+from core.strategy.user.tables import latest_bar
 from tests.support.state.own_strategy import run_strategy, write_strategy
 
 SYMBOLS = ("AAA", "BBB", "CCC")
@@ -56,6 +58,7 @@ def test_the_columns_of_agents_are_aligned_too() -> None:
     ("result", "message"),
     [
         ({"AAB": 1}, "unknown symbol 'AAB'; the symbols are AAA, BBB, CCC"),
+        (np.zeros((1, 3)), r"shape \(1, 3\)"),
         ({3: 1}, "unknown symbol '3'"),
         ({"AAA": 1, 0: -1}, "the symbol AAA twice"),
         ({"BBB": NAN}, "nan for BBB"),
@@ -85,3 +88,54 @@ def test_pandas_results_are_aligned_by_their_labels() -> None:
     assert checked_answer(table, SYMBOLS, ("trend", "carry")).signals.tolist() == [[-0.5, -1], [0, 0], [0.5, 1]]
     with pytest.raises(AnswerError, match="the symbol CCC twice"):
         checked_answer(pd.concat([ranked, ranked]), SYMBOLS)
+
+
+VALUES = [0.25, 0.5, 0.125]
+COLUMN = np.array(VALUES)[:, None]
+
+
+def assert_read_as_values(column: object) -> None:
+    """Check `column` in each numeric field, directly and through the view of a market with late listings."""
+    view = View(SYMBOLS, np.ones(3, np.bool_), np.arange(3))
+    for result_of in (lambda x: x, lambda x: Targets(x, x, x, x, x, x), lambda x: Weights(x, False, x, x, x, x)):
+        expected = repr(checked_answer(result_of(VALUES), SYMBOLS))
+        assert repr(checked_answer(result_of(column), SYMBOLS)) == expected
+        assert repr(checked_answer(view.restored(result_of(column)), SYMBOLS)) == expected
+
+
+def assert_constant_over_bars(column: object) -> None:
+    for result in (Targets(np.ones((3, 5)), sizes=column), Weights(column)):
+        assert checked_answer(latest_bar(result, (3, 5), Targets, Weights), SYMBOLS).sizes.tolist() == VALUES
+
+
+def test_a_column_counts_as_one_value_per_instrument() -> None:
+    assert_read_as_values(COLUMN)
+    assert_constant_over_bars(COLUMN)
+    assert checked_answer({"BBB": COLUMN[1]}, SYMBOLS).signals.tolist() == [0.0, 0.5, 0.0]
+
+
+def test_a_column_is_not_spread_over_several_agents() -> None:
+    assert checked_answer(COLUMN, SYMBOLS, ("trend",)).signals.shape == (3, 1)
+    with pytest.raises(AnswerError, match="the shape must be"):
+        checked_answer(COLUMN, SYMBOLS, ("trend", "carry"))
+
+
+@pytest.mark.slow
+@pytest.mark.peers
+def test_a_data_frame_with_one_column_is_aligned_like_a_series() -> None:
+    pd = pytest.importorskip("pandas", reason="pip install '.[peers]'")
+    frame = pd.DataFrame(COLUMN, index=SYMBOLS).iloc[::-1]
+    assert_read_as_values(frame)
+    assert_constant_over_bars(frame)
+    assert checked_answer(frame.iloc[:1], SYMBOLS).signals.tolist() == [0.0, 0.0, 0.125]
+
+
+@pytest.mark.prove
+@pytest.mark.peers
+def test_a_tensor_is_read_even_if_it_requires_a_gradient() -> None:
+    torch = pytest.importorskip("torch", reason="pip install torch")
+    tensor = torch.tensor(COLUMN, requires_grad=True)
+    for column in (tensor, tensor[:, 0], tensor.bfloat16(), dict(zip(SYMBOLS, tensor, strict=True))):
+        assert_read_as_values(column)
+        assert_constant_over_bars(column)
+    assert checked_answer(list(tensor), SYMBOLS).signals.tolist() == VALUES
