@@ -236,22 +236,27 @@ class Orders:
         if gap := target - expected:
             self._order(at, gap, abs(expected) if gap * expected < 0 else 0)
 
-    def _is_sale_overtaken(self, at: int) -> bool:
-        """Return whether an expected short position only means that a stop order has sold before an open sale could.
+    def _may_be_overtaken(self, at: int) -> bool:
+        """Return whether the expected position's side may only mean that a stop has traded before an open exit could.
 
-        The gateway will not send that sale, so there is nothing to buy back.
+        The gateway will not send that exit, so there is nothing to trade back. If the position does arise, as from an
+        entry, a later step trades it.
         """
         books = self._books
-        return not self._limits.short_max_bps and books.held_lots[at] >= 0 and books.tracks.distances[at].within_bar
+        if books.held_lots[at] * books.expected_lots[at] > 0:
+            return False
+        distances = books.tracks.distances  # The books of the built-in agents have none.
+        return bool(distances) and distances[at].within_bar
 
     def _order(self, at: int, change: int, exempt_lots: int) -> None:
         if self._grids and self._grids[at].is_stopped:
             self._cuts[Cut.VENUE_RULE].add(at)
             return
         books, limits = self._books, self._limits
-        if books.expected_lots[at] < 0 and self._is_sale_overtaken(at):
-            change += books.expected_lots[at]
-            if change <= 0:
+        expected = books.expected_lots[at]
+        if change * expected < 0 and self._may_be_overtaken(at):
+            change += expected - books.held_lots[at]
+            if change * expected >= 0:
                 return
         shortfall = books.shortfalls.get(at) if books.shortfalls else None
         if shortfall is not None and change > 0 and books.expected_lots[at] >= 0:

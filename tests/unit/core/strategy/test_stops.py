@@ -7,6 +7,7 @@ import pytest
 
 from core.model.rules import RULES_OF_STOPS
 from core.model.stops import Distances
+from core.state.portfolio import Fill
 from tests.support.state.desk import Desk
 from tests.support.state.machine import batch, committed, encoded
 
@@ -68,3 +69,14 @@ def test_the_log_refuses_impossible_distances(distances, tmp_path):
     desk = Desk(tmp_path, "ones", [100])
     decisions = replace(batch(desk.propose(0)), distances=(distances,))
     assert desk.state.apply(committed(1, encoded(decisions))).problem == "decisions are not well formed"
+
+
+@pytest.mark.parametrize("side", [1, -1])
+@pytest.mark.parametrize(("stopped_lots", "signal", "ordered"), [(1_000, 0, 0), (300, 0, 0), (300, 1, 300)])
+def test_an_exit_that_a_stop_has_overtaken_is_not_traded_back(side, stopped_lots, signal, ordered, tmp_path):
+    signals = f"{side} * ones * [1, 0, {signal}][market.step]"
+    desk = Desk(tmp_path, f"Targets({signals}, sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=True)", [100] * 3)
+    assert desk.trade(0) == [side * 1_000]
+    desk.decide(desk.propose(1))
+    desk.state.portfolio.book(Fill("stop", 99, 0, -side, stopped_lots, 10_000, 0, 1))
+    assert desk.trade(2) == [side * ordered]
