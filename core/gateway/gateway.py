@@ -273,7 +273,7 @@ class Gateway(Generic[CertificateT]):
 
         `objection` is called when an order's turn comes. If it returns a reason, the order expires.
         """
-        self._refuse_sending(authority, in_flight)
+        self._refuse_sending(authority, in_flight, are_stops=all(each.trigger_ticks for each in requests))
         return self._send_new(self._orders(requests), authority, in_flight, journalled, objection=objection)
 
     def expedite(self, exits: Collection[str]) -> None:
@@ -369,8 +369,8 @@ class Gateway(Generic[CertificateT]):
         Queued orders expire, and an order in flight is cancelled as soon as the venue acknowledges it. Prepared orders
         are kept but cannot be sent. A halt needs no certificate, and lasts until `resume`, also across reconnects.
 
-        Unless `cancels_stops` is set, stop orders stay at the venue, and a queued stop is still sent if its position
-        would otherwise have none. A halt in the middle of a replacement would else amount to a cancel.
+        Unless `cancels_stops` is set, stop orders stay at the venue, and a stop is still sent if its position would
+        otherwise have none (`core.gateway.sending.stop_gaps`).
         """
         self._halted = self._placement.cancels_all_for = reason
         self._placement.cancels_stops_for = reason if cancels_stops else ""
@@ -438,10 +438,10 @@ class Gateway(Generic[CertificateT]):
             self.rules.refresh()  # A connector reads the rules as it connects; the nodes need them before they trade.
         self._on_venue_state(state, reason)
 
-    def _refuse_unavailable(self) -> None:
+    def _refuse_unavailable(self, *, are_stops: bool = False) -> None:
         if self._is_stopping:
             raise GatewayStopping
-        if self._halted:
+        if self._halted and (self._placement.cancels_stops_for or not are_stops):
             raise TradingHalted(self._halted)
         self._refuse_unconnected()
 
@@ -449,8 +449,8 @@ class Gateway(Generic[CertificateT]):
         if not self._link.is_connected:
             raise VenueUnavailable(self.state, self.state_reason)
 
-    def _refuse_sending(self, authority: Authority[CertificateT], in_flight: int) -> None:
-        self._refuse_unavailable()
+    def _refuse_sending(self, authority: Authority[CertificateT], in_flight: int, *, are_stops: bool = False) -> None:
+        self._refuse_unavailable(are_stops=are_stops)
         self.refuse_in_flight(in_flight)
         self._check_authority(authority)
 

@@ -25,6 +25,7 @@ from numpy.typing import NDArray
 from core.gateway.sending.cancel_first import Objection
 from core.gateway.sending.exit_offers import ExitOffers
 from core.gateway.sending.sent_steps import ALREADY_SENT, SentSteps
+from core.gateway.sending.stop_gaps import StopGaps
 from core.model.orders import STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, OrderRequest
 from core.model.orders.ends import STOP_FIRED
 from core.model.proposals import ProposalRow, Veto, tally, unpack_proposals
@@ -112,6 +113,7 @@ class OrderGuard:
         self.fired: dict[int, int] = {}
         """By instrument, the sequence number of the latest report of a stop's fill or touch."""
         self.stop_offers = ExitOffers(lambda: max(self.fired.values(), default=0))
+        self.stop_gaps = StopGaps()
         self._verified: dict[tuple[int, int], Committed] = {}
 
     def start_from(self, handover: Handover) -> None:
@@ -119,6 +121,7 @@ class OrderGuard:
         self.generation = handover.generation.number
         self._portfolio = handover.books()
         self.fired = dict(handover.fired)
+        self.stop_gaps.clear()
         self._marks = np.array(handover.marks, np.int64)
         self.appointment_index = handover.generation.index
         may_withdraw = handover.mode != Mode.BFT and handover.rules >= RULES_OF_PLANS
@@ -312,10 +315,11 @@ class OrderGuard:
     def _check_stops(self, committed: Committed, requests: list[OrderRequest], part: int) -> dict[str, str]:
         """Check that this gateway has signed the stop orders, and has not sent them from another entry."""
         names = [request.client_order_id for request in requests]
-        if self.trading is TradingState.HALTED:
-            return dict.fromkeys(names, "trading is halted")
         if not self.stop_offers.use((committed.entry.index, part), self.payload(committed, part)):
             return dict.fromkeys(names, "a newer stop has replaced this one")
+        if self.trading is TradingState.HALTED:
+            denied = (each for each in requests if not self.stop_gaps.may_close(each.instrument, each.quantity_lots))
+            return {each.client_order_id: "trading is halted" for each in denied}
         return {}
 
     def _check_step(self, committed: Committed, requests: list[OrderRequest], decisions: _Decisions) -> dict[str, str]:
@@ -424,7 +428,7 @@ class OrderGuard:
 
         The swarm would not book the fills of such an order, and no honest leader requests it. The refusal is not
         journalled, because a journalled denial would end an order that the swarm may be waiting for. These checks must
-        never be stricter than `SwarmState._apply_decisions`: a wrong refusal here stops trading.
+        never be stricter than `core.state.decisions.apply_decisions`: a wrong refusal here stops trading.
         """
         batch = decisions.batch
         if not decisions.is_well_formed:

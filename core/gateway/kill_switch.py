@@ -247,6 +247,7 @@ class KillSwitch:
         """Enforce the current trading state in the gateway and the guard, and show it to monitors. Safe to repeat."""
         state, reason = self._gate.state, self._gate.reason
         self._guard.trading = state
+        self._guard.stop_gaps.follow_trading(state, cancels_stops=self._gate.cancels_stops)
         self._feed.trading, self._feed.trading_reason = state, reason
         self._feed.signed_ns = self._gate.pressed_ns
         if state is TradingState.HALTED:

@@ -377,7 +377,7 @@ class Faults:
         def on_reply(gateway: SimulatedGateway, reply: Application) -> None:
             if reply.channel is Channel.CONTROL and pressed_ns > self._resumed_ns:
                 gateway.has_confirmed_halt |= confirms(unpack(reply.body), TradingState.HALTED)
-                gateway.stops_before_halt = set() if cancels_stops else set(self._log.state.stops.orders)
+                gateway.may_place_stops = not cancels_stops
 
         request = application(Channel.CONTROL, Control.TRADING, {"change": encode_trading(change)})
         for gateway in self._hosts.values():

@@ -29,6 +29,7 @@ from core.gateway.settings import GatewaySettings
 from core.market.live.budget.address_budget import AddressBudget
 from core.market.live.budget.counters import SharedCounters
 from core.market.live.quiet_period import QuietPeriod
+from core.model.orders import STOP_PREFIX
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
 from core.runtime.session import Session, gateway_name
@@ -71,8 +72,8 @@ class SimulatedGateway(PollingProcess):
         self.is_dead = False
         self.has_confirmed_halt = False
         """Whether this process, or an earlier one with the same disk, confirmed a halt to the operator."""
-        self.stops_before_halt: set[str] = set()
-        """The stop orders that were decided before that halt. One may still follow the cancel of its predecessor."""
+        self.may_place_stops = False
+        """Whether this process confirmed that halt itself, and was not asked to cancel the stops."""
         world.network.gateways.append(self.port)
         self.wake()
         self.spawn(self._start())
@@ -103,7 +104,8 @@ class SimulatedGateway(PollingProcess):
     def _on_order(self, client_id: str) -> None:
         self.wake()
         self._world.note(f"sends {client_id}")
-        if self.has_confirmed_halt and client_id not in self.stops_before_halt:
+        is_allowed_stop = self.may_place_stops and client_id.startswith(STOP_PREFIX)
+        if self.has_confirmed_halt and not is_allowed_stop:
             self._world.judge.fail(f"kill switch ignored: {self.name} confirmed the halt and then sent {client_id}")
         self._world.on_moment("order")
 

@@ -130,7 +130,9 @@ class OrderedLog:
             world.note(f"entry {index} decides {name}: {order.side * order.quantity:+} of {order.instrument}")
             world.judge.decided(name, order.instrument, order.side, order.quantity, order.deadline_ms)
             world.judge.proposed(name, (order.batch().proposer, order.step, order.deadline_ms, order.instrument))
-            if was_halted:
+            halt = self.state.trading_change
+            is_allowed_stop = order.trigger_ticks and not (halt is not None and halt.cancels_stops)
+            if was_halted and not is_allowed_stop:
                 world.judge.fail(f"kill switch ignored: {name} was decided while trading was halted")
             world.on_moment("decision")
         if isinstance(applied.payload, LateOpinions) and applied.payload.is_recalled:

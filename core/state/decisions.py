@@ -32,6 +32,7 @@ from core.state.order_requests import order_name, request_of
 from core.state.portfolio import ORDERS_IN_FLIGHT_MAX
 from core.state.reports import Books, value_deposits, value_deposits_at
 from core.state.signed_changes import (
+    TradingChange,
     TradingState,
 )
 from core.state.stop_reports import fire, keep_closing
@@ -54,6 +55,7 @@ class DecisionBooks(Books, Protocol):
     membership: Membership
     limits: Limits
     trading: TradingState
+    trading_change: TradingChange | None
     venue_rules: VenueRules
     live_bars: AgreedBars | None
     decisions_committed: int
@@ -184,7 +186,10 @@ def apply_exits(books: DecisionBooks, committed: Committed, part: int, digest: b
         return Applied(batch, problem="the exits are not well formed, or not signed by a gateway")
     is_recent = 0 < committed.entry.index - batch.judged_index <= JUDGED_INDICES_MAX
     is_current = batch.generation == books.generations.current.number
-    if books.trading is TradingState.HALTED or not (is_recent and is_current):
+    cancels_stops = books.trading_change is not None and books.trading_change.cancels_stops
+    # A halt can begin between a cancel and the next stop. The gateway signs no other stop order during a halt.
+    is_forbidden = cancels_stops if batch.are_stops else books.trading is TradingState.HALTED
+    if is_forbidden or not (is_recent and is_current):
         return Applied(batch, problem="the exits were priced before a halt, a change of gateway or many entries")
     accepted = _open(books, committed, part, digest, batch, [0] * batch.proposals.size)
     if not batch.are_stops:

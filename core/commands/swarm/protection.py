@@ -25,7 +25,7 @@ _CANCEL_UNCONFIRMED: Final = "the venue has not confirmed that every stop order 
 
 
 async def print_stops_after_halt(session: Session, console: Console, *, cancelled: bool = False) -> None:
-    """List the stops that rest, and those that are off. If they were `cancelled`, wait briefly for that to end."""
+    """List the stops that rest, and those that are off. Wait briefly for the placements and cancels under way."""
     lines = [_CANCEL_UNCONFIRMED if cancelled else _UNKNOWN]
     with contextlib.suppress(SessionError, OSError):  # The halt has succeeded, whatever happens here.
         async with linked(session, past_cycles=False) as client:
@@ -34,6 +34,8 @@ async def print_stops_after_halt(session: Session, console: Console, *, cancelle
                 now = client.snapshot()
                 if cancelled:
                     return _are_cancelled(now)
+                if any(check.is_due for check in now.stop_checks.values()):
+                    return False
                 return bool(now.positions) and (bool(now.stop_checks) or not has_stops_within_bar(now))
 
             await wait_until(is_known, REPORTS_S)

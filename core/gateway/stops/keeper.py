@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Final
 
 from core.gateway.connector import BookSource, Connector, stop_terms_at, would_trigger
@@ -86,6 +87,9 @@ class StopKeeper:
         at = report.instrument
         name = report.client_order_id
         is_stop = name.startswith(STOP_PREFIX)
+        if is_stop or report.last_quantity:
+            guard = self._parts.guard
+            guard.stop_gaps.reported(report, guard.portfolio.positions.item(at))
         if report.last_quantity or (name in (TOUCH, TRANSFER) and report.last_price_ticks):
             self._wanted.position_changed(at, report.sequence)
             self._coins.forget(at)
@@ -131,15 +135,20 @@ class StopKeeper:
         for at, verdict in self._verdicts.items():
             # No review follows an acknowledgement that arrives while the gateway shuts down.
             if verdict.cause is not StopCause.NONE and verdict.situation.resting == resting.get(at):
-                has_quotes = None if self.watch is None or self._is_closing(at) else self.watch.has_quotes(at)
-                refusal = self._policy.refusal(at)
-                found[at] = self._checks.of_verdict(verdict, time.monotonic(), has_quotes=has_quotes, refusal=refusal)
+                found[at] = self._check(at, verdict)
         return {self._parts.spec.symbols[at]: check for at, check in found.items()}
 
     async def close(self) -> None:
         await self._coins.close()
         if self.watch is not None:
             await self.watch.close()
+
+    def _check(self, at: int, verdict: Verdict) -> StopCheck:
+        if self._is_halted():  # An order may still be due, but a touch would sell nothing.
+            verdict = replace(verdict, situation=replace(verdict.situation, obstacle=StopCause.HALTED))
+        has_quotes = None if self.watch is None or self._is_closing(at) else self.watch.has_quotes(at)
+        refusal = self._policy.refusal(at)
+        return self._checks.of_verdict(verdict, time.monotonic(), has_quotes=has_quotes, refusal=refusal)
 
     def _situation(self, stop: WantedStop, orders: Sequence[Order]) -> Situation:
         at = stop.instrument
@@ -155,7 +164,7 @@ class StopKeeper:
         )
 
     def _obstacle(self, instrument: int, orders: Sequence[Order]) -> StopCause:
-        if self._is_halted():
+        if self._is_halted() and not self._is_in_gap(instrument, orders):
             return StopCause.HALTED
         if self._gateway.state is not VenueState.CONNECTED:
             return StopCause.NO_VENUE
@@ -165,6 +174,15 @@ class StopKeeper:
         if any(not each.request.trigger_ticks for each in under_way):
             return StopCause.ORDER_UNDER_WAY
         return StopCause.PLACING if under_way or instrument in self._wanted.outdated else StopCause.NONE
+
+    def _is_in_gap(self, instrument: int, orders: Sequence[Order]) -> bool:
+        """Return whether a position must get its stop despite a halt. A recording's prices stand still in a halt."""
+        if self.is_recording or any(map(is_resting, orders)):
+            return False
+        if any(each.request.trigger_ticks and each.state is OrderState.PENDING_CANCEL for each in orders):
+            return True  # Nothing is placed before the cancel's report, but `kill` must wait for the outcome.
+        guard = self._parts.guard
+        return guard.stop_gaps.may_close(instrument, abs(guard.portfolio.positions.item(instrument)))
 
     def _apply(self, verdict: Verdict) -> None:
         at = verdict.situation.wanted.instrument
@@ -203,7 +221,7 @@ class StopKeeper:
             self._policy.cancelled_by_owner(at, time.monotonic())
             self._coins.suspect(at)
             self._warn(at, f"the stop order was cancelled at the exchange; none is placed for {OWNER_PAUSE_S:.0f} s")
-        elif would_trigger(report.reason) and not self._is_closing(at):
+        elif would_trigger(report.reason) and self._acts_on_touch(at):
             stop = self._wanted.stops.get(at)
             # The level may have been loosened since the order was signed.
             if stop is not None and stop.side * (request.trigger_ticks - stop.trigger_ticks) >= 0:
@@ -213,7 +231,7 @@ class StopKeeper:
             reason = _VANISHED if report.reason == FORGOTTEN else report.reason or f"it has {report.state}"
             if self._policy.refused(request, reason, time.monotonic()):
                 fallback = "acts at the close" if self.watch is None else "is watched"
-                if self._is_closing(at):
+                if not self._acts_on_touch(at):
                     fallback = "is off"
                 self._warn(at, f"the stop order failed ({reason}); the stop {fallback} until an order rests")
 
@@ -255,6 +273,9 @@ class StopKeeper:
     def _is_closing(self, instrument: int) -> bool:
         stop = self._wanted.stops.get(instrument)
         return stop is not None and stop.is_closing
+
+    def _acts_on_touch(self, instrument: int) -> bool:
+        return not (self._is_closing(instrument) or self._is_halted())
 
     def _is_halted(self) -> bool:
         return self._parts.guard.trading is TradingState.HALTED

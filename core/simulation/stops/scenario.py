@@ -54,6 +54,7 @@ class StopScenario(Scenario):
         elif params["side"] == "BUY":
             self._judge.purchase_sent(params["newClientOrderId"])
         elif params["type"] == "STOP_LOSS":
+            self.world.counts["stops placed during a halt"] += self.log.state.trading is TradingState.HALTED
             self._on_moment("stop")
 
     def _on_trade(self, trade: Trade) -> None:

@@ -228,6 +228,48 @@ async def test_a_stalled_stream_neither_causes_a_touch_nor_hides_one(bench: Benc
     assert bench.touches() == [11_400]
 
 
+async def halt_in_a_gap(bench: Bench) -> None:
+    guard = bench.parts.guard
+    guard.stop_gaps.follow_trading(TradingState.ACTIVE, cancels_stops=False)
+    name = await bench.place()
+    bench.active.gateway.cancel_stops([name], "to make room")
+    guard.trading = TradingState.HALTED
+    bench.active.gateway.halt("kill")
+    await report_cancelled(bench, name)
+    assert bench.check == StopCheck(Cover.OFF, StopCause.HALTED, is_due=True)
+
+
+async def report_cancelled(bench: Bench, name: str) -> None:
+    bench.active.gateway.ledger.absorb(update(name, OrderState.CANCELLED))
+    bench.active.gateway.commit()
+    await bench.want(STOP)
+
+
+@on_bench()
+async def test_a_stop_that_the_owner_cancels_during_a_halt_does_not_return(bench: Bench) -> None:
+    await halt_in_a_gap(bench)
+    await report_cancelled(bench, await bench.place())
+    await asyncio.sleep(100)
+    assert bench.desk.due_instruments() == []
+
+
+@on_bench()
+async def test_coins_that_arrive_during_a_halt_get_no_stop(bench: Bench) -> None:
+    await halt_in_a_gap(bench)
+    bench.parts.guard.portfolio.transfer(0, 50, 0, 10_000)
+    await bench.want(STOP._replace(lots=150))
+    assert bench.desk.due_instruments() == []
+
+
+@on_bench()
+async def test_a_stop_that_would_trigger_during_a_halt_sells_nothing_and_waits(bench: Bench) -> None:
+    await halt_in_a_gap(bench)
+    await bench.place(Refusal(-2010, "Order would trigger immediately."))
+    assert (bench.desk.due_instruments(), bench.touches()) == ([], [])
+    await asyncio.sleep(5)
+    assert bench.desk.due_instruments() == [0]
+
+
 @on_bench()
 async def test_nothing_is_placed_or_touched_during_a_halt(bench: Bench) -> None:
     bench.parts.guard.trading = TradingState.HALTED
