@@ -26,6 +26,39 @@ class OwnParameter:
     high: float
 
 
+class FitState(StrEnum):
+    """Whether a node has the model that serves a step. Members exchange the values, so they must not change."""
+
+    READY = "ready"
+    FITTING = "fitting"
+    """The first attempt at the fit runs, or has yet to begin."""
+    FAILED = "failed"
+    """The fit failed or the model is lost, and no further attempt has succeeded so far."""
+    TOO_FEW_BARS = "too few bars"
+    """The fit's window begins before the market's first bar."""
+
+
+@dataclass(frozen=True, slots=True)
+class FitStatus:
+    """The latest fit of a strategy with `fit_history` or `refit_every` on one node."""
+
+    state: FitState
+    fits: int = 0
+    """Number of fits that have succeeded since the node started."""
+    last_duration_s: float | None = None
+    """How long the last successful fit took; None before the first."""
+    running_s: float | None = None
+    """How long the current attempt has run; None if none runs."""
+    held_steps: int = 0
+    """Number of steps that lacked a model since one was last ready. A fit that runs is late if this is above 0."""
+    problem: str = ""
+    """Why there is no model, or that the fits cannot catch up; empty if a model is ready or simply being fitted."""
+    first_step: int | None = None
+    """The first step that the model serves; None until the first fit begins."""
+    bars: int = 0
+    """Number of bars that each fit gets."""
+
+
 @dataclass(frozen=True, slots=True)
 class StrategyStatus:
     """The status of a user's strategy on one node."""
@@ -44,6 +77,8 @@ class StrategyStatus:
     parameters: tuple[OwnParameter, ...] = ()
     warnings: tuple[str, ...] = ()
     """Warnings for the strategy's author about problems that are not failures."""
+    fit: FitStatus | None = None
+    """None unless the strategy has `fit_history` or `refit_every`."""
 
     def with_values(self, values: Mapping[str, float]) -> StrategyStatus:
         """Return the status with these committed parameter values, which the strategy gets only at its next step."""

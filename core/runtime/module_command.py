@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Mapping
 from typing import Final
 
 from core.own_packages import LAUNCHER, needs_launcher, root
@@ -15,6 +16,8 @@ KEY_VARIABLES: Final = (KEY_VARIABLE, SECRET_VARIABLE, PASSPHRASE_VARIABLE)
 """Environment variables with the venue's keys. Only the gateway process receives them."""
 ONE_THREAD: Final = {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1"}
 """Limits BLAS to one thread. A node's matrix products are small, so more threads would only compete for cores."""
+_USER_THREADS: Final = "_TRADETUI_USER_THREADS"
+"""The variable that keeps the user's own values of the variables in `ONE_THREAD`, separated by colons."""
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
@@ -32,4 +35,21 @@ def module_command(module: str, *arguments: str) -> list[str]:
 def environment_of(name: str) -> dict[str, str]:
     """Return the environment for the swarm process `name`. Only the gateway receives the venue's keys."""
     kept = {k: v for k, v in os.environ.items() if name.startswith("gateway") or k not in KEY_VARIABLES}
-    return kept | ONE_THREAD
+    return with_one_thread(kept)
+
+
+def saved_threads(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variable from which `with_user_threads` restores the thread counts. Set it before changing them."""
+    counts = ":".join(environment.get(name, "") for name in ONE_THREAD)
+    return {_USER_THREADS: environment.get(_USER_THREADS, counts)}
+
+
+def with_one_thread(environment: Mapping[str, str]) -> dict[str, str]:
+    return {**environment, **saved_threads(environment), **ONE_THREAD}
+
+
+def with_user_threads(environment: Mapping[str, str]) -> dict[str, str]:
+    """Undo `with_one_thread`. A fit's rounding depends on the number of threads, and a backtest has the user's."""
+    counts = zip(ONE_THREAD, saved_threads(environment)[_USER_THREADS].split(":"), strict=False)
+    others = {name: value for name, value in environment.items() if name not in (*ONE_THREAD, _USER_THREADS)}
+    return others | {name: count for name, count in counts if count}

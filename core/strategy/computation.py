@@ -41,6 +41,8 @@ class StepInputs:
 class Computation:
     inputs: StepInputs
     said: Said
+    is_held: bool = False
+    """Whether a fitted strategy was not called, on request or for lack of its model, so that it keeps its positions."""
 
     def changed_distances(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
         """Return `DecisionBatch.distances` for some of this step's proposals."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -10,7 +11,7 @@ from itertools import zip_longest
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.node_status import OwnParameter, StrategyStatus
+from core.model.node_status import FitState, OwnParameter, StrategyStatus
 from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY
 from core.model.verification import Verification
@@ -18,9 +19,13 @@ from core.runtime.strategy_source import StrategySource
 from core.strategy.agents import AGENTS, BuiltInAgents
 from core.strategy.api import Market, Strategy
 from core.strategy.decide import OWN_DECISION, DecisionConfig
-from core.strategy.guarded import GuardedStrategy, Question, TimedPart
+from core.strategy.guarded import GuardedStrategy
 from core.strategy.inputs import LEAST
 from core.strategy.load import AGENTS_MAX, WEIGHT, with_prefixes
+from core.strategy.model_process.fitter import FitMarket
+from core.strategy.model_process.member import FittedStrategy, looks_fitted
+from core.strategy.model_process.models import Models
+from core.strategy.runner import Question, TimedPart
 from core.strategy.sizing import position_sizing
 from core.strategy.user.answers import Answer, Options, constant, unset
 from net.frozen import dataclass
@@ -56,6 +61,8 @@ class Voices:
     is_warming_up: bool = False
     fault: str = ""
     """The error of the first strategy that failed at this step."""
+    is_held: bool = False
+    """Whether a fitted strategy was not called, on request or for lack of its model."""
 
 
 _BUILT_IN_VOICES = Voices(tuple(name.replace("_", " ") for name in BuiltInAgents.agents))
@@ -75,7 +82,15 @@ class Ensemble:
         self.agents_max = AGENTS_MAX if self.is_own else len(AGENTS)
         """Maximum number of columns of votes."""
         each = with_prefixes(sources)
-        self._members = [GuardedStrategy(source, limit_s, event, prefix=prefix) for source, prefix in each]
+        self._limit_s = limit_s
+        self._event = event
+        self._members: list[GuardedStrategy | FittedStrategy] = [
+            GuardedStrategy(source, limit_s, event, prefix=prefix) for source, prefix in each
+        ]
+        self._fitted: list[FittedStrategy] = []
+        """The members that `start` has moved to model processes."""
+        self.models = Models()
+        """The models that run in model processes; known once `start` has returned."""
         self._built_in = BuiltInAgents()
         """The built-in agents are trusted, so they run without `GuardedStrategy`."""
         self._weights = {f"{prefix}{WEIGHT.name}": WEIGHT.default for _, prefix in each} if len(each) > 1 else {}
@@ -97,18 +112,18 @@ class Ensemble:
         """Make it an error for the strategy to return exits, such as a stop loss, or `rebalance=False`.
         `reason` goes into the error message; an empty `reason` lifts the ban."""
         if len(self._members) == 1:  # several strategies can never use them
-            self._members[0].options_refusal = reason
+            self._members[0].rules.options_refusal = reason
 
     def refuse_within_bar(self, reason: str) -> None:
         """Make it an error for the strategy to return stops that act within the bar, unless `reason` is empty."""
         for member in self._members:
-            member.within_bar_refusal = reason
+            member.rules.within_bar_refusal = reason
 
     def restrict_weights(self, *, is_spot: bool, refusal: str = "") -> None:
         """Make it an error to return `Weights` that need credit on a spot account, or with a `refusal`, any."""
         if len(self._members) == 1:  # several strategies can never use them
-            self._members[0].is_spot = is_spot
-            self._members[0].weights_refusal = refusal
+            self._members[0].rules.is_spot = is_spot
+            self._members[0].rules.weights_refusal = refusal
 
     @property
     def status(self) -> tuple[StrategyStatus, ...]:
@@ -126,12 +141,23 @@ class Ensemble:
 
     @property
     def members(self) -> Sequence[GuardedStrategy]:
-        return self._members
+        """The strategies that run in this process: in a backtest, all of them."""
+        return [member for member in self._members if isinstance(member, GuardedStrategy)]
 
     @property
-    def only(self) -> GuardedStrategy | None:
+    def only(self) -> GuardedStrategy | FittedStrategy | None:
         """The user's strategy, if there is exactly one."""
         return self._members[0] if len(self._members) == 1 else None
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether all strategies have started. For a fitted strategy, the import is enough."""
+        return all(each.strategy is not None for each in self.members) and all(each.fitter for each in self._fitted)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a fitted strategy was not called at the last step, on request or for lack of its model."""
+        return bool(self._fitted) and any(member.is_held for member in self._fitted)
 
     @property
     def digest(self) -> bytes:
@@ -171,20 +197,52 @@ class Ensemble:
             prefix = f"{member.name}: " if len(self._members) > 1 else ""
             agents += [f"{prefix}{agent}" for agent in member.agents] or [member.name]
             is_warming_up |= member.is_warming_up
-            if member.said is None and not member.is_warming_up:
+            if isinstance(member, FittedStrategy) and member.is_held:
+                if (fit := member.status.fit) and fit.state is FitState.FAILED:
+                    fault = fault or fit.problem
+            elif member.said is None and not member.is_warming_up:
                 fault = fault or member.status.fault
-        return Voices(tuple(agents), is_warming_up, fault)
+        return Voices(tuple(agents), is_warming_up, fault, is_held=self.is_held)
 
     def needs(self, what: str) -> bool:
         """Return whether any strategy lists the input `what` in `Strategy.needs`."""
         return any(what in each.needs for each in self._members) if self._members else what in self._built_in.needs
 
-    async def start(self, history: Callable[[], Market], parameters: Mapping[str, float]) -> None:
-        """Load the user strategies and start them with the history and the session's initial `parameters`."""
+    async def start(
+        self, history: Callable[[], Market], parameters: Mapping[str, float], market: FitMarket | None = None
+    ) -> None:
+        """Load the user strategies and start them with the history and the session's initial `parameters`.
+
+        A fitted strategy is only loaded, in a model process. It needs `market`, on which `models` then fits it.
+        """
         self._weigh(parameters)
-        keys = iter(SWITCH_OF_KEY)
-        for member in self._members:
-            await member.start(history(), parameters, keys)
+        keys = list(SWITCH_OF_KEY)
+        for at, member in enumerate(self.members):
+            is_moved = looks_fitted(member.runner.source) and await self._move(member, market, parameters, keys=keys)
+            if not is_moved:
+                await member.start(history(), parameters, iter(keys))
+                if member.runner.terms is not None:
+                    await self._move(member, market, parameters, keys=keys)
+            del keys[: len(self._members[at].status.switches)]
+        self.models = Models([member.fitter for member in self._fitted if member.fitter is not None])
+
+    async def _move(
+        self, member: GuardedStrategy, market: FitMarket | None, parameters: Mapping[str, float], *, keys: Sequence[str]
+    ) -> bool:
+        """Move a strategy to a model process. Return False if the import there shows that it is not fitted."""
+        assert market is not None
+        fitted = FittedStrategy(
+            member, market=market, parameters=parameters, keys=keys, limit_s=self._limit_s, event=self._event
+        )
+        if not await fitted.load():
+            return False
+        self._members[self._members.index(member)] = fitted
+        self._fitted.append(fitted)
+        return True
+
+    async def stop(self) -> None:
+        """Shut down the model processes, within a bounded time."""
+        await asyncio.gather(*(member.stop() for member in self._fitted))
 
     def start_now(
         self, history: Callable[[], Market], parameters: Mapping[str, float], classes: Sequence[type[Strategy]] = ()
@@ -192,7 +250,7 @@ class Ensemble:
         """Start the strategies in this thread, without time limits. `classes` are their classes, if already loaded."""
         self._weigh(parameters)
         keys = iter(SWITCH_OF_KEY)
-        for member, kind in zip_longest(self._members, classes):
+        for member, kind in zip_longest(self.members, classes):
             member.start_now(history(), parameters, keys, kind)
 
     def _weigh(self, parameters: Mapping[str, float]) -> None:
@@ -201,10 +259,18 @@ class Ensemble:
         for name in self._weights:
             self._weights[name] = min(max(parameters.get(name, WEIGHT.default), WEIGHT.low), WEIGHT.high)
 
-    async def ask(self, question: Question) -> Said:
-        """Call the strategies and merge their results. They run in turn, as concurrent calls would slow each other."""
+    async def ask(self, question: Question, *, held: bool = False) -> Said:
+        """Call the strategies and merge their results. They run in turn, as concurrent calls would slow each other.
+        With `held`, fitted strategies are not called, as if their models were not ready."""
         for member in self._members:
-            await member.ask(question)
+            if isinstance(member, FittedStrategy):
+                await member.ask(question, held=held)
+            else:
+                await member.ask(question)
+        if self.is_held and len(self._members) == 1:
+            # All nodes must plan the same, whichever steps they have computed, so the positions give the votes.
+            self._last = [None]
+            self._may_hold = True
         return self._together(question)
 
     def ask_now(self, question: Question) -> Said | None:

@@ -40,12 +40,13 @@ from core.strategy.agents import AGENTS, DIMENSIONS, all_votes
 from core.strategy.computation import Computation, StepInputs
 from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
-from core.strategy.guarded import Question
 from core.strategy.inputs import StepPrices
 from core.strategy.judgement import judge
 from core.strategy.market_view import Levels, market_at, market_before, recorded_book
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
+from core.strategy.model_process.fitter import FitMarket, LiveWindow
+from core.strategy.model_process.models import Models
 from core.strategy.news.headlines import SentimentAggregator, news_symbols
 from core.strategy.news.headlines import headline_feed as headline_feed
 from core.strategy.news.tone import score
@@ -53,6 +54,7 @@ from core.strategy.patterns import matcher
 from core.strategy.patterns.library import PatternForecast, hindsight, library_of
 from core.strategy.patterns.matcher import Answer as Answer
 from core.strategy.planner import Planner, Wishes
+from core.strategy.runner import Question
 from core.strategy.sizing import (
     RiskConfig,
     Sizing,
@@ -159,6 +161,8 @@ class Trader:
         """Returns an instrument's order book on a live market; used only if `needs_books`."""
         self.live_states: Callable[[int], Sequence[str]] | None = None
         """Returns the state of each instrument at a step of a live market."""
+        self.live_window: LiveWindow | None = None
+        """Fetches the bars of a fit on a live market. It must be set before `start`."""
         self.missed: tuple[int, dict[int, list[int]]] = (-1, {})
         """A live step that this node leads, and its `Books.missed`."""
         self.refused_exits = RefusedExits(state)
@@ -167,9 +171,18 @@ class Trader:
         self._headlines = headline_feed(settings, news_symbols(settings, data))
 
     async def start(self) -> None:
-        """Load the user strategies, if any, and start them with the history."""
+        """Load the user strategies, if any, and start them with the history. Fits are left to `models`."""
         history = partial(market_before, self._steps.data, self._steps.bars, self._settings.starting_cash)
-        await self._ensemble.start(history, parse_parameters(self._settings.strategy_parameters))
+        market = FitMarket(self._steps.data, self._settings.starting_cash, self.live_window)
+        await self._ensemble.start(history, parse_parameters(self._settings.strategy_parameters), market)
+
+    async def stop(self) -> None:
+        """Shut down the model processes, within a bounded time. Call it before `close`."""
+        await self._ensemble.stop()
+
+    @property
+    def models(self) -> Models:
+        return self._ensemble.models
 
     @property
     def captions(self) -> tuple[str, ...]:
@@ -197,7 +210,7 @@ class Trader:
 
     @property
     def is_loaded(self) -> bool:
-        return all(member.strategy is not None for member in self._ensemble.members)
+        return self._ensemble.is_loaded
 
     @property
     def computation(self) -> Computation:
@@ -372,14 +385,15 @@ class Trader:
         tracer.timed("reasoningbank_trajectory_lookup", part_ns)
         tracer.timed("reasoningbank_query", start_ns)
 
-    async def consult(self, tracer: CycleTracer) -> None:
-        """Get the strategies' signals for the current step, and record the spans of user strategies."""
+    async def consult(self, tracer: CycleTracer, *, held: bool = False) -> None:
+        """Get the strategies' signals for the current step, and record the spans of user strategies.
+        With `held`, fitted strategies keep their positions although their models may be ready."""
         start_ns = perf_counter_ns()
         if self._ensemble.is_own:
             async with self._asking:
                 self._steps.reach(self.step)
                 self._inputs = None
-                if await self._compute(self._step_inputs(), leads=True):
+                if await self._compute(self._step_inputs(), leads=True, held=held):
                     tracer.add_own(self._ensemble.parts)
         else:
             self._steps.reach(self.step)
@@ -402,18 +416,22 @@ class Trader:
                 self._said = await self._ensemble.ask(self._question(self._step_inputs(), leads=False))
                 self._asked_at = step
 
-    async def _compute(self, inputs: StepInputs, *, leads: bool) -> bool:
+    async def _compute(self, inputs: StepInputs, *, leads: bool, held: bool) -> bool:
         """Get the strategies' result for `inputs`, and return whether they had to be called.
 
         A needless second call would put a strategy that keeps state out of step with the other nodes.
         """
         last = self._computed
-        may_reuse = self.verification is Verification.PLANS
+        may_reuse = self.verification is Verification.PLANS and last is not None and not (held or last.is_held)
         if last is not None and may_reuse and inputs.looks_like(last.inputs) and not (leads and last.said.is_silent):
             said = last.said
+            is_held = False
         else:
-            said = await self._ensemble.ask(self._question(inputs, leads=leads, has_patterns=True))
-        self._computed = Computation(inputs, said)
+            said = await self._ensemble.ask(self._question(inputs, leads=leads, has_patterns=True), held=held)
+            is_held = self._ensemble.is_held
+            if is_held and self._state.logs_stops:  # Only the log's stops apply, not those that this node remembers.
+                said = replace(said, options=None)
+        self._computed = Computation(inputs, said, is_held)
         self._said = said
         self._asked_at = inputs.books.step
         return last is None or said is not last.said
@@ -566,11 +584,18 @@ class Trader:
             self._matched = (prices, kernel)
 
     async def compute(
-        self, step: int, basis: Basis, *, states: Sequence[str] | None, missed: Mapping[int, list[int]]
+        self,
+        step: int,
+        basis: Basis,
+        *,
+        states: Sequence[str] | None,
+        missed: Mapping[int, list[int]],
+        held: bool = False,
     ) -> Computation | None:
         """Call the user's strategy as a leader would on `basis`. Return None if the feed is past `step`.
 
-        `states` replaces this node's own view of the instruments, and `missed` is `Books.missed`.
+        `states` replaces this node's own view of the instruments, and `missed` is `Books.missed`. With `held`, fitted
+        strategies keep their positions although their models may be ready.
         """
         async with self._asking:
             if self._steps.reach(step) != step:
@@ -584,7 +609,7 @@ class Trader:
                 prices=self._steps.prices(),
                 states=self._states() if states is None else states,
             )
-            await self._compute(self._inputs, leads=False)
+            await self._compute(self._inputs, leads=False, held=held)
             return self._computed
 
     def plan_of(self, computation: Computation) -> Plan:
