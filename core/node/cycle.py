@@ -27,6 +27,7 @@ from core.node.faults import beyond_limits, invented_trade
 from core.node.leadership.exits import ExitSender
 from core.node.leadership.trading_parts import TradingParts
 from core.node.leadership.urgent_exits import send_exits_during
+from core.node.live_prices import StepMissedError
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
@@ -115,6 +116,7 @@ class CycleRunner:
         self._agreement = parts.agreement
         self._prices = parts.prices
         self._single_round = parts.single_round
+        self._fits = parts.fits
         self._trader = trader
         self._opinions = opinions
         self._tracer = tracer
@@ -245,7 +247,10 @@ class CycleRunner:
 
     async def _consult_strategy(self) -> None:
         start_s = time.monotonic()
-        await self._trader.consult(self._tracer)
+        if self._fits is not None and self._fits.choose_hold(self._trader.step):
+            await self._trader.consult(self._tracer, held=True)
+        else:
+            await self._trader.consult(self._tracer)
         self._strategy_s = time.monotonic() - start_s
 
     async def _wait_for_fills(self, step: int, settlement: Settlement) -> None:
@@ -319,8 +324,10 @@ class CycleRunner:
             grace_s = self._deadlines.lifetime_ms / 1e3
             try:
                 return await self._prices.in_time(step, grace_s, deciding)
-            except PlanRefusedError as error:
-                if self._plans is None:
+            except (PlanRefusedError, StepMissedError) as error:
+                if self._fits is not None:
+                    self._fits.note_no_quorum(step)
+                if self._plans is None or isinstance(error, StepMissedError):
                     raise
                 await self._plans.give_way(step, error)
 

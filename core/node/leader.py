@@ -15,6 +15,7 @@ from dataclasses import replace
 
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
+from core.model.fit_events import WAITING_FOR_FIT
 from core.model.node_status import PAUSED, Duty, WaitingExit, done
 from core.model.records import CycleRecord, Severity, VenueState
 from core.model.toggles import Consensus
@@ -91,6 +92,7 @@ class LeaderLoop:
         self._prices = parts.prices
         self._single_round = parts.single_round
         self._condition = parts.condition
+        self._fits = parts.fits
         self._cycle = cycle
         self._event = event
         self._on_cycle = on_cycle
@@ -319,7 +321,7 @@ class LeaderLoop:
 
     def _goes_straight_on(self) -> bool:
         """Return whether the next cycle starts without a pause."""
-        if self._prices.is_live or self._slowdown.is_active or self._is_interrupted():
+        if self._prices.is_live or self._slowdown.is_active or self._is_interrupted() or self._awaits_fit():
             return False
         return self._pacer.due_s <= time.monotonic()
 
@@ -400,7 +402,9 @@ class LeaderLoop:
         if self._awaits_log():
             return Rest(Awaited.LOG, f"{Duty.RECONCILING} orders")
         if self._coming is not None:
-            return Rest(Awaited.BAR, f"{Duty.LEADING}, live")
+            return Rest(Awaited.BAR, WAITING_FOR_FIT if self._awaits_fit() else f"{Duty.LEADING}, live")
+        if not self._prices.is_live and self._awaits_fit():
+            return Rest(Awaited.FIT, WAITING_FOR_FIT)
         if self._slow_pace.must_wait():
             return Rest(Awaited.PACE, f"{Duty.LEADING}, pace {self._settings.pace}")
         if self._slowdown.must_pause():
@@ -409,6 +413,9 @@ class LeaderLoop:
 
     def _awaits_log(self) -> bool:
         return self._agreement.has_entries_under_way
+
+    def _awaits_fit(self) -> bool:
+        return self._fits is not None and self._fits.is_waiting()
 
     def _reason_to_stop(self) -> Rest | None:
         """Return a reason not to trade that the followers know too."""
@@ -477,7 +484,7 @@ class LeaderLoop:
                 return min(SLOW_PACE_S / 2, self._exits.pause_s)
             case Awaited.BAR:
                 is_busy = has_open_orders(self._state) or self._is_checkpoint_near()
-            case Awaited.PERMISSION:
+            case Awaited.PERMISSION | Awaited.FIT:
                 awaits_condition = self._condition is not None and not self._condition.is_confirmed
                 is_busy = awaits_condition or bool(orders_under_way(self._state))
         return min(CHECK_INTERVAL_S if is_busy else REPORTS_INTERVAL_S, self._exits.pause_s)
@@ -491,7 +498,7 @@ class LeaderLoop:
     async def _coming_step(self) -> int:
         if (pause_s := self._retry_step_s - time.monotonic()) > 0:
             await asyncio.sleep(pause_s)
-        return await self._prices.next_step()
+        return await (self._prices.next_step() if self._fits is None else self._fits.next_live_step())
 
     async def _send_exits(self) -> None:
         """Advance the exits that must not wait for the next bar."""

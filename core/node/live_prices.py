@@ -524,6 +524,10 @@ class LivePrices(Prices):
     async def step_bars(self, step: int, basis: Basis, proposed: NDArray[np.void] | None) -> StepBars:
         await self._missed.fetch(step)
         self.prepare(step)
+        return self.known_bars(step, basis, proposed)
+
+    def known_bars(self, step: int, basis: Basis, proposed: NDArray[np.void] | None = None) -> StepBars:
+        """Return `step_bars` without fetching anything, and without disturbing the trader."""
         causes = self._own_causes(step)
         for at, volume in enumerate(() if proposed is None else proposed["volume"].tolist()):
             cause = max(0, -volume)

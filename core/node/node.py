@@ -26,6 +26,7 @@ from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import CycleRunner
 from core.node.faults import EquivocatingWire, FaultyWire, contrary, first_fault
+from core.node.fits.coordinator import FitCoordinator
 from core.node.former_node import FormerNodeMethods
 from core.node.gateways.links import GatewayLinks
 from core.node.gateways.stops import StopLink
@@ -134,6 +135,7 @@ class Node(FormerNodeMethods):
         self._build_market(data)
         self._build_opinions()
         self._build_consensus(chain)
+        self._build_fits()
         self._build_trading(data)
         self._build_peers()
         self._build_watch()
@@ -248,6 +250,18 @@ class Node(FormerNodeMethods):
         self._agreement = SampledAgreement(self._node, self._replica, self._endpoint, rounds=self._rounds)
         self._checkpoint = NodeCheckpoint(self._state, self._folder / "proofs", durable=is_durable)
 
+    def _build_fits(self) -> None:
+        self._fits = FitCoordinator(
+            self._node,
+            self._state,
+            trader=self._trader,
+            prices=self._prices,
+            agreement=self._agreement,
+            wire=self._faults,
+            wake_leader=lambda: self._leader.wake(),
+            event=self._event,
+        )
+
     def _build_trading(self, data: MarketData) -> None:
         """Build the components that run cycles and send orders."""
         self._single_round = ByzantineRound(
@@ -278,6 +292,7 @@ class Node(FormerNodeMethods):
             single_round=self._single_round,
             condition=self._condition,
             stops=StopLink(self._state, self._endpoint, data),
+            fits=self._fits,
         )
         self._plans = PlanCheck(self._node, self._parts, trader=self._trader, wire=self._faults, event=self._event)
         leader_plans = LeaderPlans(
@@ -367,7 +382,9 @@ class Node(FormerNodeMethods):
             has_judged=lambda batch: self._opinions.given_on(batch) is not None,
             own_budget=self._single_round.veto_budget,
             steps=StepWatch(self._parts, Workload(self._settings, self._trader)),
-            obstacles=ObstacleFinder(self._node, self._state, loop=self._leader, is_connected=self._endpoint.connected),
+            obstacles=ObstacleFinder(
+                self._node, self._state, loop=self._leader, fits=self._fits, is_connected=self._endpoint.connected
+            ),
             resign=lambda: resign_overdue(
                 self._resignation,
                 self._parts,
@@ -487,6 +504,7 @@ class Node(FormerNodeMethods):
             agreement=self._agreement,
             observer=self._observer,
             judge=self._judge,
+            fits=self._fits,
             gossip=self._gossip,
             members=self._members,
             backfill=self._backfill,
@@ -562,6 +580,9 @@ class Node(FormerNodeMethods):
 
     def _start_background_tasks(self) -> None:
         spawn = self._background.spawn
+        if self._trader.models:
+            self._observer.followers.append(self._fits)
+            self._fits.start(spawn)
         spawn(self._trader.signals.run())
         spawn(learn_forever(self._trader))
         spawn(check_peers_forever(self._observer, self._endpoint, self._checkpoint))
@@ -592,7 +613,9 @@ class Node(FormerNodeMethods):
     async def close(self) -> None:
         await finish_placements(self._state, self._leader)
         self._observer.stop_leading()
+        self._fits.stop()
         await self._background.close()
+        stopping_models = asyncio.create_task(self._trader.stop())  # It may need most of the supervisor's patience.
         await self._timekeeping.aclose()
         await self._service.close()
         await self._orders.publish_held_records()
@@ -603,6 +626,7 @@ class Node(FormerNodeMethods):
         self._agreement.stop()
         await self._endpoint.close()
         self._log.close()
+        await stopping_models
         self._trader.close()
 
     # Judging as a follower

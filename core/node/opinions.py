@@ -72,6 +72,8 @@ class OpinionKind(IntEnum):
     """The leader is starting a slow strategy on a recording, from the log entry in `request_id`."""
     MATCHING = 16
     """Like PLANNING, but for slow pattern matching, which does not wait for the previous step's fills."""
+    FIT = 17
+    """A `FitReport`; see `core.node.fits.reports`."""
 
 
 class OtherBarsError(RuntimeError):

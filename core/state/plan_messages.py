@@ -8,6 +8,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.node_status import FitState
 from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
 from core.model.stops import Distances
 from core.state.entries import plan_terms
@@ -35,6 +36,8 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
     """`DecisionBatch.distances` for `rows`."""
     last_report: int | None = None
     """See `DecisionBatch.last_report`."""
+    is_held: bool = False
+    """Whether the plan was made without the strategy's model, so that only stops and exits trade."""
 
     @property
     def proposals(self) -> NDArray[np.void]:
@@ -106,7 +109,7 @@ class Objection(IntEnum):
     """Why a node gives no opinions on a batch."""
 
     OTHER_PLAN = 1
-    """It has the leader's prices, and it and f other followers agree on another plan."""
+    """It has the leader's prices, and it and f other followers agree on another plan; or a hold is needless."""
     OTHER_PRICES = 2
     """It has another plan, but the nodes do not all have the same prices yet."""
     UNCHECKED = 3
@@ -132,6 +135,13 @@ class Stance(msgspec.Struct, frozen=True, array_like=True):
     shares_leaders: bool
     shares_pollers: bool
     has_pollers_prices: bool
+
+
+class FitReport(msgspec.Struct, frozen=True, array_like=True):
+    """Whether a node has the model that serves its next step."""
+
+    model: int
+    state: FitState
 
 
 class PlanRefusedError(RuntimeError):

@@ -19,6 +19,8 @@ class Awaited(Enum):
     MONITOR = auto()
     """A monitor, or the end of an unattended demonstration's pause."""
     BAR = auto()
+    FIT = auto()
+    """The model that serves a recording's next step."""
 
 
 class Rest(NamedTuple):

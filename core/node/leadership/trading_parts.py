@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from core.node.agreement import Agreement
 from core.node.execution import OrderFlow
+from core.node.fits.coordinator import FitCoordinator
 from core.node.gateways.stops import StopLink
 from core.node.leadership.condition_check import ConditionCheck
 from core.node.optimistic.single_round import SingleRound
@@ -29,6 +30,8 @@ class TradingParts:
     """None for a leader outside a node, where no condition is injected."""
     stops: StopLink | None = None
     """None for a leader outside a node, which places no stop orders."""
+    fits: FitCoordinator | None = None
+    """None for a leader outside a node, which waits for no fit."""
 
 
 def needs_lockstep(settings: Settings, prices: Prices) -> bool:

@@ -10,6 +10,7 @@ from core.model.records import Severity
 from core.node.agreement import Agreement
 from core.node.checkpoint import NodeCheckpoint
 from core.node.faults import FaultyWire
+from core.node.fits.coordinator import FitCoordinator
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.judge import Judge
@@ -18,6 +19,7 @@ from core.node.members.backfill import HistoryBackfill
 from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, OperatorCommands
+from core.node.opinions import OpinionKind
 from core.node.parts.background import BackgroundTasks
 from core.node.rounds.sampler import RoundSampler
 from core.node.signals.keeper import SignalKeeper
@@ -45,6 +47,7 @@ class MessageRouter:
     agreement: Agreement
     observer: ConsensusObserver
     judge: Judge
+    fits: FitCoordinator
     gossip: NodeGossip
     members: NodeMembers
     backfill: HistoryBackfill
@@ -83,7 +86,9 @@ class MessageRouter:
             if self._admits_votes:
                 self.agreement.shell.deliver(sender, message)
         elif message.channel is Channel.OPINION:
-            if self._admits_votes:  # an opinion counts as a vote
+            if message.kind == OpinionKind.FIT:
+                self.fits.receive(sender, message)
+            elif self._admits_votes:  # an opinion counts as a vote
                 self.judge.deliver(sender, message)
         elif message.channel is Channel.CONTROL:
             self._control_from_node(sender, message)
@@ -143,8 +148,10 @@ class MessageRouter:
             self.observer.tell_operators_words()
         elif peer < GATEWAY_ID:
             self.members.disks.announce(peer)
+            self.fits.connected()
 
     def _on_disconnected(self, peer: int, reason: str) -> None:
+        self.fits.disconnected(peer)
         if is_gateway(peer):
             self.gateways.lost(peer)
             if peer == self.gateways.active and QUIET.has_long_bars and self.agreement.leads():

@@ -32,6 +32,7 @@ from net.messages import Application
 _OUTVOTED = "this node's plan differs from the other nodes', so it follows theirs; check its strategy, files and prices"
 _DIVERGENT = "the nodes' plans differ, so this node checks only the limits of the leader's orders"
 _FAILED = "this node's strategy failed, so it checks only the limits of the leader's orders"
+_NEEDLESS_HOLD = "the leader holds for lack of a model that the other nodes have; check that node's fit"
 _OTHER_HISTORY = "the leader has another plan, and names other past prices; if this recurs, check its feed"
 
 
@@ -49,6 +50,7 @@ class PlanCheck:
     ) -> None:
         self._state = parts.state
         self._agreement = parts.agreement
+        self._fits = parts.fits
         self._trader = trader
         self._event = event
         self._notices = Notices(event)
@@ -125,6 +127,8 @@ class PlanCheck:
             subject = (self._agreement.place(), plan)
             if self._last_verdict is not None and self._last_verdict[0] == subject:
                 return self._last_verdict[1]
+            if plan.is_held and (refusal := self._check_hold(leader, plan.step)):
+                return refusal
             comparison = await self._own.compare(plan)
             if comparison is None:
                 return Refusal(Objection.UNCHECKED)
@@ -137,8 +141,14 @@ class PlanCheck:
                 self._last_verdict = (subject, verdict)
             return verdict
 
+    def _check_hold(self, leader: int, step: int) -> Refusal | None:
+        objection = Objection.UNCHECKED if self._fits is None else self._fits.check_hold(step)
+        if objection is Objection.OTHER_PLAN:
+            self._oppose(leader, step, _NEEDLESS_HOLD)
+        return None if objection is None else Refusal(objection)
+
     async def _settle_difference(self, leader: int, plan: StepPlan, own: OwnPlan) -> Verdict | Refusal:
-        if own.computation.said.is_silent and self._state.toggles.consensus is not Consensus.BFT:
+        if own.has_failed and self._state.toggles.consensus is not Consensus.BFT:
             # These modes trust the leader not to lie, and a failure here is no sign that its result is wrong.
             return self._sign_as(Verification.DIVERGENT, plan.step, _FAILED)
         if self._offered.get(leader) != plan:
@@ -160,7 +170,7 @@ class PlanCheck:
             case Outcome.LEADER_DIFFERS:
                 if not plan.has_prices_of(message):
                     return self._refuse_prices(plan, message)
-                self._oppose(leader, plan, own)
+                self._oppose(leader, plan.step, self._describe(plan, own))
                 return Refusal(Objection.OTHER_PLAN)
             case Outcome.PRICES_DIFFER:
                 # One leader can time its request to a late bar. Of f + 1, one was honest, so the difference lasts.
@@ -182,15 +192,18 @@ class PlanCheck:
             self._notices.report(Severity.WARNING, plan.step, _OTHER_HISTORY)
         return Refusal(Objection.OTHER_PRICES)
 
-    def _oppose(self, leader: int, plan: StepPlan, own: OwnPlan) -> None:
+    def _describe(self, plan: StepPlan, own: OwnPlan) -> str:
+        difference = describe_difference(plan.proposals, own.rows, self._state.spec)
+        if own.has_failed:
+            difference += f"; this node's strategy failed: {self._trader.strategies[0].fault}"
+        return difference
+
+    def _oppose(self, leader: int, step: int, difference: str) -> None:
         """Report the leader's plan once per term, and in Byzantine mode vote to replace the leader."""
         if not self.follows(leader) or self._opposed_place == self._agreement.place():
             return
         self._opposed_place = self._agreement.place()
-        difference = describe_difference(plan.proposals, own.rows, self._state.spec)
-        if own.computation.said.is_silent:
-            difference += f"; this node's strategy failed: {self._trader.strategies[0].fault}"
-        self._event(Severity.WARNING, refusal_prefix(plan.step, leader) + difference)
+        self._event(Severity.WARNING, refusal_prefix(step, leader) + difference)
         if self._state.toggles.consensus is Consensus.BFT:
             self._agreement.shell.give_up_view()
 

@@ -108,6 +108,7 @@ class LeaderPlans:
             holds_entries=holds_entries,
             distances=computation.changed_distances(proposals),
             last_report=computation.inputs.basis.last_report,
+            is_held=computation.is_held,
         )
         self._opinions.offer(plan)
 
@@ -116,6 +117,8 @@ class LeaderPlans:
         plan = self._opinions.plan
         if plan is None:
             return True
+        if self._parts.fits is not None and not self._parts.fits.allows_one_round(plan.step):
+            return False
         agreed = self._state.live_bars
         has_late_bar = agreed is not None and (
             Cause.NO_BAR in agreed.causes or -Cause.NO_BAR in plan.bar_rows["volume"].tolist()

@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.instrument_state import Cause
+from core.model.node_status import FitState
 from core.model.orders.weights import REBALANCE_REASONS
 from core.model.proposals import STOP_REASONS
 from core.node.orders.backlog import hold_entries
@@ -45,8 +46,15 @@ class OwnPlan:
     rows: NDArray[np.void]
     """The plan's proposals, with HOLD for each instrument that is not traded, PROPOSAL_DTYPE[n]."""
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether the strategy was called, but gave no result."""
+        return self.computation.said.is_silent and not self.computation.is_held
+
     def has_basis_of(self, other: StepPlan) -> bool:
-        return self.plan.step == other.step and self.computation.inputs.basis.index == other.index
+        """Return whether both plans start from the same entry, and either both or neither do without the model."""
+        is_same_entry = self.computation.inputs.basis.index == other.index
+        return self.plan.step == other.step and is_same_entry and self.computation.is_held == other.is_held
 
     def message(self) -> StepPlan:
         inputs = self.computation.inputs
@@ -60,6 +68,7 @@ class OwnPlan:
             history_checksum=history_checksum(inputs),
             distances=self.computation.changed_distances(self.rows),
             last_report=inputs.basis.last_report,
+            is_held=self.computation.is_held,
         )
 
 
@@ -85,7 +94,7 @@ class OwnPlans:
     async def prepare(self, step: int, index: int) -> None:
         """Plan a step while the leader does. This node must have the step's bars."""
         async with self._planning:
-            await self._plan(step, index, proposed_bars=None)
+            await self._plan(step, index, proposed_bars=None, held=self._lacks_model(step))
 
     async def compare(self, other: StepPlan) -> Comparison | None:
         """Compare a well-formed plan with this node's own. Return None if this node cannot plan that step."""
@@ -96,7 +105,9 @@ class OwnPlans:
             for kept in reversed(self._kept):
                 if self._matches(kept, other):
                     return Comparison(kept, is_same=True)
-            own = await self._plan(other.step, other.index, other.bar_rows)
+            if not other.is_held and self._lacks_model(other.step):
+                return None
+            own = await self._plan(other.step, other.index, other.bar_rows, held=other.is_held)
             return None if own is None else Comparison(own, self._matches(own, other))
 
     async def stance_on(self, poll: Poll) -> Stance | None:
@@ -113,7 +124,13 @@ class OwnPlans:
             has_pollers_prices=any(each.message().has_prices_of(poll.own) for each in plans),
         )
 
-    async def _plan(self, step: int, index: int, proposed_bars: NDArray[np.void] | None) -> OwnPlan | None:
+    def _lacks_model(self, step: int) -> bool:
+        models = self._trader.models
+        return bool(models) and models.state(step) is not FitState.READY
+
+    async def _plan(
+        self, step: int, index: int, proposed_bars: NDArray[np.void] | None, *, held: bool
+    ) -> OwnPlan | None:
         basis = self._bases.find(step, index)
         # A node with a slow strategy would never catch up if it planned the steps that the others have left behind.
         is_left_behind = self._trader.takes_time and self._state.is_decided(step + 1)
@@ -123,9 +140,11 @@ class OwnPlans:
         if self._leads():  # The trader now belongs to this node's own cycle.
             return None
         states = [_STATES[cause] for cause in bars.causes] if basis.is_live else None
-        computation = await self._trader.compute(step, basis, states=states, missed=bars.missed)
+        computation = await self._trader.compute(step, basis, states=states, missed=bars.missed, held=held)
         if computation is None:
             return None
+        if not held and computation.said.is_silent and (computation.is_held or self._lacks_model(step)):
+            return None  # The model was lost or replaced during the call, which is no result of the strategy.
         own = self._planned(computation, bars)
         self._kept.append(own)
         self._has_planned.set()

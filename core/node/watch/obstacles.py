@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from core.node.fits.coordinator import FitCoordinator
 from core.node.leader import LeaderLoop
 from core.state.machine import SwarmState
 from core.tracing.processor_time import ProcessorClock
@@ -24,13 +25,24 @@ class Obstacles(NamedTuple):
     is_overloaded: bool
     stalled_s: float
     """How long this node was ready to run, but did not."""
+    awaits_fit: bool = False
+    """Whether an honest leader may be postponing the due step for a fit."""
 
 
 class ObstacleFinder:
-    def __init__(self, node: int, state: SwarmState, *, loop: LeaderLoop, is_connected: Callable[[int], bool]) -> None:
+    def __init__(
+        self,
+        node: int,
+        state: SwarmState,
+        *,
+        loop: LeaderLoop,
+        fits: FitCoordinator,
+        is_connected: Callable[[int], bool],
+    ) -> None:
         self._node = node
         self._state = state
         self._loop = loop
+        self._fits = fits
         self._is_connected = is_connected
         self._processor = ProcessorClock()
         self._generation = state.generations.current.number
@@ -43,7 +55,12 @@ class ObstacleFinder:
         is_interrupted = generation != self._generation or not can_trade
         self._generation = generation
         stalled_s = self._stalled_s(interval_s)
-        return Obstacles(is_interrupted, is_overloaded=stalled_s > OVERLOAD_SHARE * interval_s, stalled_s=stalled_s)
+        return Obstacles(
+            is_interrupted,
+            is_overloaded=stalled_s > OVERLOAD_SHARE * interval_s,
+            stalled_s=stalled_s,
+            awaits_fit=self._fits.excuses_leader(),
+        )
 
     def _reaches_quorum(self, leader: int | None) -> bool:
         # The leader always counts, so that it cannot excuse itself by closing its links.

@@ -43,6 +43,8 @@ class StepWatch:
         if awaits_venue:
             self.debt.allow_skipping()
             due = None
+        if obstacles.awaits_fit:
+            due = None
         if due is not None:
             allowance_s = self._workload.allowance_s(self._state, due, is_first=self._is_first)
             grace += round(allowance_s)

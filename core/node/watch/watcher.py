@@ -25,7 +25,7 @@ from core.runtime.endpoints import timer_scale
 from core.runtime.settings import Settings
 from core.state.deadlines import deadlines_of
 from core.state.entries import Applied, DecisionBatch
-from core.state.open_orders import has_open_orders, open_ids_up_to
+from core.state.open_orders import has_open_orders, open_ids_up_to, orders_of_step
 from core.state.order_messages import AUDITED_MAX, Audit, AuditResult
 from net.consensus.membership import byzantine_faults
 from net.consensus.replica.core import Replica
@@ -180,7 +180,7 @@ class LeaderWatch(LogFollower):
         lapse = self._debts.begin_check(
             has_traded=self._has_traded, awaits_appointment=self._gateways.awaits_appointment(), grace=GRACE_CHECKS
         )
-        lapse = self._audit(result, grace) or lapse
+        lapse = self._audit(result, grace, awaits_fit=obstacles.awaits_fit) or lapse
         if self._steps.check(grace, obstacles, awaits_venue=is_busy and not self._has_traded):
             lapse = lapse or Lapse.STEPS
         if self._waste.check(self._prices.now_ms(), self._lost_s(obstacles)):
@@ -197,7 +197,7 @@ class LeaderWatch(LogFollower):
         is_venue_slow = self._busy_checks > 1  # One audit can meet an order at a fast venue too.
         return self._interval_s if obstacles.is_interrupted or is_venue_slow else obstacles.stalled_s
 
-    def _audit(self, result: AuditResult | None, grace: int) -> Lapse | None:
+    def _audit(self, result: AuditResult | None, grace: int, *, awaits_fit: bool) -> Lapse | None:
         """Count the response to the previous check's audit, and request the next one if anything is outstanding."""
         state = self._state
         self._expects_audit = False
@@ -205,6 +205,9 @@ class LeaderWatch(LogFollower):
         blocked = set(in_doubt.values())
         exits = [each.instrument for each in state.due_exits() if each.instrument not in blocked]
         names = open_ids_up_to(state, self._checked_index)
+        if awaits_fit and not self._prices.is_live:  # A recording's orders leave only once their whole step is decided.
+            unsent = {each.client_order_id for each in orders_of_step(state, state.cycles_done)}
+            names = [name for name in names if name not in unsent]
         lapse = None
         if result is not None:
             lapse = self._debts.audited(result, last_report=state.last_report, exits=exits, grace=grace)

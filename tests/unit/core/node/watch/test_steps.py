@@ -19,6 +19,7 @@ from tests.support.state.generations import Log
 GRACE = 5
 BOUND = GRACE + LATE_CHECKS
 CLEAR = Obstacles(is_interrupted=False, is_overloaded=False, stalled_s=0.0)
+NO_FITS = Mock(excuses_leader=lambda: False)
 
 
 def checks_until_overdue(debt: StepDebt, decides_every: int = 1_000, *, is_overloaded: bool = False) -> int | None:
@@ -89,7 +90,9 @@ def test_slow_work_lengthens_the_grace():
 
 @pytest.mark.parametrize(("connected", "is_interrupted"), [({2}, False), ({1}, True)])
 def test_the_link_to_the_leader_is_no_obstacle(connected, is_interrupted):
-    finder = ObstacleFinder(0, Log().state, loop=Mock(may_trade=True), is_connected=connected.__contains__)
+    finder = ObstacleFinder(
+        0, Log().state, loop=Mock(may_trade=True), fits=NO_FITS, is_connected=connected.__contains__
+    )
     assert finder.check(leader=1, interval_s=1.0).is_interrupted == is_interrupted
 
 
@@ -97,7 +100,7 @@ def test_a_failover_and_waits_for_a_processor_are_obstacles(monkeypatch):
     monkeypatch.setattr("core.node.watch.obstacles.time", Mock(monotonic=lambda: 0.0))
     monkeypatch.setattr("core.node.watch.obstacles.ProcessorClock.lap", lambda self: (1.0, 200.0))
     log = Log()
-    finder = ObstacleFinder(0, log.state, loop=Mock(may_trade=True), is_connected=lambda peer: True)
+    finder = ObstacleFinder(0, log.state, loop=Mock(may_trade=True), fits=NO_FITS, is_connected=lambda peer: True)
     log.appoint()
     assert finder.check(1, 1.0) == Obstacles(is_interrupted=True, is_overloaded=True, stalled_s=0.2)
     assert not finder.check(1, 1.0).is_interrupted

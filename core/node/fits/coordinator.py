@@ -1,0 +1,252 @@
+"""Begins each fit on time, and tells the leader's loop, the plan check and the leader watch what the fits allow.
+
+The leader uses a model once it and a quorum have it. Until then it postpones a step that can wait, and otherwise
+proposes the held plan, which every node can verify without a model.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from core.market.live.quiet_period import QUIET
+from core.model.node_status import FitState
+from core.model.records import Severity
+from core.model.verification import Verification
+from core.node.agreement import Agreement
+from core.node.faults import Wire
+from core.node.fits.readiness import LeaderLag, Outlook, Readiness
+from core.node.fits.reports import FitReports
+from core.node.fits.urgency import can_wait, is_flattening
+from core.node.followers import LogFollower
+from core.node.prices import Prices
+from core.node.wakeup import Wakeup
+from core.state.entries import Applied
+from core.state.machine import SwarmState
+from core.state.plan_messages import FitReport, Objection
+from core.strategy.trader import Trader
+from net.messages import Application, Committed
+
+CHECK_INTERVAL_S: Final = 1.0
+HANDOVER_S: Final = 30.0
+"""A leader resigns if its fit lags this far behind a quorum of followers."""
+GRACE_S: Final = 40.0
+"""The lag from which followers neither accept a held plan nor excuse a postponed step."""
+RESIGN_AGAIN_S: Final = 3.0
+DOUBT_S: Final = 5.0
+"""How long a leader does without the model after nodes that reported it have left a step undecided."""
+
+
+class FitCoordinator(LogFollower):
+    """Does nothing, and allows everything, until `start` is called."""
+
+    def __init__(
+        self,
+        node: int,
+        state: SwarmState,
+        *,
+        trader: Trader,
+        prices: Prices,
+        agreement: Agreement,
+        wire: Wire,
+        wake_leader: Callable[[], None],
+        event: Callable[[Severity, str], None],
+    ) -> None:
+        self._node = node
+        self._state = state
+        self._trader = trader
+        self._prices = prices
+        self._agreement = agreement
+        self._wake_leader = wake_leader
+        self._event = event
+        self._is_on = False
+        self._reports = FitReports(node, state, wire)
+        self._lag = LeaderLag()
+        self._changed = Wakeup()
+        self._fit_began = asyncio.Event()
+        self._last_hold: tuple[int | None, int] = (None, -1)
+        """The leader and the step of the latest held plan."""
+        self._doubt_until_s = 0.0
+        self._resign_again_s = 0.0
+        self._resignations = 0
+
+    # Following the log, the clock and the other nodes
+
+    def start(self, spawn: Callable[[Coroutine[Any, Any, None]], None]) -> None:
+        """Begin the first fit. A fitted strategy must be loaded, and the log replayed."""
+        self._is_on = True
+        self._update()
+        spawn(self._check_forever())
+        spawn(self._await_fits_forever())
+
+    def stop(self) -> None:
+        """Begin no further fit, although entries may still arrive."""
+        self._is_on = False
+
+    async def _check_forever(self) -> None:
+        """Notice what has no event, such as a bar that passes undecided, a lost model or a successful retry."""
+        while True:
+            await QUIET.sleep(CHECK_INTERVAL_S)
+            self._update()
+            self._resign_if_behind()
+            if not QUIET.is_resting:
+                self._reports.repeat()
+
+    async def _await_fits_forever(self) -> None:
+        while True:
+            await self._fit_began.wait()
+            self._fit_began.clear()
+            await self._trader.models.wait(self._next_step())
+            self._update()
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        self._update()
+
+    def on_restore(self) -> None:
+        self._update()
+
+    def receive(self, sender: int, message: Application) -> None:
+        if self._is_on and self._reports.receive(sender, message):
+            self._update()
+            self._notify()
+
+    def connected(self) -> None:
+        self._reports.repeat()
+
+    def disconnected(self, peer: int) -> None:
+        self._reports.forget(peer)
+
+    def _update(self) -> None:
+        if not self._is_on:
+            return
+        step = self._next_step()
+        self._trader.models.begin(step)
+        own = self._own_report(step)
+        if self._reports.publish(own):
+            self._notify()
+            if own.state is FitState.FITTING:
+                self._fit_began.set()
+        leader = self._agreement.leader
+        holder, held_step = self._last_hold
+        self._lag.update(
+            time.monotonic(),
+            has_successors=bool(self._reports.readiness(own).successors(leader)),
+            is_holding=holder == leader and not self._state.is_decided(held_step + 1),
+        )
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._wake_leader()
+
+    def _next_step(self) -> int:
+        """Return the oldest step that a leader may still decide."""
+        undecided: int = min(self._state.decided_step.tolist()) + 1
+        if not self._prices.is_live:
+            return undecided
+        newest_closed = (self._prices.now_ms() - self._prices.closing_ms(0)) // self._state.spec.step_ms
+        return max(undecided, newest_closed)
+
+    def _own_report(self, step: int) -> FitReport:
+        models = self._trader.models
+        return FitReport(models.model_id(step), models.state(step))
+
+    def _readiness(self, step: int) -> Readiness:
+        return self._reports.readiness(self._own_report(step))
+
+    def _outlook(self, step: int) -> Outlook:
+        readiness = self._readiness(step)
+        outlook = readiness.outlook(self._agreement.leader)
+        is_doubted = time.monotonic() < self._doubt_until_s and not readiness.is_unanimous
+        return Outlook.PENDING if outlook is Outlook.READY and is_doubted else outlook
+
+    # The leader's side
+
+    def postpones(self, step: int) -> bool:
+        """Return whether an honest leader would now wait for a fit before it trades `step`."""
+        return self._is_on and self._outlook(step) is Outlook.PENDING and can_wait(self._state, self._prices, step)
+
+    def is_waiting(self) -> bool:
+        """Return whether the next step is due, but postponed."""
+        if not self._is_on:
+            return False
+        step = self._next_step()
+        return self._prices.now_ms() >= self._prices.closing_ms(step) and self.postpones(step)
+
+    async def next_live_step(self) -> int:
+        """Wait for a step like `Prices.next_step`, and then for as long as it is postponed."""
+        while self.postpones(step := await self._prices.next_step()):
+            self._wake_leader()
+            while self.postpones(step):
+                self._changed.clear()
+                await self._changed.sleep(CHECK_INTERVAL_S)
+        return step
+
+    def choose_hold(self, step: int) -> bool:
+        """Return whether the cycle that has begun at `step` must do without the model."""
+        if not self._is_on or self._trader.verification is not Verification.PLANS:
+            return False
+        outlook = self._outlook(step)
+        # If a node was lost since the cycle began, a refused plan leads back to the wait, but a hold would be final.
+        if outlook is Outlook.READY or self.postpones(step):
+            return False
+        self._last_hold = (self._node, step)
+        return True
+
+    def allows_one_round(self, step: int) -> bool:
+        """Return whether every follower can still verify the plan of `step` once it is committed."""
+        if not self._is_on or self._trader.verification is not Verification.PLANS:
+            return True
+        models = self._trader.models
+        # The commit of a model's last step begins the next fit, which discards the model.
+        is_last = models.model_id(step) != models.model_id(step + 1)
+        return not is_last and self._readiness(step).is_unanimous and self._outlook(step) is Outlook.READY
+
+    def note_no_quorum(self, step: int) -> None:
+        """Doubt the reports, so that a node that reports a model but signs nothing cannot make stops wait for a fit."""
+        if self._is_on and self._outlook(step) is Outlook.READY:
+            self._doubt_until_s = time.monotonic() + DOUBT_S
+
+    def _resign_if_behind(self) -> None:
+        step = self._next_step()
+        now_s = time.monotonic()
+        is_due = self._prices.now_ms() + 1e3 * HANDOVER_S >= self._prices.closing_ms(step)
+        if not (is_due and self._agreement.leads()) or now_s < self._resign_again_s:
+            return
+        own = self._trader.models.state(step)
+        successors = self._readiness(step).successors(self._node)
+        may_catch_up = own is FitState.FITTING and self._lag.seconds(now_s) < HANDOVER_S
+        if own is FitState.READY or may_catch_up or not successors:
+            return
+        self._resign_again_s = now_s + RESIGN_AGAIN_S
+        self._resignations += 1  # A transfer of leadership can fail, so each attempt picks another node.
+        problem = "is still running" if own is FitState.FITTING else "has failed"
+        text = f"its fit {problem}, but {len(successors)} other nodes have the model; check this node and its host"
+        self._event(Severity.WARNING, f"resigning as leader: {text}")
+        # These errors mean that a handover or a change of epoch is in progress.
+        with contextlib.suppress(RuntimeError, ValueError):
+            self._agreement.shell.resign(successors[self._resignations % len(successors)])
+
+    # The followers' side
+
+    def check_hold(self, step: int) -> Objection | None:
+        """Return why the leader may not propose a held plan at `step`, or None if it may."""
+        if not self._is_on:
+            return Objection.UNCHECKED
+        if not self._prices.is_live:
+            is_needed = self._outlook(step) is Outlook.FAILED or is_flattening(self._state)
+            return None if is_needed or self._state.is_decided(step) else Objection.UNCHECKED
+        if self._is_leader_overdue() and self._readiness(step).successors(self._agreement.leader):
+            return Objection.OTHER_PLAN
+        self._last_hold = (self._agreement.leader, max(step, self._last_hold[1]))
+        return None
+
+    def excuses_leader(self) -> bool:
+        """Return whether the leader need not decide the due step yet."""
+        return self.is_waiting() and not self._is_leader_overdue()
+
+    def _is_leader_overdue(self) -> bool:
+        self._update()
+        return self._lag.seconds(time.monotonic()) >= GRACE_S

@@ -1,0 +1,72 @@
+"""Exchanges with the other nodes which model each one has."""
+
+from __future__ import annotations
+
+import msgspec
+
+from core.market.live.quiet_period import QUIET
+from core.model.node_status import FitState
+from core.model.rules import RULES_OF_PLANS
+from core.node.faults import Wire
+from core.node.fits.readiness import Readiness
+from core.node.opinions import OpinionKind
+from core.state.machine import SwarmState
+from core.state.plan_messages import FitReport
+from net.messages import Application, Channel
+
+
+class FitReports:
+    """Keeps each connected node's latest report.
+
+    Gossip would add seconds to every fit, so reports are sent directly. A change ends the rest between long bars, and
+    nodes that are awake repeat their reports, which makes up for a lost one.
+    """
+
+    def __init__(self, node: int, state: SwarmState, wire: Wire) -> None:
+        self._node = node
+        self._state = state
+        self._wire = wire
+        self._reports: dict[int, FitReport] = {}
+
+    def publish(self, own: FitReport) -> bool:
+        """Send this node's report if it has changed, and return whether it has."""
+        has_changed = self._keep(self._node, own)
+        if has_changed:
+            self.repeat()
+        return has_changed
+
+    def repeat(self) -> None:
+        own = self._reports.get(self._node)
+        if own is None or self._state.rules < RULES_OF_PLANS:
+            return
+        peers = [peer for peer in self._state.membership.nodes if peer != self._node]
+        body = msgspec.msgpack.encode(own)
+        self._wire.broadcast(peers, Application(Channel.OPINION, OpinionKind.FIT, 0, 0, 0, b"", body))
+        self._wire.flush()
+
+    def receive(self, sender: int, message: Application) -> bool:
+        """Keep a peer's report, and return whether it has changed."""
+        return self._keep(sender, msgspec.msgpack.decode(message.body, type=FitReport))
+
+    def forget(self, peer: int) -> None:
+        self._reports.pop(peer, None)
+
+    def readiness(self, own: FitReport) -> Readiness:
+        """Return the voters' states of the model that `own` names."""
+        voters = self._state.membership.voters
+        reports = self._reports | {self._node: own}
+        if self._state.rules < RULES_OF_PLANS:  # Earlier releases send no reports, and nobody compares plans.
+            reports = dict.fromkeys(voters, own)
+        states = {
+            node: report.state if report.model == own.model else FitState.FITTING
+            for node, report in reports.items()
+            if node in voters
+        }
+        return Readiness(states, self._state.opinion_quorum)
+
+    def _keep(self, node: int, report: FitReport) -> bool:
+        if self._reports.get(node) == report:
+            return False
+        self._reports[node] = report
+        QUIET.rouse()
+        return True
