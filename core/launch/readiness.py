@@ -49,8 +49,10 @@ def market_readiness(settings: Settings, traded: Instruments | OpenedMarket, nee
     """Check that a live market has the history that the strategies need, and the prices at which the venue trades."""
     if isinstance(traded, Instruments):
         return Readiness()
+    from core.market.live.fits.preflight import fit_shortage  # A recording needs none of the live market's code.
+
     counts = traded.bar_counts
-    shortages = dict.fromkeys(need.shortage(counts, settings.step) for need in needs)
+    shortages = dict.fromkeys(need.shortage(counts, settings.step) or fit_shortage(traded, need) for need in needs)
     warnings = (_young_symbols_warning(counts), sandbox_warning(settings))
     return Readiness(tuple(filter(None, shortages)), tuple(filter(None, warnings)))
 

@@ -19,6 +19,7 @@ from core.analysis.fills import FillSummary, summarise_fills, summarise_pace
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, next_bar_s, worst_skew
+from core.client.fits.status import awaited_fit, fit_summary, node_fits
 from core.client.hangs.words import hang_summary, hang_text
 from core.client.order_checks import UNKNOWN_CHECKS, order_checks
 from core.client.stop_notices import StopNotices
@@ -28,7 +29,7 @@ from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.market.spec import Instruments
 from core.model.hangs import HangState, hangs_json
-from core.model.node_status import done, strategy_faults, strategy_warnings
+from core.model.node_status import FitState, done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
 from core.model.records import CycleRecord, Severity, SwarmSnapshot
 from core.model.toggles import parse_toggles
@@ -198,6 +199,9 @@ class StrategyFailures:
 
     def lines(self, snapshot: SwarmSnapshot) -> list[str]:
         faults = {each.name: each.fault for node in snapshot.nodes for each in node.strategies if each.fault}
+        for fit in node_fits(snapshot):
+            if fit.status.state is FitState.FAILED:
+                faults.setdefault(fit.strategy, f"on node {fit.node}, {fit.text}")
         new = [name for name in faults if name not in self._reported]
         self._reported.update(new)
         return [plain(f"{name} failed, and gives no signals while it does: {faults[name]}") for name in new]
@@ -282,6 +286,8 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
     result = result_of(measured, settings)
     console.print(summary_line(result))
     for line in (*promptness_lines(measured.cycles, settings), *trading_lines(measured.snapshot)):
+        console.print(line, highlight=False, markup=False)
+    for line in fit_summary(measured.snapshot):
         console.print(line, highlight=False, markup=False)
     if len(result["conditions"]) > 1:
         console.print("an operator changed the condition during this run; repeat the run", style="yellow")
@@ -370,6 +376,8 @@ def early_end_text(reason: str, snapshot: SwarmSnapshot, cycles: int) -> str:
 def _doing(client: SwarmClient, snapshot: SwarmSnapshot) -> str:
     if snapshot.trading != "active":
         return f"trading is {snapshot.trading}"
+    if (fit := awaited_fit(snapshot)) is not None:
+        return fit.text
     if (left_s := next_bar_s(snapshot, time.time_ns()) or 0.0) >= 1:
         return f"next bar in {age(left_s)}"
     if not snapshot.cycles:

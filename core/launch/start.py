@@ -20,6 +20,7 @@ from core.launch import early_supervisor
 from core.launch.host import host_processes
 from core.launch.supervisor import last_line
 from core.launch.system_warnings import report_damaged_cache, report_small_datagrams
+from core.market.events import MarketData
 from core.market.spec import Instruments
 from core.model.market_time import is_date, market_time, step_time_ns
 from core.model.phase import RunState
@@ -27,7 +28,8 @@ from core.model.records import Severity
 from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
-from core.runtime.module_command import ONE_THREAD, module_command
+from core.runtime.module_command import module_command, with_one_thread
+from core.runtime.project.project import changed_files
 from core.runtime.registry.account import account_of
 from core.runtime.registry.overlap import last_stopped_at
 from core.runtime.registry.stranded import refuse_occupied_folder
@@ -37,13 +39,11 @@ from core.runtime.session.attendance import Attendance
 from core.runtime.session.presence import has_folder
 from core.runtime.session.takeover import must_own_positions
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_files import changed_files
 from core.runtime.strategy_source import strategy_sources
 from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
 if TYPE_CHECKING:
     from core.gateway.adapters.preflight import ExchangeView
-    from core.market.events import MarketData
     from core.market.live.opening import OpenedMarket
 LET_GO_S: Final = 5.0
 """How long to wait for the processes of a just killed supervisor to exit and free their ports."""
@@ -172,7 +172,7 @@ def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subproces
             stdout=log,
             stderr=log,
             start_new_session=True,
-            env=os.environ | ONE_THREAD,
+            env=with_one_thread(os.environ),
         )
 
 
@@ -287,7 +287,6 @@ def describe_account(view: ExchangeView, taken: Settings, say: Callable[[str], N
         say(holdings_notice(taken))
 
 
-@ended_by_interrupt()
 def check_data(
     settings: Settings,
     traded: Instruments | None = None,
@@ -300,6 +299,21 @@ def check_data(
     For `traded`, see `core.market.load.load_market`. `say` receives a description of how the user's data was read and,
     if `with_dates`, of the bars that will be traded. Raises ConfigError.
     """
+    if settings.market and traded:
+        return traded
+    market = checked_market(settings, traded, say, with_dates=with_dates)
+    return market.spec.traded if isinstance(market, MarketData) else market
+
+
+@ended_by_interrupt()
+def checked_market(
+    settings: Settings,
+    traded: Instruments | None = None,
+    say: Callable[[str], None] | None = None,
+    *,
+    with_dates: bool = False,
+) -> MarketData | OpenedMarket:
+    """Validate the market data as `check_data` does, and return the whole recording or the opened live market."""
     from core.launch.market_handover import pack_market
     from core.market.errors import MarketDataError
     from core.market.files.summary import unaffordable
@@ -307,7 +321,7 @@ def check_data(
     from core.strategy.patterns.library import check_window, hindsight, mined_library
 
     if settings.market:
-        return traded or _opened(settings, say)
+        return _opened(settings, say)
     try:
         data = load_market(settings.data, traded, settings.data_reading, settings.wanted_units)
         check_window(settings, data)
@@ -326,7 +340,7 @@ def check_data(
         say(dates_traded(data, settings.cycles))
         _mention_unused_spread(settings, data.spec.has_depth, say)
     early_supervisor.offer_market(lambda: pack_market(settings, data))
-    return data.spec.traded
+    return data
 
 
 def dates_traded(data: MarketData, cycles: int) -> str:

@@ -87,10 +87,12 @@ def _end_with_owner() -> None:
 
 
 def main() -> None:
+    from core.launch.preflight import check_new_session
     from core.launch.run import run_cycles
     from core.runtime.consoles import PlainConsole
     from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
     from core.runtime.settings import load_settings
+    from core.strategy.trial.patience import Patience
 
     order = json.loads(sys.argv[1])
     _end_with_owner()
@@ -105,7 +107,12 @@ def main() -> None:
         )
 
     try:
+        if settings.strategy:
+            _, readiness = check_new_session(settings, Patience())
+            readiness.accept()
         asyncio.run(work())
+    except ConfigError as error:
+        sys.exit(str(error))
     except KeyboardInterrupt:
         sys.exit(130)
     except CompilerError as error:

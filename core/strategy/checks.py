@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from core.model.toggles import SWITCH_OF_KEY
-from core.runtime.settings import ConfigError
+from core.runtime.errors import ConfigError
 from core.runtime.strategy_source import StrategySource, parse_parameters
 from core.strategy.api import Parameter, Strategy, Switch
+from core.strategy.fits.schedule import fit_terms
 from core.strategy.load import (
     AGENTS_MAX,
     NEEDS,
@@ -34,6 +35,7 @@ def check_classes(
     for (source, prefix), strategy in zip(with_prefixes(sources), classes, strict=True):
         try:
             history_of(strategy, live=live)
+            fit_terms(strategy, live=live)
         except ValueError as error:
             raise ConfigError(f"--strategy: {source.name}: {error}") from None
         if live and any(map(_reads_columns, (strategy.start, signals_method(strategy)))):
@@ -74,6 +76,15 @@ def check_classes(
         except ValueError as error:
             raise ConfigError(f"strategy_parameters: {error}") from None
     return known
+
+
+def check_toggle_keys(classes: Sequence[type[Strategy]], toggle_keys: str) -> None:
+    """Raise ConfigError if `toggle_keys` has the key of a switch that the strategies do not declare."""
+    switches = sum(len(described(each, Switch)) for each in classes)
+    if missing := [key for key in list(SWITCH_OF_KEY)[switches:] if key in toggle_keys]:
+        raise ConfigError(
+            f"--strategy: no switch has the toggle key `{missing[0]}`; docs/guides/strategy.md shows how to add one"
+        )
 
 
 def _reads_columns(method: Any) -> bool:

@@ -22,7 +22,6 @@ from core.model.phase import RunState
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.errors import SessionError
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_files import files_beside
 from core.runtime.strategy_source import strategy_sources
 from tui.cli.profile import attach_to_program
 
@@ -128,7 +127,7 @@ def open_monitor(arguments: argparse.Namespace, console: Console) -> int:
 
 
 class WatchedStrategy:
-    """Watches the strategy files for `--watch`. A change that loads successfully starts a new session."""
+    """Watches the strategy files for `--watch`. A change that passes its trial starts a new session."""
 
     def __init__(self, settings: Settings) -> None:
         """Read the files. Raises ConfigError if `settings` name no strategy file."""
@@ -139,24 +138,23 @@ class WatchedStrategy:
         self._code = self._read()
         self.has_changed = False
 
-    def _read(self) -> list[bytes]:
+    def _read(self) -> dict[Path, bytes]:
+        from core.runtime.project.project import watched_files
         from core.strategy.load import FILE_BYTES_MAX
 
-        # `check_strategies` refuses a file above the limit, so the rest need not be read.
+        # The trial refuses a file above the limit, so the rest need not be read.
         with contextlib.ExitStack() as stack:
-            code = [stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files]
-        with contextlib.suppress(OSError):  # `check_strategies` reports the error.
-            for path in files_beside(self._files).values():
+            code = {file: stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files}
+        with contextlib.suppress(OSError):  # The trial reports the error.
+            for path in sorted(set(watched_files(self._files)).difference(self._files)):
                 status = path.stat()
-                code.append(f"{status.st_size} {status.st_mtime_ns}".encode())
+                code[path] = f"{status.st_size} {status.st_mtime_ns}".encode()
         return code
 
     async def follow(self, end: Callable[[], None], refuse: Callable[[str], None]) -> None:
-        """Call `end` once a changed strategy loads. Call `refuse` with the error after each change that fails to
-        load."""
-        from core.strategy.trial.check import check_strategies_async
-
+        """Call `end` once a changed strategy starts. Call `refuse` with the error after each change that does not."""
         self.has_changed = False
+        self._watch_tried_files()
         while not self.has_changed:
             await asyncio.sleep(WATCH_INTERVAL_S)
             with contextlib.suppress(OSError):  # The file may be missing briefly while an editor replaces it.
@@ -165,12 +163,30 @@ class WatchedStrategy:
                     continue
                 self._code = code
                 try:
-                    await check_strategies_async(self._settings)
+                    await self._try()
                 except ConfigError as error:
+                    self._watch_tried_files()
                     refuse(str(error))
                 else:
                     self.has_changed = True
         end()
+
+    def _watch_tried_files(self) -> None:
+        """Watch the files that the latest trial has used, without taking their discovery for a change."""
+        with contextlib.suppress(OSError):
+            self._code = {path: self._code.get(path, content) for path, content in self._read().items()}
+
+    async def _try(self) -> None:
+        """Raise ConfigError if a new session would refuse the strategies."""
+        from core.launch.preflight import check_new_session
+        from core.strategy.trial.patience import Patience
+
+        patience = Patience()
+        try:
+            _, readiness = await asyncio.to_thread(check_new_session, self._settings, patience)
+        finally:
+            patience.cancel()
+        readiness.accept()
 
 
 def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:

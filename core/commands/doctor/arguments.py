@@ -47,9 +47,12 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
 
         return 0 if check_alerts(settings, arguments.alert, console, has_file=arguments.config is not None) else 1
     if arguments.venue:
-        from core.commands.doctor.venue import doctor_venue
+        from core.commands.doctor.strategy import strategy_findings
+        from core.commands.doctor.venue import doctor_venue, print_findings
 
         passed = doctor_venue(settings, console)
+        if settings.strategy:
+            passed &= print_findings("tradetui doctor --strategy", strategy_findings(settings, console), console)
     else:
         passed = doctor(settings, console)
     if settings.market:

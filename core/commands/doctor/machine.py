@@ -133,13 +133,6 @@ def _data(settings: Settings) -> str:
     return " ".join(filter(None, (understood, unaffordable(market, settings.starting_cash))))
 
 
-def _strategy(settings: Settings) -> str:
-    from core.strategy.trial.check import check_strategies
-
-    check_strategies(settings)
-    return f"{settings.strategy} can be imported"
-
-
 def _clock(_: Settings) -> str:
     """Check that the wall clock does not jump, and that the performance counter is fine enough to time spans."""
     wall, monotonic = time.time(), time.monotonic()
@@ -235,12 +228,18 @@ def doctor(settings: Settings, console: Console) -> bool:
     table.add_column("")
     table.add_column("finding", overflow="fold")
     healthy = True
-    for name, check in (*CHECKS, ("strategy", _strategy)) if settings.strategy else CHECKS:
+    for name, check in CHECKS:
         try:
             finding, mark = check(settings), Text("ok")
         except (DoctorError, ConfigError) as error:
             finding, mark, healthy = str(error), Text("FAILED", "bold red"), False
         table.add_row(name, mark, Text(finding))
+    if settings.strategy:
+        from core.commands.doctor.strategy import strategy_findings
+
+        for name, passed, finding in strategy_findings(settings, console):
+            table.add_row(name, Text("ok") if passed else Text("FAILED", "bold red"), Text(finding))
+            healthy &= passed
     console.print(table)
     return healthy
 

@@ -57,7 +57,7 @@ async def _findings(settings: Settings) -> list[Finding]:
     bars = max(opened.bar_counts.values())
     text = f"{bars:,} bars of {settings.step} of history are available, quoted in {opened.market.quote}"
     found.append(("session", True, text))
-    found += readiness_findings("session", market_readiness(settings, opened, needs))
+    found += readiness_findings("session", await asyncio.to_thread(market_readiness, settings, opened, needs))
     return [*found, await _stream(opened.market, skew_ms)]
 
 

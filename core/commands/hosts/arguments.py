@@ -54,9 +54,9 @@ def add_init_command(commands: Commands) -> None:
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import init_swarm
     from core.gateway.adapters.live_venue import why_kept_here
-    from core.launch.readiness import market_readiness
-    from core.launch.start import check_data, reads_account, take_from_exchange
-    from core.strategy.trial.check import check_strategies
+    from core.launch.preflight import check_new_session
+    from core.launch.start import reads_account, take_from_exchange
+    from core.strategy.trial.patience import Patience
 
     name = arguments.name
     if "/" in name or name.startswith(".") or not name.isprintable() or not name:
@@ -64,9 +64,8 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     settings = settings_of(arguments)
     if reason := why_kept_here(settings):
         raise ConfigError(reason)
-    needs = check_strategies(settings)
-    traded = check_data(settings, say=say)
-    for text in market_readiness(settings, traded, needs).accept():
+    traded, readiness = check_new_session(settings, Patience(say), describe=say)
+    for text in readiness.accept():
         say(text)
     settings, traded = take_from_exchange(settings, traded, say)
     if reads_account(settings):
@@ -126,7 +125,7 @@ def add_host_commands(commands: Commands) -> None:
 def _invite(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import found, invite
     from core.runtime.hosts.admission import QUIET_S
-    from core.runtime.hosts.invitation import fingerprint
+    from core.runtime.hosts.invitation import fingerprint, strategy_files
     from net.transport.roster.follower import fetch_changes
 
     if arguments.output is None and sys.stdout.isatty():
@@ -142,6 +141,8 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
     included += ["strategy"] if any(name.startswith("strategy/") for name in invitation.files) else []
     if included:
         say(f"whoever has the invitation can read the files of: {', '.join(included)}")
+    for file in strategy_files(session).secrets:
+        say(f"{file.relative_to(session.directory)} holds a secret and is left out; put it into each host's session")
     for name, each in invitation.inputs.items():
         if not each.is_included:
             say(f"`{name}` is too large for an invitation; copy {each.name} to each host")

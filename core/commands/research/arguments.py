@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -165,8 +166,9 @@ def add_experiment_command(commands: Commands) -> None:
 
 def _experiment(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.research.experiment import experiment_keys, run_experiments
-    from core.launch.start import check_data
-    from core.strategy.trial.check import check_strategies
+    from core.launch.preflight import check_new_session
+    from core.runtime.consoles import remarks
+    from core.strategy.trial.patience import Patience
 
     keys, directory = list(arguments.keys), arguments.session
     for word in arguments.keys:
@@ -183,9 +185,10 @@ def _experiment(arguments: argparse.Namespace, console: Console) -> int:
     try:
         keys = [experiment_keys(word, settings) for word in keys]
         if session is None:
-            check_strategies(settings, "".join(keys))
-            if not settings.market:  # creating the session checks a live market
-                check_data(settings)
+            say = partial(remarks(console).print, highlight=False, markup=False)
+            _, readiness = check_new_session(settings, Patience(say), toggle_keys="".join(keys))
+            for text in readiness.accept():
+                say(text, style="yellow")
         broke_off = asyncio.run(run_experiments(settings, session, keys, arguments.replicates, arguments.json, console))
     except ValueError as error:
         raise ConfigError(str(error)) from None

@@ -11,15 +11,15 @@ from rich.console import Console
 from core.commands.other_swarms import confirm_shared_account
 from core.gateway.adapters.live_venue import confirm_live
 from core.launch import start
-from core.launch.readiness import Readiness, market_readiness
+from core.launch.preflight import check_new_session
+from core.market.live.live_market import parse_market
 from core.market.spec import Instruments
 from core.model.records import Severity
 from core.runtime.registry.account import account_of
 from core.runtime.registry.stranded import refuse_occupied_folder
-from core.runtime.registry.swarms import known_swarms
+from core.runtime.registry.swarms import KnownSwarm, known_swarms
 from core.runtime.settings import Settings
-from core.strategy.trial.check import check_strategies
-from core.strategy.user.trial import UnloadableError
+from core.strategy.trial.patience import Patience
 
 
 def start_new_swarm(
@@ -31,17 +31,9 @@ def start_new_swarm(
     Raises ConfigError or SessionError.
     """
     say = partial(console.print, style="dim", highlight=False, markup=False)
-    readiness = Readiness()
-    try:
-        needs = check_strategies(settings)
-    except UnloadableError as error:
-        if not _may_take_over(settings):
-            raise
-        needs = []
-        readiness = Readiness(refusals=(str(error),))
-    traded = start.check_data(settings, say=say, with_dates=True)
-    readiness += market_readiness(settings, traded, needs)
-    if readiness.refusals and not _may_take_over(settings):
+    patience = Patience(partial(say, soft_wrap=True), is_urgent=partial(_has_waiting_stops, settings))
+    traded, readiness = check_new_session(settings, patience, describe=say, with_dates=True)
+    if readiness.refusals and not _swarms_at_venue(settings):
         readiness.accept()  # Refuse before the user is asked to confirm anything.
     confirm_live(settings, live)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded
@@ -67,7 +59,17 @@ def start_new_swarm(
         return start.start_swarm(session.settings(), owned=owned, session=session, live=live)
 
 
-def _may_take_over(settings: Settings) -> bool:
-    """Return whether an earlier session traded at this venue. Only the exchange can tell whether on this account."""
+def _swarms_at_venue(settings: Settings) -> list[KnownSwarm]:
+    """Return the swarms that have traded at this venue. Only the exchange can tell whether on this account."""
     account = account_of(settings, os.environ) if start.reads_account(settings) else None
-    return account is not None and any(each.account and each.account.venue == account.venue for each in known_swarms())
+    if account is None:
+        return []
+    return [each for each in known_swarms() if each.account and each.account.venue == account.venue]
+
+
+def _has_waiting_stops(settings: Settings) -> bool:
+    if not (swarms := _swarms_at_venue(settings)):
+        return False
+    from core.commands.takeover.predecessors import have_left_stops
+
+    return have_left_stops(swarms, parse_market(settings.market).symbols if settings.market else ())

@@ -152,6 +152,25 @@ def _stopped(swarms: list[KnownSwarm]) -> list[_Earlier]:
     return sorted((each for each in found if each.active_ns), key=lambda each: each.active_ns, reverse=True)
 
 
+def have_left_stops(swarms: list[KnownSwarm], symbols: Collection[str]) -> bool:
+    """Return whether a stopped session may hold a position with a stop in one of `symbols`, or in any if it is empty.
+
+    This reads only the sessions' own books, and changes nothing.
+    """
+    for earlier in _stopped(swarms):
+        shared = earlier.unclaimed_symbols()
+        if symbols:
+            shared.intersection_update(map(plain_symbol, symbols))
+        try:
+            positions = earlier.positions() if shared else {}
+        except (ConfigError, OSError, SessionError):
+            return True  # The takeover reports the damage.
+        held = [each for symbol, each in positions.items() if symbol in shared and each.amount]
+        if any(each.stop or any(each.distances or ()) for each in held):
+            return True
+    return False
+
+
 def _keeper(swarms: list[KnownSwarm], symbols: Collection[str]) -> str:
     """Return the name of a session that keeps the holdings of one of `symbols` aside, or an empty string.
 

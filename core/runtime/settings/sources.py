@@ -17,6 +17,7 @@ from pydantic import BaseModel, ValidationError
 
 from core.market.choices import EXACT
 from core.runtime.disk_trouble import explained
+from core.runtime.errors import ConfigError as ConfigError
 from core.runtime.masking import mask_text
 from core.runtime.private_file import write_private
 from core.runtime.settings.fields import ENVIRONMENT_PREFIX, Settings
@@ -26,10 +27,6 @@ from net import bounded
 FILE_BYTES_MAX: Final = bounded.MIB
 NAMES_MAX: Final = 1_000
 PROBLEMS_SHOWN: Final = 10
-
-
-class ConfigError(ValueError):
-    """A setting is invalid; the message names the setting, its value and what is allowed."""
 
 
 def read_text(path: Path) -> str:

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from unittest import mock
 
 import pytest
 
+from core.commands.takeover.predecessors import have_left_stops
 from core.market.live.history_need import HistoryNeed
 from core.report.verify import verify
+from core.runtime.registry.swarms import known_swarms
 from core.runtime.settings import ConfigError
-from core.strategy.user.trial import UnloadableError
-from tests.support.virtual.account import HISTORY_BARS, virtual_account, write_prices
+from core.strategy.trial.check import TrialResult
+from tests.support.virtual.account import HISTORY_BARS, trial_results, virtual_account, write_prices
 
 pytestmark = pytest.mark.virtual
 
@@ -33,9 +34,13 @@ class Hold(Strategy):
 """
 SWAP = HOLD.replace("[1.0, 0.0]", "[0.0, 1.0]").replace("assert market.known.all()", "pass")
 UNFIT = {
-    "history": (SWAP.replace("history = 4", "history = 30"), [HistoryNeed(30, False)], "needs 29"),
-    "patterns": (SWAP.replace("history = 4", 'needs = ("patterns",)'), [HistoryNeed(0, True)], "pattern matching"),
-    "import": ("import absent\n", UnloadableError("module 'absent' is not installed"), "not installed"),
+    "history": (SWAP.replace("history = 4", "history = 30"), TrialResult(needs=[HistoryNeed(30, False)]), "needs 29"),
+    "patterns": (
+        SWAP.replace("history = 4", 'needs = ("patterns",)'),
+        TrialResult(needs=[HistoryNeed(0, True)]),
+        "pattern matching",
+    ),
+    "import": ("import absent\n", TrialResult(refusals=("module 'absent' is not installed",)), "not installed"),
 }
 """A strategy's code, the result of its trial, and a part of the refusal."""
 
@@ -57,13 +62,13 @@ def test_an_unfit_strategy_starts_only_to_keep_a_stop(
     unfit.write_text(code, encoding="utf-8")
     prices = write_prices(tmp_path / "prices.csv", {"AAAUSDT": falls_at_the_third_close, "BBBUSDT": lambda bar: 50})
     arguments = ("--from", str(PAST_BARS), "--balance", "USDT=100000")
-    trials = [result, [HistoryNeed(4, False)], result, result]
+    trials = [result, TrialResult(needs=[HistoryNeed(4, False)]), result, result]
 
     async def trade() -> None:
         async with virtual_account(
             tmp_path, prices, *arguments, step="1d", market="binance:AAAUSDT,BBBUSDT", strategy=str(unfit)
         ) as account:
-            with mock.patch("core.commands.swarm.starting.check_strategies", side_effect=trials):
+            with trial_results(trials):
                 with pytest.raises(ConfigError, match=refusal):
                     await account.start()
 
@@ -75,6 +80,9 @@ def test_an_unfit_strategy_starts_only_to_keep_a_stop(
                 await account.stop(first)
                 assert verify(first.session).findings == []
 
+                assert have_left_stops(known_swarms(), ["AAA/USDT"])
+                assert not have_left_stops(known_swarms(), ["BBBUSDT"])
+
                 await asyncio.sleep(2)  # A new session would otherwise begin with the bar that has just closed.
                 second = await account.start()
                 assert "starting only because open positions need their stops" in account.printed
@@ -85,6 +93,7 @@ def test_an_unfit_strategy_starts_only_to_keep_a_stop(
                 assert await account.balance("AAA") < 1
                 assert await account.balance("BBB") == 0
                 await account.stop(second)
+                assert not have_left_stops(known_swarms(), ())
 
                 with pytest.raises(ConfigError, match=refusal):
                     await account.start()

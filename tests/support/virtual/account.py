@@ -8,7 +8,7 @@ import io
 import itertools
 import os
 import signal
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from datetime import date, timedelta
 from decimal import Decimal
 from pathlib import Path
@@ -22,6 +22,7 @@ from core.gateway.adapters.preflight import ExchangeLook
 from core.launch.start import start_swarm
 from core.runtime.session import Session, stop_session
 from core.runtime.settings import Settings, load_settings
+from core.strategy.trial.check import TrialResult
 from core.venue.process import Venue
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.virtual.stand_ins import RUNNING_MACHINE
@@ -143,6 +144,11 @@ class VirtualAccount:
         await self.request("order.place", symbol=symbol, side=side, type="MARKET", quantity=str(abs(amount)))
 
 
+def trial_results(results: Iterable[TrialResult]) -> contextlib.AbstractContextManager[object]:
+    """Within the block, each trial of a strategy starts no process, and has the next of `results`."""
+    return mock.patch("core.launch.preflight.Trial", return_value=mock.Mock(finish=mock.Mock(side_effect=results)))
+
+
 @contextlib.asynccontextmanager
 async def virtual_account(
     folder: Path, prices: Path, *exchange_arguments: str, step: str = "1h", **flags: object
@@ -164,7 +170,7 @@ async def virtual_account(
         }
         account = VirtualAccount(folder, venue, common | flags)
         try:
-            with mock.patch("core.commands.swarm.starting.check_strategies"):
+            with trial_results(itertools.repeat(TrialResult())):
                 yield account
         finally:
             await account.close()

@@ -44,7 +44,7 @@ def test_a_failing_strategy_is_reported_once_while_the_run_goes_on():
     failures = run.StrategyFailures()
 
     def lines(fault):
-        node = SimpleNamespace(strategies=[SimpleNamespace(name="Mine", fault=fault)])
+        node = SimpleNamespace(strategies=[SimpleNamespace(name="Mine", fault=fault, fit=None)])
         return failures.lines(SimpleNamespace(nodes=[node, node]))
 
     assert lines("") == []

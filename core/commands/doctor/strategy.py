@@ -1,0 +1,32 @@
+"""`tradetui doctor --strategy`: tries the strategies as a new session would."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+
+from rich.console import Console
+
+from core.commands.doctor.venue import Finding, readiness_findings
+from core.launch.readiness import Readiness
+from core.launch.start import checked_market
+from core.runtime.consoles import remarks
+from core.runtime.settings import ConfigError, Settings
+from core.strategy.trial.check import Trial
+from core.strategy.trial.patience import Patience
+
+
+def strategy_findings(settings: Settings, console: Console) -> list[Finding]:
+    """Return the results of the trial. Its progress and any traceback are printed."""
+    say = partial(remarks(console).print, style="dim", highlight=False, markup=False, soft_wrap=True)
+    try:
+        with contextlib.closing(Trial(settings, Patience(say))) as trial:
+            result = trial.finish(checked_market(settings))
+    except ConfigError as error:
+        return [("strategy", False, str(error))]
+    findings = readiness_findings("strategy", Readiness(result.refusals, result.warnings))
+    if result.refusals:
+        return findings
+    passed = "start() runs" if result.warnings else "start() and signals() run"
+    text = "; ".join(filter(None, (f"{passed} from a session's copy", result.copied)))
+    return [("strategy", True, text), *findings]
