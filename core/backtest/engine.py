@@ -146,7 +146,9 @@ class Backtester:
         checked = {name: self.checked("--strategy-parameters", name, value) for name, value in values.items()}
         with FileWatch(self._files) as files:
             outcome = _Run(self, period, checked).trade(progress, files)
-        return replace(outcome, warnings=(*outcome.warnings, *self._load_warnings, *files.warnings()))
+        self._load_warnings += files.warnings()
+        self._files = []  # Watching takes milliseconds, so a search watches only its first run.
+        return replace(outcome, warnings=(*outcome.warnings, *self._load_warnings))
 
 
 def _source_of(strategy_class: type[Strategy]) -> StrategySource:

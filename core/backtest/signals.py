@@ -178,20 +178,24 @@ class Signals:
             self._lots = held.lots
             shared["positions"] = _locked(data.spec.quantity(np.array(held.lots)))
         shared["cash"] = held.cash * data.spec.quantum
+        began_ns = clock_ns()
         while True:
             # Copying the attributes that stay the same is several times faster than the constructor.
             market = object.__new__(Market)
             market.__dict__ = shared.copy()
             market._past = past = bars_at(row)
-            market.closes, market._make_held = strict_window(past.closes(length)), partial(courses, held, row)
+            market.closes = strict_window(past.close_block.rows(row + 1 - length, row + 1))
+            market._make_held = partial(courses, held, row)
             market.step, market.time = row - origin, times[row]
             if data.causes is not None:
                 market.states = _states_of(data.causes[row].tobytes())
             try:
-                began_ns = clock_ns()
                 result = call(market)
-                if clock_ns() - began_ns > limit_ns:
-                    self.limits.note(self.simple, row, began_ns, clock_ns())
+                # One reading per bar is enough, because our own work between two calls is far below any limit.
+                ended_ns = clock_ns()
+                if ended_ns - began_ns > limit_ns:
+                    self.limits.note(self.simple, row, began_ns, ended_ns)
+                began_ns = ended_ns
                 if (found := fingerprint(result)) != self._fingerprint:
                     self._fingerprint, self._said = (
                         found,

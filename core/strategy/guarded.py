@@ -12,7 +12,6 @@ import asyncio
 import contextlib
 import ctypes
 import io
-import itertools
 import math
 import queue
 import signal
@@ -27,10 +26,12 @@ from typing import Any, Final
 from core.model.node_status import StrategyStatus
 from core.model.records import Severity
 from core.probe.agent.stacks import Frame, stack_from, stack_of
-from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Strategy
-from core.strategy.load import FAULT_CHARACTERS_MAX, StrategyError, is_of, load_strategy, sentence, told
+from core.strategy.load import StrategyError, is_of, load_strategy, sentence, told
+from core.strategy.notices import LINES_TOLD as LINES_TOLD
+from core.strategy.notices import StrategyNotices
+from core.strategy.runner import PARTS_MAX as PARTS_MAX
 from core.strategy.runner import Question as Question
 from core.strategy.runner import StrategyRunner
 from core.strategy.runner import TimedPart as TimedPart
@@ -44,7 +45,7 @@ from core.tracing.processor_time import run_queue_s
 from core.tracing.thread_sampling import sampled_thread
 from net.frozen import dataclass
 
-START_MAX_S: Final = 120.0
+START_MAX_S: Final = trial.START_MAX_S
 """Time limit for the import, and separately for `Strategy.start`. A node waits for both before it trades."""
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
 """CPU time limit for the import. It is above the limit in `trial`, so that a strategy that passed there also loads."""
@@ -67,8 +68,6 @@ WAITS_S: Final = ALARM_S / 2
 """Elapsed time from which a call counts as blocking, however little CPU time it used."""
 PRINTED_BYTES_MAX: Final = 1_000_000
 """Maximum amount of a strategy's printed output that goes to the node's log."""
-LINES_TOLD: Final = 10
-"""Maximum number of a strategy's printed lines shown in the event log."""
 
 
 class _StoppedError(BaseException):
@@ -180,7 +179,7 @@ class GuardedStrategy:
         unguarded in the caller's thread. `prefix` distinguishes its parameter names from those of other strategies."""
         self._source = source
         self._limit_s = limit_s
-        self._event = event
+        self._notices = StrategyNotices(source.name, event)
         self.runner = StrategyRunner(source, prefix)
         self.rules = self.runner.rules
         self._thread = _Thread()
@@ -191,10 +190,8 @@ class GuardedStrategy:
         """The strategy's latest exception, if it runs unguarded. A node logs the traceback instead."""
         self.call_ns: Sequence[int] = ()
         """The start and end of the last step's call, if one was made."""
-        self._fault = ""
         self._is_quick = True
-        self._told: set[str] = set()
-        self._steps = self._silent = self._lines = self._bytes = 0
+        self._steps = self._silent = self._bytes = 0
         self.said: Answer | None = None
         """The result of the last step; None if the strategy failed."""
         self.parts: tuple[TimedPart, ...] = ()
@@ -219,8 +216,8 @@ class GuardedStrategy:
             self.digest.hex(),
             self._steps,
             self._silent,
-            self._fault,
-            self._lines,
+            self._notices.fault,
+            self._notices.printed_lines,
             self.runner.switches,
             self.runner.parameters,
             tuple(self.warnings()),
@@ -265,7 +262,7 @@ class GuardedStrategy:
             await self._call(partial(self._begin, kind, history, parameters), START_MAX_S, "start")
             self._began(keys)
         except StrategyError as error:
-            self._is_wrong(self._failed(error, "to start"), tell=True)
+            self._notices.note_fault(self._failed(error, "to start"), tell=True)
 
     def start_now(
         self, history: Market, parameters: Mapping[str, float], keys: Iterator[str], kind: type[Strategy] | None = None
@@ -275,7 +272,7 @@ class GuardedStrategy:
             self._begin(kind or load_strategy(self._source), history, parameters)
             self._began(keys)
         except (Exception, SystemExit) as error:
-            self._is_wrong(self._failed(error, "to start"), tell=True)
+            self._notices.note_fault(self._failed(error, "to start"), tell=True)
 
     def _begin(self, kind: type[Strategy], history: Market, parameters: Mapping[str, float]) -> None:
         self.runner.prepare(kind, history._past.data if isinstance(history._past, PastBars) else None)
@@ -350,7 +347,7 @@ class GuardedStrategy:
         self._steps += 1
         self._silent += said is None and not self.is_warming_up
         if fault:
-            self._is_wrong(fault, tell=question.leads)
+            self._notices.note_fault(fault, tell=question.leads)
         if self._limit_s == math.inf:
             return
         self.parts = self.runner.timed_parts(times)
@@ -409,16 +406,6 @@ class GuardedStrategy:
                 compiled_s += now_s - before_s
         return f"{compiling_s:g} s to compile or import" if compiled_s >= compiling_s > 0.0 else f"{limit_s:g} s"
 
-    def _is_wrong(self, fault: str, *, tell: bool) -> None:
-        self._fault = fault
-        if tell and fault not in self._told and len(self._told) < LINES_TOLD:
-            self._told.add(fault)
-            self._event(
-                Severity.ERROR,
-                f"{fault}; whenever this happens, the strategy gives no signals for that step and positions stay "
-                "unchanged",
-            )
-
     def _pass_on_prints(self, *, tell: bool) -> None:
         text = self._thread.printed.getvalue()
         if not text:
@@ -431,6 +418,4 @@ class GuardedStrategy:
                 sys.stderr.flush()
         self._bytes += len(text)
         lines = text.splitlines()
-        for line in itertools.islice(lines, max(0, LINES_TOLD - self._lines) if tell else 0):
-            self._event(Severity.INFO, f"{self._source.name} prints: {without_controls(line)[:FAULT_CHARACTERS_MAX]}")
-        self._lines += len(lines)
+        self._notices.note_prints(lines, len(lines), tell=tell)

@@ -62,7 +62,7 @@ def write_panel(file: Path, closes: NDArray[np.float64]) -> Path:
 
 
 def walks(random: np.random.Generator) -> NDArray[np.float64]:
-    return 50.0 * np.exp(random.normal(0.0, 0.01, (ROWS, 3)).cumsum(axis=0))
+    return np.asarray(50.0 * np.exp(random.normal(0.0, 0.01, (ROWS, 3)).cumsum(axis=0)))
 
 
 def windows(fits: list[Market]) -> list[tuple[str, str]]:
@@ -110,7 +110,7 @@ def test_a_fit_reads_only_its_window(tmp_path: Path) -> None:
         run(model("simple", fits), write_panel(tmp_path / "a.csv", closes), start=day(100), until=day(102))
     first, second = ([*each.bars, each.known, each.columns["score"], each.times, each.indicators] for each in fits)
     np.testing.assert_equal(first, second)
-    assert {(each.shape[-1], each.flags.writeable) for each in first[:-1]} == {(40, False)}
+    assert {(each.shape[-1], each.flags.writeable) for each in map(np.asarray, first[:-1])} == {(40, False)}
 
 
 @pytest.mark.parametrize(("every", "stops"), [(20, (78, 98)), (0, (85,))])
@@ -133,7 +133,7 @@ def test_a_fresh_instance_takes_over_while_bars_are_skipped(tmp_path: Path) -> N
             assert not alive
             alive.add(self)
             side = int(market.time.astype("datetime64[D]").astype(int)) // 20 % 2 * 2 - 1
-            self.predict = lambda: [side * self.active]
+            self.predict: Any = lambda: [side * self.active]
 
         def signals(self, market: Market) -> Targets:
             return Targets(self.predict(), sizes=self.size, rebalance=False)
