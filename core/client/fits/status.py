@@ -5,11 +5,14 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from core.client.witnesses import Witnesses
 from core.model.fit_events import WAITING_FOR_FIT, fit_duration
 from core.model.node_status import FitState, FitStatus
 from core.model.records import SwarmSnapshot
+from core.model.verification import Verification
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import age, one_line, plain
+from net.consensus.membership import byzantine_quorum
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +25,7 @@ class NodeFit:
 
     @property
     def is_holding(self) -> bool:
-        """Whether the strategy keeps its positions for lack of a model. A fit that is on time holds nothing."""
+        """Whether this node can only hold positions, for lack of a model. A fit that is on time holds nothing."""
         if self.status.state is FitState.FITTING:
             return self.status.held_steps > 0
         return self.status.state is not FitState.READY
@@ -71,8 +74,25 @@ def awaited_fit(snapshot: SwarmSnapshot) -> NodeFit | None:
 
 
 def holding_fits(snapshot: SwarmSnapshot) -> list[NodeFit]:
-    """Return the fits for which positions are held. Only the leader's count, because the leader plans the orders."""
-    return [fit for fit in node_fits(snapshot) if fit.node == snapshot.leader and fit.is_holding]
+    """Return, for each strategy that holds its positions, one fit that is to blame.
+
+    A leader uses a model only if it has the model itself and, where plans are verified, a quorum has it too.
+    """
+    fits = node_fits(snapshot)
+    if not fits:
+        return []
+    witnesses = Witnesses.of(snapshot)
+    voters = {node.node for node in witnesses.reachable}
+    spare = len(voters) - byzantine_quorum(witnesses.voters)
+    is_verified = any(node.verification is Verification.PLANS for node in witnesses.reachable)
+    found = []
+    for own in (fit for fit in fits if fit.node == snapshot.leader):
+        lacking = [fit for fit in fits if fit.strategy == own.strategy and fit.node in voters and fit.is_holding]
+        if own.is_holding:
+            found.append(own)
+        elif is_verified and len(lacking) > spare >= 0:
+            found.append(lacking[0])
+    return found
 
 
 def failed_follower_fits(snapshot: SwarmSnapshot) -> list[NodeFit]:

@@ -77,6 +77,7 @@ class Explainer:
             is_warming_up=facts.voices.is_warming_up,
             fault=_storable(facts.voices.fault),
             has_weights=_has_weights(facts),
+            is_held=facts.voices.is_held,
         )
 
     def _matches(self, neighbours: Neighbours) -> list[Match]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from core.model.fit_events import WAITING_FOR_FIT
 from core.model.node_status import FitState, FitStatus, StrategyStatus
 from core.model.records import SwarmSnapshot
+from core.model.verification import Verification
 from tests.support.tui.fixtures import FakeSession
 
 READY = FitStatus(FitState.READY, fits=3, last_duration_s=61.5)
@@ -27,7 +28,7 @@ def fitted_swarm(
             "Forecast", "digest", steps=9, silent=0, fault="", printed_lines=0, fit=fit if leads else followers or fit
         )
         activity = WAITING_FOR_FIT if leads and waits else node.activity
-        nodes.append(replace(node, strategies=(strategy,), activity=activity))
+        nodes.append(replace(node, strategies=(strategy,), activity=activity, verification=Verification.PLANS))
     taken_ns = snapshot.taken_ns + (60 * 10**9 if waits else 0)
     return replace(
         snapshot, nodes=tuple(nodes), taken_ns=taken_ns, cycles=snapshot.cycles[:cycles], cycles_total=cycles

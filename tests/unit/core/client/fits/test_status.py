@@ -37,10 +37,12 @@ def test_held_positions_notify_once_for_each_cause_and_the_alert_clears() -> Non
     assert not watch.standing
 
 
-def test_a_failure_on_followers_holds_nothing() -> None:
-    snapshot = fitted_swarm(READY, followers=FAILED)
-    assert trading_verdict(snapshot).activity is Activity.TRADING
-    assert ["cannot verify plans" in alert.text for alert in alerts(snapshot, snapshot.taken_ns)] == [True] * 3
+@pytest.mark.parametrize(("failures", "activity"), [(1, Activity.TRADING), (2, Activity.NO_MODEL)])
+def test_failures_on_followers_hold_positions_only_without_a_quorum(failures: int, activity: Activity) -> None:
+    failing = fitted_swarm(READY, followers=FAILED)
+    snapshot = replace(failing, nodes=failing.nodes[:failures] + fitted_swarm(READY).nodes[failures:])
+    assert trading_verdict(snapshot).activity is activity
+    assert sum("cannot verify plans" in alert.text for alert in alerts(snapshot, snapshot.taken_ns)) == failures
 
 
 @pytest.mark.parametrize(
