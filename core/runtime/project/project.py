@@ -52,6 +52,7 @@ class Project:
     search_path: tuple[Path, ...]
     outside: tuple[Path, ...] = ()
     """The files that the strategies open by absolute paths."""
+    is_confirmed: bool = False
 
     @cached_property
     def root(self) -> Path:
@@ -114,7 +115,16 @@ class Project:
         )
         project = find_project(self.strategies, narrowed).within_limits()
         outside = used.intersection((*self.files, *self.secrets, *self.excess)) - inside
-        return replace(project, outside=tuple(sorted(outside)))
+        return replace(project, outside=tuple(sorted(outside)), is_confirmed=True)
+
+    def settled(self) -> Project:
+        """Return what a session may copy. If no run from a copy has confirmed the files, only those near the code."""
+        if self.is_confirmed or not self._needs_manifest:
+            return self
+        usage = nearby(self.strategies, self.usage)
+        excess = set(map(str, find_project(self.strategies, usage).excess))
+        files = tuple(file for file in usage.files if file not in excess)
+        return find_project(self.strategies, msgspec.structs.replace(usage, files=files))
 
     def within_limits(self) -> Project:
         """Return this project. Raises OSError if it is too large for a session."""
@@ -152,8 +162,8 @@ class Project:
         return tuple(texts)
 
     def listing(self, files: Collection[Path]) -> str:
-        """Name the first few `files`, relative to the first strategy's folder."""
-        return _shortened([os.path.relpath(file, self.strategies[0].parent) for file in sorted(files)])
+        """Name the first few `files`, relative to the project's top folder."""
+        return _shortened([os.path.relpath(file, self.root) for file in sorted(files)])
 
 
 def _shortened(names: list[str]) -> str:
@@ -183,6 +193,9 @@ def find_project(strategies: Iterable[Path], usage: Usage = _NOT_RUN) -> Project
 
     above_modules = {folder for module in modules.difference(strategies) for folder in module.parents}
     search_path = [folder for folder in inherited if folder in above_modules]
+    # The copy may lack the unused `__init__.py` that leads from a strategy to the top of its package.
+    above_others = {folder for module in modules & used for folder in module.parents}
+    search_path += sorted((packages & above_others).difference(search_path))
     folders = {*map(Path, usage.folders), *added, *search_path, *(packages & above_modules)}
     if usage.working_directory:
         folders.add(Path(usage.working_directory))
@@ -216,9 +229,29 @@ def _named(strategies: Iterable[Path], budget: Budget) -> list[tuple[Path, Path]
     return pairs
 
 
+def nearby(strategies: Collection[Path], usage: Usage) -> Usage:
+    """Drop the data that is far from the code or in a hidden folder, and so is probably opened by an absolute path."""
+    tops = [*map(package_root, strategies), *map(Path, usage.added_path)]
+    # A folder above a strategy from which its code built paths is the project's top, unless it is the home folder.
+    above = {folder for file in strategies for folder in file.parents}.intersection(map(Path, usage.folders))
+    tops += [folder for folder in above if not Path(os.path.expanduser("~")).is_relative_to(folder)]
+    if usage.working_directory:
+        tops.append(Path(usage.working_directory))
+
+    def is_near(folder: Path) -> bool:
+        routes = (folder.relative_to(top).parts for top in tops if folder.is_relative_to(top))
+        return any(not any(part.startswith(".") for part in route) for route in routes)
+
+    return msgspec.structs.replace(
+        usage,
+        files=tuple(file for file in usage.files if is_near(Path(file).parent)),
+        folders=tuple(folder for folder in usage.folders if is_near(Path(folder))),
+    )
+
+
 def remember(project: Project) -> None:
     """Keep the result of a trial for the sessions that this process creates."""
-    _tried[frozenset(project.strategies)] = project.usage
+    _tried[frozenset(project.strategies)] = project.settled().usage
 
 
 def tried_project(strategies: Collection[Path]) -> Project:

@@ -189,6 +189,7 @@ class FileRecorder:
             for value in values:
                 if "." in value or "/" in value:  # A plain word is more likely the name of a column.
                     self._add(self._mentioned, value)
+                    self._add(self._folders, os.path.dirname(value))  # Native code may create the file.
         elif name in _GLOBS:
             self._note_glob(os.path.join(values[0], *(["**"] if name == "rglob" else []), *values[1:2]))
         elif name in _JOINS:

@@ -7,11 +7,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Self
 
-import msgspec
-
-from core.runtime.project.imports import is_self_contained, package_root
+from core.runtime.project.imports import is_self_contained
 from core.runtime.project.named import limit_error
-from core.runtime.project.project import find_project
+from core.runtime.project.project import find_project, nearby
 from core.runtime.project.recorder import FileRecorder, Usage
 
 
@@ -40,9 +38,9 @@ class FileWatch:
     def warnings(self) -> list[str]:
         if self._recorder is None:
             return []
-        usage = self._nearby(self._recorder.usage())
+        usage = nearby(self._strategies, self._recorder.usage())
         try:
-            project = find_project(self._strategies, self._nearby(self._in_trial or usage))
+            project = find_project(self._strategies, nearby(self._strategies, self._in_trial or usage))
         except OSError as error:
             return [f"a swarm would refuse {Path(error.filename).name}: {error.strerror}"]
         if project.excess:
@@ -54,11 +52,3 @@ class FileWatch:
                 " step; load such files in start(), unless you open them by absolute paths"
             ]
         return []
-
-    def _nearby(self, usage: Usage) -> Usage:
-        """Drop the data files that are far from the code, and are therefore probably opened by absolute paths."""
-        folders = [*map(package_root, self._strategies), *map(Path, usage.added_path)]
-        if usage.working_directory:
-            folders.append(Path(usage.working_directory))
-        files = tuple(file for file in usage.files if any(map(Path(file).is_relative_to, folders)))
-        return msgspec.structs.replace(usage, files=files)

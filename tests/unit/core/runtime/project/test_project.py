@@ -43,7 +43,7 @@ SURROUNDINGS = {
     "app/unrelated.txt": "",
     "unrelated.py": "",
     "env/pyvenv.cfg": "",
-    "env/lib/native.py": "import subprocess\ndef read(*, file): return subprocess.check_output(['cat', file])",
+    "env/lib/native.py": "from subprocess import check_output\ndef run(tool, file): return check_output([tool, file])",
 }
 SEVEN = "X = 7"
 ABOVE = "sys.path.append(str(HERE.parent)); "
@@ -60,7 +60,8 @@ LAYOUTS = {
     "exists": ("X = 7 * (HERE / 'flag').exists()", "", {"app/flag": ""}),
     "glob": ("found = list(HERE.glob('*.w'))", "X = found[0].read_text()", {"app/a.w": "7"}),
     "listing": ("X = min(p for p in HERE.iterdir() if p.is_file()).read_text()", "", {"app/a": "7"}),
-    "native": ("import native; X = native.read(file=f'{HERE}/w')", "", {"app/w": "7"}),
+    "native": ("import native; X = native.run('cat', file=f'{HERE}/w')", "", {"app/w": "7"}),
+    "native output": ("import native; native.run('mktemp', HERE / 'out/XXXX')", SEVEN, {"app/out/unrelated": ""}),
     "working directory": ("X = Path('data/w').read_text()", "", {"data/w": "7"}),
     "output": ("X = (HERE / 'out/log').write_text('7 bytes')", "", {"app/out/unrelated.log": ""}),
 }
@@ -155,6 +156,11 @@ def test_only_an_absolute_path_may_exceed_the_limits(home: Path, monkeypatch: py
     shutil.rmtree(home.parent / "trial")
     with pytest.raises(OSError, match=r"with \.\./large, the files that it uses exceed"):
         tried(write(home, "(HERE.parent / 'large').read_text()", "", {}))
+
+
+def test_an_unfinished_trial_keeps_only_the_files_near_the_code(home: Path) -> None:
+    file = write(home, "(Path.home() / 'far').read_text(), (HERE / 'w').read_text()", "", {"far": "", "app/w": ""})
+    assert find_project([file], usage_of(file)).settled().summary() == "copied with the strategy: paths.py, w"
 
 
 def test_a_secret_is_readable_on_this_host_but_is_neither_stored_nor_sent(home: Path) -> None:
