@@ -48,7 +48,9 @@ def _halt_first() -> None:
 def _launch_supervisor(command: str, words: list[str]) -> None:
     """Start the supervisor that this command is likely to need. A wrong guess costs only processor time."""
     from core.launch import early_supervisor
+    from core.runtime.module_command import saved_threads
 
+    os.environ.update(saved_threads(os.environ))
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # its idle threads spin, on the core that the supervisor needs
     parts = [part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word])]
     session = dict(pairwise(parts)).get("--session")

@@ -20,7 +20,7 @@ from typing import IO, NamedTuple
 
 from core.model.phase import RunState
 from core.runtime.home import sessions_root, unnamed_session_directory
-from core.runtime.module_command import ONE_THREAD, module_command
+from core.runtime.module_command import module_command, with_one_thread
 
 
 class EarlySupervisor(NamedTuple):
@@ -64,7 +64,7 @@ def launch(session: str | None, *, owned: bool) -> None:
             stdout=_market_file,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
-            env=os.environ | ONE_THREAD,
+            env=with_one_thread(os.environ),
         )
         _waiting = EarlySupervisor(directory, owned, process, bool(session))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import subprocess
 import sys
 
@@ -138,7 +139,7 @@ def test_a_supervisor_is_started_early_only_for_a_new_swarm(monkeypatch, words, 
     monkeypatch.setattr(commands, "main", lambda: None)
     monkeypatch.setattr("atexit.register", lambda *arguments: None)
     monkeypatch.setattr("gc.set_threshold", lambda *thresholds: None)
-    monkeypatch.setenv("OPENBLAS_NUM_THREADS", "1")
+    monkeypatch.setattr("os.environ", os.environ.copy())
     monkeypatch.setattr(sys, "argv", ["tradetui", *words.split()])
     entry.main()
     assert launched == expected
