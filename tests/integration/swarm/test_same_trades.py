@@ -4,29 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-from collections import Counter
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
 
-from core.backtest.engine import Backtester
-from core.backtest.outcome import FillRule
-from core.backtest.period import Period
 from core.market.layout import STEPS_LEAST, layout_of
-from core.model.proposals import Reason
 from core.node.execution import OrderFlow
 from core.node.gateways.stops import StopLink
 from core.node.lockstep.stops import NOT_OVER_FIX
 from core.report.verify import verify
 from core.runtime.session import Session
-from core.runtime.settings import load_settings
-from core.venue.events import OrderAccepted, StepAdvanced, Traded
-from core.venue.journal import read_events
-from core.venue.process import journal_path
 from tests.support.market.recordings import Sheet
 from tests.support.processes.books import check_books
+from tests.support.processes.same_orders import TERMS, Orders, backtest_orders, venue_orders
 from tests.support.processes.swarm import running_swarm
 from tests.support.tiers import sized
 from tests.support.virtual.plugin import ALSO_REAL
@@ -115,9 +107,6 @@ DAYS = STEPS_LEAST
 LAP = layout_of(DAYS).steps_per_lap
 KINDS = ("cross", "breakout", "trailing")
 SYMBOLS = ("AA", "BB", "CC", "DD", "EE", "FF")
-TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_lots", "value_quanta", "fee_quanta")
-
-Orders = list[tuple[int, ...]]
 
 
 def written(folder: Path, kinds: tuple[str, ...], *, has_gaps: bool = False, text: str = STRATEGY) -> dict[str, Any]:
@@ -148,46 +137,6 @@ def random_bars() -> np.ndarray:
     random = np.random.default_rng(1)
     paths = 100 * np.exp(np.cumsum(random.normal(0, 0.01, (DAYS * 4, 3)), axis=0)).reshape(DAYS, 4, 3)
     return np.stack([paths[:, 0], paths.max(axis=1), paths.min(axis=1), paths[:, -1]], axis=-1)
-
-
-def backtest_orders(settings: dict[str, Any], steps: int, *, has_stops: bool) -> Orders:
-    backtester = Backtester(load_settings(**settings), FillRule.CLOSE)
-    layout = backtester.data.layout
-    orders = backtester.run(Period(layout.first_trading_row, layout.steps_total)).orders
-    is_stop_order = orders["limit_ticks"] == 0
-    orders = orders.copy()
-    orders["step"][is_stop_order] = orders["fill_step"][is_stop_order]
-    orders = orders[orders["step"] < steps]
-    assert (Reason.TRAILING_STOP in orders["reason"]) is has_stops
-    return sorted(orders[list(TERMS)].tolist())
-
-
-def venue_orders(session: Session) -> Orders:
-    """Return the orders as the venue recorded them, with the sums of their fills.
-
-    A stop order counts at the step of its fill, and not at all without one.
-    """
-    events = list(read_events(journal_path(session.folder("venue"))))
-    lots, value, fees = Counter[int](), Counter[int](), Counter[int]()
-    fill_steps: dict[int, int] = {}
-    step = 0
-    for event in events:
-        if isinstance(event, StepAdvanced):
-            step = event.step
-        elif isinstance(event, Traded):
-            fill_steps[event.order_id] = step
-            lots[event.order_id] += event.quantity_lots
-            value[event.order_id] += event.quantity_lots * event.price_ticks
-            fees[event.order_id] += event.fee_quanta
-    return sorted(
-        (
-            fill_steps.get(order.order_id, order.step),
-            *(order.instrument, order.side, order.quantity_lots, order.price_ticks),
-            *(sums[order.order_id] for sums in (lots, value, fees)),
-        )
-        for order in events
-        if isinstance(order, OrderAccepted) and (lots[order.order_id] or not order.trigger_ticks)
-    )
 
 
 async def swarm_orders(

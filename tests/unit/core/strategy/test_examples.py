@@ -21,7 +21,8 @@ from core.strategy.guarded import GuardedStrategy, Question
 from core.strategy.market_view import BarHistory, market_at, market_before
 from tests.support.paths import REPOSITORY
 
-EXAMPLES = sorted((REPOSITORY / "docs/examples").glob("*.py"))
+EXAMPLES = sorted(file for file in (REPOSITORY / "docs/examples").glob("*.py") if file.stem != "forecaster")
+"""The forecaster needs PyTorch, and is tested in tests/integration/swarm/test_same_models.py."""
 STEPS = 20
 
 
