@@ -117,3 +117,8 @@ def test_a_history_that_cannot_be_given_is_refused(history: object, live: bool) 
 def test_a_market_for_tests_has_times() -> None:
     assert Market([[1, 2]], times=["2024-01-01", "2024-01-08"]).times[-1] == np.datetime64("2024-01-08")
     assert np.diff(Market([[1, 2]]).times) == np.timedelta64(1, "D")
+
+
+def test_too_long_a_live_history_is_refused_with_a_remedy() -> None:
+    with pytest.raises(ValueError, match="set `fit_history` instead"):
+        history_of(type("Mine", (Strategy,), {"history": 1_440}), live=True)
