@@ -15,6 +15,7 @@ from core.market.spec import MarketSpec
 from core.strategy.api import Market
 from core.strategy.step.books import Books, books_at
 from core.strategy.user.history import BarHistory as BarHistory
+from core.strategy.user.history import market_before as market_before
 
 if TYPE_CHECKING:
     from core.state.portfolio import Portfolio
@@ -72,15 +73,3 @@ def book_in_units(book: Callable[[int], Levels], spec: MarketSpec, instrument: i
     units = spec.tick_sizes[instrument], spec.lot_sizes[instrument]
     bids, asks = (np.asarray(side, np.float64).reshape(-1, 2) * units for side in book(instrument))
     return bids, asks
-
-
-def market_before(data: MarketData, bars: BarHistory, cash: float) -> Market:
-    """Return the `Market` for `start` of a strategy that is not fitted: all data before the first trading step."""
-    rows = data.layout.first_trading_row
-    return Market(
-        data.closes(data.first_priced_row, rows),
-        data.spec.symbols,
-        cash=cash,
-        time_ns=int(data.ts_ns[rows - 1]),
-        past=bars.at(rows - 1),
-    )

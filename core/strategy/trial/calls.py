@@ -20,10 +20,9 @@ from core.strategy.api import Market, Strategy
 from core.strategy.checks import check_classes, check_toggle_keys
 from core.strategy.fits.schedule import fit_terms
 from core.strategy.load import StrategyError, history_need, load_strategy, with_prefixes
-from core.strategy.market_view import market_before
 from core.strategy.runner import Question, StrategyRunner
 from core.strategy.trial.messages import Inputs, Report, Request, Sample, Stage
-from core.strategy.user.history import BarHistory
+from core.strategy.user.history import BarHistory, market_before
 from core.strategy.user.import_hook import around_imports
 from core.strategy.user.tracebacks import user_traceback
 from core.strategy.user.trial import START_MAX_S

@@ -20,11 +20,11 @@ from core.runtime.settings import Settings
 from core.runtime.strategy_source import strategy_sources
 from core.strategy.fits.schedule import FitSchedule, FitTerms, FitWindow
 from core.strategy.fits.window import FitBars, fit_bars
-from core.strategy.market_view import Levels, book_in_units, recorded_book
 from core.strategy.trial.messages import Inputs, Report, Sample
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
+    from core.strategy.market_view import Levels
 
 BOOKS_MAX_S: Final = 5.0
 _POLL_S: Final = 0.1
@@ -111,18 +111,20 @@ class Sampler:
         if "news" in needs and self._settings.headlines == "sample":  # A feed has delivered nothing yet.
             extras["news"] = _sentiment(self._settings, data, step)
         if "book" in needs:
-            extras["book"] = partial(book_in_units, self._books(step), data.spec)
+            extras["book"] = self._books(step)
         return extras
 
     def _books(self, step: int) -> Callable[[int], Levels]:
+        from core.strategy.market_view import book_in_units, recorded_book
+
         if self._live is None:
             feed = Feed(self._data)
             feed.advance_to(step)
-            return partial(recorded_book, feed)
+            return partial(book_in_units, partial(recorded_book, feed), self._data.spec)
         books = self._request(_live_books(self._live))
         if not all(map(all, books)):
             self.warnings.append(f"the trial has empty order books, because none arrived within {BOOKS_MAX_S:g} s")
-        return books.__getitem__
+        return partial(book_in_units, books.__getitem__, self._data.spec)
 
 
 def _history_of(opened: OpenedMarket) -> MarketData:

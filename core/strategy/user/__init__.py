@@ -1,1 +1,1 @@
-"""Support for a user's strategy: its price history, a trial import, and checks of its results and its state."""
+"""Support for a user's strategy: its price history, its time limits, and checks of its results and its state."""

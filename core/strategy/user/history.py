@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData, PanelEvents
 from core.market.live.live_bars import LiveBars
-from core.strategy.api import Bars
+from core.strategy.api import Bars, Market
 from net.frozen import dataclass
 
 AHEAD: Final = "; the last column is the current step, future prices are not available"
@@ -147,6 +147,18 @@ class PastBars:
 
     def times(self, count: int) -> NDArray[np.datetime64]:
         return self.time_block.rows(self.available - count, self.available)
+
+
+def market_before(data: MarketData, bars: BarHistory, cash: float) -> Market:
+    """Return the `Market` for `start` of a strategy that is not fitted: all data before the first trading step."""
+    rows = data.layout.first_trading_row
+    return Market(
+        data.closes(data.first_priced_row, rows),
+        data.spec.symbols,
+        cash=cash,
+        time_ns=int(data.ts_ns[rows - 1]),
+        past=bars.at(rows - 1),
+    )
 
 
 class _Window(np.ndarray[Any, Any]):

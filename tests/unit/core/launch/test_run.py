@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from core.launch import run
+from tests.support.tui.fits import FAILED, READY, fitted_swarm
 
 
 def polls_until_settled(ordered: int, told: list[tuple[int, int, int]], results: Any = None) -> int:
@@ -50,3 +51,8 @@ def test_a_failing_strategy_is_reported_once_while_the_run_goes_on():
     assert lines("") == []
     assert lines("ValueError") == ["Mine failed, and gives no signals while it does: ValueError"]
     assert lines("KeyError") == []
+
+
+def test_a_failed_fit_is_reported_even_on_a_follower() -> None:
+    (line,) = run.StrategyFailures().lines(fitted_swarm(READY, followers=FAILED))
+    assert FAILED.problem in line

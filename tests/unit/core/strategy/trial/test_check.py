@@ -23,6 +23,7 @@ from core.runtime.project.project import tried_project
 from core.runtime.settings import ConfigError, Settings, load_settings
 from core.runtime.strategy_source import strategy_source
 from core.strategy import guarded, load
+from core.strategy.market_view import BarHistory, market_before
 from core.strategy.trial import check, patience
 from core.strategy.trial.check import Trial, TrialResult
 from core.strategy.trial.patience import Patience
@@ -132,10 +133,11 @@ def test_a_failing_start_is_refused_with_its_traceback_and_leaves_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    settings = strategy_with(tmp_path, start="raise ValueError(market.closes.shape[1])")
-    bars = recording().layout.first_trading_row
+    settings = strategy_with(tmp_path, start="raise ValueError(f'{market.closes.size} {market.time} {market.cash}')")
+    on_node = market_before(recording(), BarHistory(recording()), settings.starting_cash)
+    seen = f"{on_node.closes.size} {on_node.time} {on_node.cash}"
     output = io.StringIO()
-    with pytest.raises(ConfigError, match=rf"start\(\) failed: mine.py, line 6: ValueError: {bars}"):
+    with pytest.raises(ConfigError, match=rf"start\(\) failed: mine.py, line 6: ValueError: {seen}"):
         start_new_swarm(settings, tmp_path / "session", Console(file=output), owned=True, live=False)
     assert 'File "mine.py", line 6, in start' in output.getvalue()
     assert not (tmp_path / "session").exists()
@@ -235,6 +237,7 @@ def test_a_live_trial_fetches_the_window_and_the_order_books(tmp_path: Path, mon
     assert asyncio.run(check_live()) == Readiness()
 
 
+@pytest.mark.full
 def test_a_fit_that_the_recording_can_never_supply_is_refused(tmp_path: Path) -> None:
     (refusal,) = tried(strategy_with(tmp_path, declared="fit_history = 4_000")).refusals
     assert "mine.py would never trade" in refusal
@@ -246,7 +249,7 @@ def test_both_children_load_little_and_shut_down_normally_despite_a_thread(tmp_p
         f"self.file = open({str(diary)!r}, 'a'); atexit.register(self.file.write, 'exit '); "
         "threading.Thread(target=time.sleep, args=[1000]).start()"
     )
-    signals = "assert not {'numba', 'pydantic'} & sys.modules.keys()"
+    signals = "assert not {'numba', 'pydantic', 'core.state.entries'} & sys.modules.keys()"
     result = tried(strategy_with(tmp_path, top="import atexit, sys, threading, time", start=start, signals=signals))
     assert result.refusals + result.warnings == ()
     asyncio.run(until(lambda: diary.read_text(encoding="utf-8") == "exit exit ", 300))
