@@ -29,7 +29,7 @@ from core.runtime.disk_trouble import explained, is_full, names_full_disk
 from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
 from core.runtime.module_command import environment_of, module_command
-from core.runtime.process_care import processor_s
+from core.runtime.process_care import children_processor_s, processor_s
 from core.runtime.registry.index import register_or_warn
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
 from core.runtime.session.presence import FolderWatch
@@ -111,6 +111,8 @@ class Child:
         used_s = -1.0
         with contextlib.suppress(OSError):
             used_s = processor_s(self.process.pid if self.process else forking)
+            if self.is_stopping and self.process:  # A node waits for the shutdown of its model processes.
+                used_s += children_processor_s(self.process.pid)
         if used_s != self.processor_s or used_s < 0.0:
             self.processor_s, self.moved = used_s, time.monotonic()
         return time.monotonic() - self.moved

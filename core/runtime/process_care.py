@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import contextlib
 import gc
 import os
 import sys
@@ -134,6 +135,16 @@ def processor_s(pid: int) -> float:
     except psutil.Error as error:
         raise OSError(str(error)) from None
     return float(times.user + times.system)
+
+
+def children_processor_s(pid: int) -> float:
+    """Return the CPU time of a process's running children; 0 if it has exited."""
+    used_s = 0.0
+    with contextlib.suppress(psutil.Error):
+        for child in psutil.Process(pid).children():
+            with contextlib.suppress(OSError):
+                used_s += processor_s(child.pid)
+    return used_s
 
 
 def resident_bytes(pid: int | None = None) -> int:

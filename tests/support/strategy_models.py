@@ -83,7 +83,7 @@ class VirtualLink:
     def queued_s(self) -> float:
         return 0.0
 
-    async def close(self, cause: str) -> bool:
+    async def close(self, cause: str, *, is_patient: bool = False) -> bool:
         self._end(cause)
         return False
 

@@ -18,11 +18,13 @@ from typing import Any, Final
 from core.probe.agent.stacks import stack_from
 from core.runtime.plain_text import write_plain_errors
 from core.strategy.guarded import COMPILERS
-from core.strategy.model_process.link import INTERRUPT_SIGNAL, PROBE_SIGNAL, STOP_MAX_S
+from core.strategy.model_process.link import INTERRUPT_SIGNAL, PROBE_SIGNAL
 from core.strategy.model_process.messages import HEADER, Activity, Response, decode, encode
 from core.strategy.model_process.server import Interrupt, ModelServer, Shutdown
 from core.strategy.user.process_exit import limited_exit, note_user_code
 
+UNWIND_MAX_S: Final = 2.0
+"""Time that the main thread gets to leave the strategy at a stop. It is below the node's `STOP_MAX_S`."""
 NICENESS: Final = 10
 """On a busy core, a node then gets about nine times as much time as a thread of a fit."""
 OOM_SCORE: Final = 1_000
@@ -78,7 +80,7 @@ class _Stopper:
         os.read(self._descriptor, 1)
         if not self.is_exiting:
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
-        threading.Event().wait(STOP_MAX_S / 2)
+        threading.Event().wait(UNWIND_MAX_S)
         if not self.is_exiting:
             # The main thread is in compiled code, where no signal handler runs. One exit handler flushes open files.
             print("the strategy cannot be interrupted, so its exit handlers run beside it", file=sys.stderr)

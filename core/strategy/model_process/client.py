@@ -165,7 +165,7 @@ class ModelClient:
                 task.cancel()
         if self._link is None or self._link.ended.done():
             return False
-        return await self._link.close("was stopped")
+        return await self._link.close("was stopped", is_patient=True)
 
 
 async def _finished(task: asyncio.Task[object] | None) -> None:

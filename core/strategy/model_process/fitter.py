@@ -217,7 +217,11 @@ class Fitter:
         self._problem = ""
         self._abandoned = 0
         self._held_steps = 0
-        text = fitted_text(self._name, bars=self._terms.bars, first_step=period.first_step, duration_s=duration_s)
+        # A session or a lap can begin in the middle of a period.
+        steps_missed = self._market.data.layout.row_of(period.first_step) - period.window.stop
+        text = fitted_text(
+            self._name, bars=self._terms.bars, first_step=period.first_step - steps_missed, duration_s=duration_s
+        )
         self._event(Severity.INFO, text)
 
     def _report_abandoned(self, period: _Period, ran_s: float) -> None:

@@ -18,12 +18,16 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from core.runtime.module_command import environment_of, module_command, with_user_threads
+from core.runtime.process_care import processor_s
 from core.strategy.model_process.messages import HEADER, Activity, Ended, Request, Response, decode, encode
 
 PROBE_SIGNAL: Final = signal.SIGUSR1
 INTERRUPT_SIGNAL: Final = signal.SIGUSR2
-STOP_MAX_S: Final = 4.0
+STOP_MAX_S: Final = 3.5
 """Time for a normal shutdown. It is below the time after which the supervisor kills a stopping node."""
+STOP_AT_WORK_S: Final = 15.0
+"""Maximum extra time for a process that still uses the processor. The supervisor allows its node more than that."""
+_IDLE_S: Final = 1.0
 _POLL_S: Final = 0.02
 _CLEAN_UP_S: Final = 0.2
 """Time in which multiprocessing's resource tracker can free the shared memory of a process that has crashed."""
@@ -51,8 +55,9 @@ class Link(Protocol):
     def queued_s(self) -> float:
         """Return how long the process has waited for a free processor; 0 where the system does not say."""
 
-    async def close(self, cause: str) -> bool:
-        """End the process and its workers, and return whether it had to be killed."""
+    async def close(self, cause: str, *, is_patient: bool = False) -> bool:
+        """End the process and its workers, and return whether it had to be killed.
+        With `is_patient`, a process that is still working gets `STOP_AT_WORK_S` more."""
 
 
 def open_link() -> Link:
@@ -92,6 +97,7 @@ class ProcessLink:
         self._unsent: list[bytes | memoryview] = []
         """The first request, until the socket is registered with the event loop."""
         self._cause = ""
+        self._is_patient = False
         self._reading = asyncio.create_task(self._read())
         self._ending = asyncio.create_task(self._end_after_reading())
 
@@ -118,8 +124,9 @@ class ProcessLink:
         except OSError:
             return 0.0
 
-    async def close(self, cause: str) -> bool:
+    async def close(self, cause: str, *, is_patient: bool = False) -> bool:
         self._cause = self._cause or cause
+        self._is_patient = is_patient
         self._reading.cancel()
         return await asyncio.shield(self._ending)
 
@@ -143,15 +150,17 @@ class ProcessLink:
         try:
             await asyncio.wait({self._reading})
             self._stop_pipe.close()
-            code = await _exit_code(self._child)
+            code = await _exit_code(self._child, STOP_MAX_S)
+            if code is None and self._is_patient:
+                code = await _exit_code_while_working(self._child)
             if code:
                 with contextlib.suppress(OSError):
                     os.killpg(self._guard.pid, signal.SIGTERM)
                 await asyncio.sleep(_CLEAN_UP_S)
         finally:
             self._release()
-        await _exit_code(self._child)
-        await _exit_code(self._guard)
+        await _exit_code(self._child, _IDLE_S)
+        await _exit_code(self._guard, _IDLE_S)
         self.ended.set_result(Ended(self._cause or _cause_of(code)))
         if not self._response.done():
             self._response.set_result(self.ended.result())
@@ -178,13 +187,23 @@ async def _receive(reader: asyncio.StreamReader) -> Any:
     return decode(parts)
 
 
-async def _exit_code(process: subprocess.Popen[bytes]) -> int | None:
-    """Wait for the process to end, and return None if it still runs after `STOP_MAX_S`."""
+async def _exit_code(process: subprocess.Popen[bytes], timeout_s: float) -> int | None:
+    """Wait for the process to end, and return None if it still runs after `timeout_s`."""
     loop = asyncio.get_running_loop()
-    deadline_s = loop.time() + STOP_MAX_S
+    deadline_s = loop.time() + timeout_s
     while process.poll() is None and loop.time() < deadline_s:
         await asyncio.sleep(_POLL_S)
     return process.returncode
+
+
+async def _exit_code_while_working(process: subprocess.Popen[bytes]) -> int | None:
+    """Wait while the process uses the processor. Unloading PyTorch takes seconds when all nodes stop at once."""
+    with contextlib.suppress(OSError):  # It has just ended.
+        for _ in range(round(STOP_AT_WORK_S / _IDLE_S)):
+            used_s = processor_s(process.pid)
+            if await _exit_code(process, _IDLE_S) is not None or processor_s(process.pid) == used_s:
+                break
+    return process.poll()
 
 
 def _cause_of(code: int | None) -> str:

@@ -15,7 +15,6 @@ from core.strategy.guarded import QUICK_S, GuardedStrategy
 from core.strategy.load import FILE_BYTES_MAX, sentence
 from core.strategy.model_process.client import ModelClient
 from core.strategy.model_process.fitter import FitMarket, Fitter
-from core.strategy.model_process.link import STOP_MAX_S
 from core.strategy.model_process.messages import Call, Called, Failed, Load, Loaded
 from core.strategy.model_process.packing import data_for_child, pack_market, unpack_answer
 from core.strategy.notices import StrategyNotices
@@ -154,7 +153,7 @@ class FittedStrategy:
         if self.fitter is not None:
             self.fitter.stop()
         if await self._client.stop():
-            text = f"{self.name} did not stop within {STOP_MAX_S:g} s and was killed; its open files may be incomplete"
+            text = f"{self.name} did not stop in time and was killed; its open files may be incomplete"
             self._event(Severity.WARNING, text)
             with suppress(OSError):  # A stopping node may no longer send events.
                 print(text, file=sys.stderr)

@@ -46,6 +46,9 @@ class _ProcessDetails:
     def cpu_times(self) -> SimpleNamespace:
         return SimpleNamespace(user=self._process.cpu_s, system=0.0)
 
+    def children(self) -> list[_ProcessDetails]:
+        return []
+
     def threads(self) -> list[SimpleNamespace]:
         return [SimpleNamespace(id=self._process.pid, user_time=self._process.cpu_s, system_time=0.0)]
 

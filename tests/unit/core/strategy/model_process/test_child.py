@@ -88,6 +88,7 @@ def test_fifty_fits_keep_no_model_and_a_stop_in_mid_fit_is_a_normal_exit(
             (tmp_path / "model.py.hang").touch()
             desk.trader.models.begin(1_000)
             await until((tmp_path / "model.py.pid").exists)
+            monkeypatch.setattr("core.strategy.model_process.link.STOP_MAX_S", 0.0)  # A working process gets longer.
             return child
 
     assert has_ended(asyncio.run(run()))
@@ -139,7 +140,10 @@ def test_neither_a_process_that_holds_the_gil_nor_its_worker_outlives_a_killed_n
 
 @pytest.mark.full
 @pytest.mark.parametrize("holds_gil", [False, True])
-def test_a_stop_is_bounded_during_a_fit_in_compiled_code(tmp_path: Path, holds_gil: bool) -> None:
+def test_a_stop_is_bounded_during_a_fit_in_compiled_code(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, holds_gil: bool
+) -> None:
+    monkeypatch.setattr("core.strategy.model_process.link.STOP_AT_WORK_S", 2.0)
     work = "sum(range(10**12))" if holds_gil else "hashlib.pbkdf2_hmac('sha256', b'', b'', 10**9)"
     code = model(f"def start(self, market): import hashlib; started(); {work}")
 
@@ -155,6 +159,6 @@ def test_a_stop_is_bounded_during_a_fit_in_compiled_code(tmp_path: Path, holds_g
 
     events = asyncio.run(run())
     if holds_gil:
-        assert "did not stop within 4 s and was killed" in events[-1]
+        assert "did not stop in time and was killed" in events[-1]
     else:
         assert (tmp_path / "model.py.out").read_text() == "written and finished"
