@@ -41,7 +41,7 @@ DOUBT_S: Final = 5.0
 
 
 class FitCoordinator(LogFollower):
-    """Does nothing, and allows everything, until `start` is called."""
+    """Begins no fit and delays no step until `start` is called."""
 
     def __init__(
         self,
@@ -112,6 +112,8 @@ class FitCoordinator(LogFollower):
         if self._is_on and self._reports.receive(sender, message):
             self._update()
             self._notify()
+        elif not (self._trader.models or self._trader.is_loaded):
+            self._reports.decline(sender, message)
 
     def connected(self) -> None:
         self._reports.repeat()
@@ -234,7 +236,8 @@ class FitCoordinator(LogFollower):
     def check_hold(self, step: int) -> Objection | None:
         """Return why the leader may not propose a held plan at `step`, or None if it may."""
         if not self._is_on:
-            return Objection.UNCHECKED
+            # A node whose strategy did not load can only hold, and the stops may need its signature.
+            return Objection.UNCHECKED if self._trader.is_loaded else None
         if not self._prices.is_live:
             is_needed = self._outlook(step) is Outlook.FAILED or is_flattening(self._state)
             return None if is_needed or self._state.is_decided(step) else Objection.UNCHECKED

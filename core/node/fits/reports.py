@@ -40,7 +40,15 @@ class FitReports:
         if own is None or self._state.rules < RULES_OF_PLANS:
             return
         peers = [peer for peer in self._state.membership.nodes if peer != self._node]
-        body = msgspec.msgpack.encode(own)
+        self._send(peers, own)
+
+    def decline(self, sender: int, message: Application) -> None:
+        """Respond that this node will never have the reported model. Without the strategy, it knows no schedule."""
+        report = msgspec.msgpack.decode(message.body, type=FitReport)
+        self._send([sender], FitReport(report.model, FitState.FAILED))
+
+    def _send(self, peers: list[int], report: FitReport) -> None:
+        body = msgspec.msgpack.encode(report)
         self._wire.broadcast(peers, Application(Channel.OPINION, OpinionKind.FIT, 0, 0, 0, b"", body))
         self._wire.flush()
 

@@ -6,7 +6,7 @@ import asyncio
 import zlib
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import numpy as np
@@ -145,6 +145,8 @@ class OwnPlans:
             return None
         if not held and computation.said.is_silent and (computation.is_held or self._lacks_model(step)):
             return None  # The model was lost or replaced during the call, which is no result of the strategy.
+        if held:  # A strategy that did not load gives the same plan, without knowing that it is fitted.
+            computation = replace(computation, is_held=True)
         own = self._planned(computation, bars)
         self._kept.append(own)
         self._has_planned.set()

@@ -51,6 +51,11 @@ FALLS, DIPS, STAYS, RISES = range(4)
 """The instruments. The first three are bought at once, and the model wants the last one after the refit."""
 
 
+def wanted(bar: int) -> float:
+    """Rise above 90 at bar 0. The rig's first leap would let the orders of the bar before it expire."""
+    return steady(bar) - (11 if bar < 0 else 0)
+
+
 @contextlib.asynccontextmanager
 async def refitting(
     folder: Path,
@@ -69,9 +74,9 @@ async def refitting(
     RUNNING_MACHINE.get().suspend((0.1 - refit_bar * bar_s - time.time()) % period_s)
     refit_s = time.time() - 0.1 + refit_bar * bar_s
     closes = {
-        "AAA": lambda bar: steady(bar) - (6 if falls and bar >= refit_bar else 0),
-        "BBB": steady,
-        "CCC": steady,
+        "AAA": lambda bar: wanted(bar) - (6 if falls and bar >= refit_bar else 0),
+        "BBB": wanted,
+        "CCC": wanted,
         "DDD": lambda bar: steady(bar) - (9 if bar >= refit_bar else 11),
     }
     strategy = folder / "fitted.py"
@@ -157,9 +162,10 @@ def test_followers_without_the_model_do_not_sign_its_orders(
 ) -> None:
     async def main() -> None:
         async with refitting(tmp_path, monkeypatch, toggles, step="1h", fits_s=(0, 0, 4, NEVER_S)) as rig:
-            rig.nodes[rig.leader]._fits._is_on = False
-            await rig.close_bar()
-            await asyncio.sleep(2.0)
+            with monkeypatch.context() as patch:
+                patch.setattr(rig.nodes[rig.leader]._fits, "_is_on", False)  # The leader ignores the reports.
+                await rig.close_bar()
+                await asyncio.sleep(2.0)
             assert not rig.orders()
             await until_traded(rig, RISES)
 
@@ -201,7 +207,7 @@ def test_a_leader_that_claims_a_late_fit_is_replaced(
 
 
 @pytest.mark.parametrize("toggles", [BYZANTINE, RAFT, DEFAULT])
-@pytest.mark.ci_cases(BYZANTINE)
+@pytest.mark.full
 def test_a_model_trades_like_a_backtest_of_the_same_bars_through_a_killed_leader_and_a_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str
 ) -> None:
@@ -213,7 +219,8 @@ def test_a_model_trades_like_a_backtest_of_the_same_bars_through_a_killed_leader
         return lambda bar: walks[HISTORY_BARS + bar, at]
 
     async def trade() -> tuple[float, list[tuple[int, int, int]]]:
-        virtual_models(monkeypatch, fit_s=lambda node: 0.6 + 0.2 * node)
+        # The first fit outlasts the rig's first leap, so trading begins at bar 0.
+        virtual_models(monkeypatch, fit_s=lambda node: 2.0 + 0.2 * node)
         checks = PlanChecks(monkeypatch)
         closes = {"AAA": walk(0), "BBB": walk(1), "CCC": walk(2)}
         async with trading(tmp_path, monkeypatch, closes, None, toggles, strategy=strategy) as rig:

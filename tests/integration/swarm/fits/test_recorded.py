@@ -124,22 +124,31 @@ def test_a_leader_whose_fit_never_ends_hands_over(
 
 @pytest.mark.parametrize("toggles", [BYZANTINE, RAFT])
 @pytest.mark.full
-def test_a_leader_that_loses_its_model_hands_over(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str
-) -> None:
-    settings = written(tmp_path)
+def test_a_leader_whose_fit_fails_hands_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str) -> None:
+    settings = written(tmp_path, "import sys; assert getattr(sys, 'failing_node', None) not in sys.argv")
 
     async def trade() -> Session:
-        models = virtual_models(monkeypatch)
         async with running_swarm(tmp_path, toggles=toggles, cycles=EVERY, pace="2/s", **settings) as swarm:
-            leader = await swarm.leader()
-            models.fit_s = lambda node: 1e6 if node == leader else 0.0
-            models.kill(leader)
+            monkeypatch.setattr("sys.failing_node", f"node-{await swarm.leader()}", raising=False)
             await until_last_step(swarm, EVERY)
             await swarm.told("resigning as leader: its fit has failed")
         return swarm.session
 
     assert venue_orders(asyncio.run(trade())) == backtest_orders(settings, EVERY, has_stops=False)
+
+
+@pytest.mark.full
+def test_two_nodes_that_cannot_load_the_strategy_still_verify_held_plans(tmp_path: Path) -> None:
+    settings = written(tmp_path)
+    with open(settings["strategy"], "a", encoding="utf-8") as file:
+        file.write("import sys\nassert {'node-2', 'node-3'}.isdisjoint(sys.argv)\n")
+
+    async def trade() -> Session:
+        async with running_swarm(tmp_path, toggles=BYZANTINE, pace="10/s", **settings) as swarm:
+            await swarm.cycles(2 * EVERY, timeout_s=10)
+        return swarm.session
+
+    assert not venue_orders(asyncio.run(trade()))
 
 
 @pytest.mark.full
