@@ -126,6 +126,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import found, invite
     from core.runtime.hosts.admission import QUIET_S
     from core.runtime.hosts.invitation import fingerprint, strategy_files
+    from core.runtime.project.origin import read_origin
     from net.transport.roster.follower import fetch_changes
 
     if arguments.output is None and sys.stdout.isatty():
@@ -143,6 +144,8 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
         say(f"whoever has the invitation can read the files of: {', '.join(included)}")
     for file in strategy_files(session).secrets:
         say(f"{file.relative_to(session.directory)} holds a secret and is left out; put it into each host's session")
+    for path in read_origin(session.directory).in_place:
+        say(f"the strategy uses {path} in place; each node's host needs its own")
     for name, each in invitation.inputs.items():
         if not each.is_included:
             say(f"`{name}` is too large for an invitation; copy {each.name} to each host")

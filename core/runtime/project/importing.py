@@ -12,7 +12,7 @@ from types import CodeType
 from typing import Final
 
 from core.own_packages import NAMES, root
-from core.runtime.project.imports import is_self_contained, modules_beside, package_root
+from core.runtime.project.imports import import_root, is_self_contained, modules_beside, package_root
 from core.runtime.project.manifest import Manifest, enclosing_copy
 from core.runtime.project.ownership import is_own_folder
 
@@ -41,7 +41,7 @@ def prepare_imports(strategy: Path) -> str:
     if is_self_contained([strategy]):
         return ""
     top = package_root(strategy)
-    folders = [strategy.parent, top]
+    folders = [strategy.parent, import_root(strategy)]
     if copy := enclosing_copy(strategy):
         folders += _enter_copy(*copy)
     _load_from_source(copy[0] if copy else top)
@@ -54,16 +54,9 @@ def prepare_imports(strategy: Path) -> str:
 
 
 def _enter_copy(top: Path, manifest: Manifest) -> list[Path]:
-    """Recreate the surroundings that the strategy had in its project, and return the copy's import folders."""
+    """Create the empty folders of the copy in `top`, and return its import folders."""
     for name in manifest.folders:  # An invitation carries no empty folders.
         (top / name).mkdir(parents=True, exist_ok=True)
-    for name in manifest.search_path:
-        entries = [Path(os.path.abspath(entry)) for entry in sys.path]
-        original = Path(manifest.origin, name)
-        if original in entries and top / name not in entries:
-            sys.path.insert(entries.index(original), str(top / name))
-    if manifest.working_directory is not None:
-        os.chdir(top / manifest.working_directory)
     return [top / name for name in manifest.search_path]
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from core.own_packages import NAMES
 from core.runtime.project.manifest import MANIFEST
-from core.runtime.project.ownership import is_own_folder, is_session
+from core.runtime.project.ownership import has_import_hook, is_own_folder, is_session
 from net.bounded import MIB, LimitError, read_bytes
 
 CODE_BYTES_MAX: Final = 4 * MIB
@@ -90,6 +90,13 @@ def package_root(file: Path) -> Path:
     while depth < len(folders) and os.path.isfile(folders[depth] / "__init__.py"):
         depth += 1
     return file.parents[min(depth, len(folders))]
+
+
+def import_root(file: Path) -> Path:
+    """Return `package_root`, or the file's folder if an editable installation's import hook provides the package."""
+    top = package_root(file)
+    is_installed = top != file.parent and has_import_hook(file.relative_to(top).parts[0])
+    return file.parent if is_installed else top
 
 
 def _files_of(name: str, folder: Path) -> Iterator[Path]:

@@ -31,8 +31,6 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     folders: tuple[str, ...]
     search_path: tuple[str, ...]
     """The folders to add to `sys.path`."""
-    working_directory: str | None
-    """The folder to run in, if the strategy reads files by relative paths."""
 
 
 def read_manifest(folder: Path) -> Manifest | None:
@@ -47,7 +45,7 @@ def read_manifest(folder: Path) -> Manifest | None:
         raise damaged from error
     names = (*manifest.strategies, *manifest.files, *manifest.secrets, *manifest.folders, *manifest.search_path)
     # The user's consent to run a session covers only the files inside its copy.
-    for name in (*names, manifest.working_directory or ""):
+    for name in names:
         if os.path.isabs(name) or ".." in name.split("/") or "\0" in name:
             raise damaged
     return manifest

@@ -68,8 +68,12 @@ def _texts(tree: ast.Module) -> Iterator[str]:
     tails: dict[ast.AST, str] = {}
     for node in ast.walk(tree):  # Parents come before their children.
         match node:
-            case ast.Subscript(slice=key):
+            case ast.Subscript(slice=key) | ast.Call(func=ast.Attribute(attr="get"), args=[key, *_]):
                 skipped.add(key)
+            case ast.Dict(keys=keys):
+                skipped.update(key for key in keys if key and _text(key).isidentifier())
+            case ast.Compare(left=left, comparators=others):
+                skipped.update((left, *others))
             case ast.Call(func=ast.Name(id="print"), args=arguments):
                 skipped.update(arguments)
             case ast.BinOp(left=ast.BinOp(op=ast.Div(), right=folder), op=ast.Div(), right=name):
@@ -99,19 +103,23 @@ def _matches(folder: Path, stem: str, text: str) -> Iterator[Path]:
     if "*" not in text:
         paths = [folder / text, *([folder / f"{stem}{text}"] if text.startswith(".") else [])]
         if not is_vague:
-            yield from _files_below(folder / text)
+            yield from _files_below(folder / text, folder)
     elif has_suffix(text) and not (is_home and text.startswith("*")):
         paths = sorted(folder.glob(text))
     else:
         return
-    is_installed = not is_own_folder(str(folder))
-    yield from (path for path in paths if os.path.isfile(path) and (is_installed or is_own_folder(str(path.parent))))
+    yield from (path for path in paths if os.path.isfile(path) and not _is_foreign(path.parent, folder))
 
 
-def _files_below(top: Path) -> Iterator[Path]:
+def _is_foreign(folder: Path, code_folder: Path) -> bool:
+    """Return whether `folder` holds installed files. A strategy in a system folder keeps its data."""
+    return folder.name == "__pycache__" or (is_own_folder(str(code_folder)) and not is_own_folder(str(folder)))
+
+
+def _files_below(top: Path, code_folder: Path) -> Iterator[Path]:
     for parent, folders, names in os.walk(top):
         folder = Path(parent)
-        if folder.name == ".git" or is_environment(folder) or is_session(folder) or not is_own_folder(parent):
+        if folder.name == ".git" or is_environment(folder) or is_session(folder) or _is_foreign(folder, code_folder):
             folders.clear()
             continue
         folders[:] = sorted(name for name in folders if not name.startswith("."))

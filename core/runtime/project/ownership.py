@@ -6,6 +6,7 @@ import functools
 import glob
 import os
 import sys
+from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import Final
 
@@ -39,6 +40,12 @@ def is_own_folder(folder: str) -> bool:
         return False
     # After `python -m venv .`, the environment's top folder is also the project's.
     return not (name in _ENVIRONMENT_PARTS and is_environment(parent))
+
+
+def has_import_hook(package: str) -> bool:
+    """Return whether `package` can be imported without `sys.path`, as some editable installations arrange."""
+    hooks = sys.meta_path[sys.meta_path.index(PathFinder) + 1 :]
+    return any(hook.find_spec(package, None) for hook in hooks if hasattr(hook, "find_spec"))
 
 
 def own_search_path() -> list[str]:

@@ -21,7 +21,7 @@ from typing import Final
 import msgspec
 
 from core.runtime.plain_text import without_controls
-from core.runtime.project.imports import imported_modules, package_root
+from core.runtime.project.imports import import_root, imported_modules, package_root
 from core.runtime.project.imports import is_self_contained as is_self_contained
 from core.runtime.project.manifest import MANIFEST, Manifest, copied_strategy, read_manifest
 from core.runtime.project.named import Budget, limit_error, named_files
@@ -50,8 +50,6 @@ class Project:
     """The files beyond the limits. A trial copy links to them, since they may be opened by absolute paths."""
     folders: frozenset[Path]
     search_path: tuple[Path, ...]
-    outside: tuple[Path, ...] = ()
-    """The files that the strategies open by absolute paths."""
     is_confirmed: bool = False
 
     @cached_property
@@ -62,7 +60,7 @@ class Project:
 
     @property
     def _needs_manifest(self) -> bool:
-        has_more = self.secrets or self.excess or self.folders or self.search_path or self.usage.working_directory
+        has_more = self.secrets or self.excess or self.folders or self.search_path
         return bool(has_more) or self.files != set(self.named.values())
 
     def copy_to(self, folder: Path) -> dict[Path, Path]:
@@ -82,7 +80,6 @@ class Project:
         def relative(paths: Iterable[Path]) -> tuple[str, ...]:
             return tuple(str(path.relative_to(self.root)) for path in paths)
 
-        directory = self.usage.working_directory
         return Manifest(
             origin=str(self.root),
             strategies=relative(self.strategies),
@@ -90,7 +87,6 @@ class Project:
             secrets=relative(sorted(self.secrets)),
             folders=relative(sorted(self.folders)),
             search_path=relative(self.search_path),
-            working_directory=directory and os.path.relpath(directory, self.root),
         )
 
     def confirmed(self, usage: Usage, folder: Path) -> Project:
@@ -106,16 +102,16 @@ class Project:
         def kept(paths: Iterable[str]) -> tuple[str, ...]:
             return tuple(path for path in paths if Path(path) in inside)
 
+        outside = used.intersection((*self.files, *self.secrets, *self.excess)) - inside
         narrowed = msgspec.structs.replace(
             self.usage,
             modules=kept(self.usage.modules),
             files=kept(self.usage.files),
             folders=kept(self.usage.folders),
             added_path=kept(self.usage.added_path),
+            in_place=tuple(sorted({*self.usage.in_place, *map(str, outside)})),
         )
-        project = find_project(self.strategies, narrowed).within_limits()
-        outside = used.intersection((*self.files, *self.secrets, *self.excess)) - inside
-        return replace(project, outside=tuple(sorted(outside)), is_confirmed=True)
+        return replace(find_project(self.strategies, narrowed).within_limits(), is_confirmed=True)
 
     def settled(self) -> Project:
         """Return what a session may copy. If no run from a copy has confirmed the files, only those near the code."""
@@ -137,12 +133,12 @@ class Project:
         parts = []
         if others := self.files.difference(self.strategies):
             parts.append(f"copied with the strategy: {self.listing(others)}")
-        if self.outside:
-            parts.append(f"opened by absolute path, and not copied: {_shortened(list(map(str, self.outside)))}")
+        if self.usage.in_place:
+            parts.append(f"used in place: {_shortened(list(self.usage.in_place))}")
         return "; ".join(parts)
 
     def warnings(self) -> tuple[str, ...]:
-        """Return what the user must know about secrets and relative paths."""
+        """Return what the user must know about secrets."""
         texts = []
         if self.secrets:
             texts.append(
@@ -153,11 +149,6 @@ class Project:
             texts.append(
                 f"{self.listing(exposed)} appears to contain a password or key, and a strategy's own file is copied to"
                 " the session and its hosts; move the secret to an environment variable or a .env file"
-            )
-        if self.usage.working_directory:
-            texts.append(
-                "the strategy reads files relative to the working directory, so it runs in the session's copy of that"
-                " folder and writes there too; use an absolute path for a file that changes while the swarm runs"
             )
         return tuple(texts)
 
@@ -182,23 +173,19 @@ def find_project(strategies: Iterable[Path], usage: Usage = _NOT_RUN) -> Project
     files = {file for _, file in pairs}
     homes = {file.parent for file in strategies}
     packages = set(map(package_root, strategies)) - homes
-    inherited = list(map(Path, usage.inherited_path))
     added = set(map(Path, usage.added_path)) - packages
-    modules = imported_modules([*strategies, *map(Path, usage.modules)], [*homes, *packages, *inherited, *added])
+    roots = set(map(import_root, strategies)).difference(homes, map(Path, usage.inherited_path))
+    modules = imported_modules([*strategies, *map(Path, usage.modules)], [*homes, *roots, *added])
     used = set(filter(os.path.isfile, modules.union(map(Path, usage.files)))) - files
     # Small files come first, so that the error names a large one.
     excess = [file for file in sorted(used, key=lambda file: (file.stat().st_size, file)) if not budget.admit(file)]
     files |= used.difference(excess)
     secrets = set(filter(holds_secret, files.difference(strategies)))
 
-    above_modules = {folder for module in modules.difference(strategies) for folder in module.parents}
-    search_path = [folder for folder in inherited if folder in above_modules]
     # The copy may lack the unused `__init__.py` that leads from a strategy to the top of its package.
-    above_others = {folder for module in modules & used for folder in module.parents}
-    search_path += sorted((packages & above_others).difference(search_path))
-    folders = {*map(Path, usage.folders), *added, *search_path, *(packages & above_modules)}
-    if usage.working_directory:
-        folders.add(Path(usage.working_directory))
+    members = (modules & used) | imported_modules(strategies, list(roots)).difference(strategies)
+    search_path = sorted(packages.intersection(folder for module in members for folder in module.parents))
+    folders = {*map(Path, usage.folders), *added, *search_path}
     implied = {folder for name, file in pairs for folder in file.parents[: len(name.parts)]}
     return Project(
         strategies=strategies,
@@ -230,13 +217,11 @@ def _named(strategies: Iterable[Path], budget: Budget) -> list[tuple[Path, Path]
 
 
 def nearby(strategies: Collection[Path], usage: Usage) -> Usage:
-    """Drop the data that is far from the code or in a hidden folder, and so is probably opened by an absolute path."""
+    """Drop the files that are far from the code or in a hidden folder, and so are probably used in place."""
     tops = [*map(package_root, strategies), *map(Path, usage.added_path)]
     # A folder above a strategy from which its code built paths is the project's top, unless it is the home folder.
     above = {folder for file in strategies for folder in file.parents}.intersection(map(Path, usage.folders))
     tops += [folder for folder in above if not Path(os.path.expanduser("~")).is_relative_to(folder)]
-    if usage.working_directory:
-        tops.append(Path(usage.working_directory))
 
     def is_near(folder: Path) -> bool:
         routes = (folder.relative_to(top).parts for top in tops if folder.is_relative_to(top))
@@ -244,6 +229,7 @@ def nearby(strategies: Collection[Path], usage: Usage) -> Usage:
 
     return msgspec.structs.replace(
         usage,
+        modules=tuple(file for file in usage.modules if is_near(Path(file).parent)),
         files=tuple(file for file in usage.files if is_near(Path(file).parent)),
         folders=tuple(folder for folder in usage.folders if is_near(Path(folder))),
     )

@@ -1,7 +1,8 @@
 """Records which of the user's files a strategy uses while it runs in this process.
 
 Modules come from `sys.modules`, and opened files from an audit hook. Python raises no audit event for `exists()` or for
-a file that native code opens, so a trace function also looks at the paths that are passed to libraries.
+a file that native code opens, so a trace function also looks at the paths that are passed to libraries. Tracing
+makes Python code several times slower, so it pauses during a long computation.
 """
 
 from __future__ import annotations
@@ -23,14 +24,23 @@ import msgspec
 
 from core.own_packages import NAMES
 from core.runtime.project.named import FILES_MAX, has_suffix
-from core.runtime.project.ownership import STANDARD_LIBRARY, is_own_folder, is_own_import_root, own_search_path
+from core.runtime.project.ownership import (
+    STANDARD_LIBRARY,
+    has_import_hook,
+    is_own_folder,
+    is_own_import_root,
+    own_search_path,
+)
 
 _EVENTS: Final = frozenset(("open", "sqlite3.connect", "ctypes.dlopen", "os.listdir", "os.scandir", "os.chdir"))
 _PROBES: Final = frozenset(("exists", "is_file", "isfile", "is_dir", "isdir", "stat", "getsize", "getmtime"))
 _RESOLVERS: Final = frozenset(("resolve", "realpath", "absolute", "abspath"))
 _JOINS: Final = frozenset(("__truediv__", "joinpath", "join"))
 _GLOBS: Final = frozenset(("glob", "iglob", "rglob"))
+_PATH_FUNCTIONS: Final = _PROBES | _RESOLVERS | _JOINS | _GLOBS | {"__str__", "__fspath__"}
 _PATH_CHARACTERS_MAX: Final = 4096
+CALLS_MAX: Final = 1_000_000
+"""Number of calls after which tracing pauses, counted from the last time that Python opened a new file."""
 
 _active: Final[list[FileRecorder]] = []
 
@@ -46,8 +56,8 @@ class Usage(msgspec.Struct, frozen=True, kw_only=True):
     """The user's import folders that come from the environment, such as PYTHONPATH or an editable installation."""
     added_path: tuple[str, ...] = ()
     """The folders that were added to `sys.path` during the run."""
-    working_directory: str | None = None
-    """The working directory, if the strategy read something relative to it."""
+    in_place: tuple[str, ...] = ()
+    """The files and packages that it finds wherever its own file is, so that a copy of them would not be used."""
 
 
 class FileRecorder:
@@ -57,9 +67,11 @@ class FileRecorder:
         self._traces_calls = traces_calls
         self._earlier_trace = sys.gettrace()
         self._earlier_modules = dict(sys.modules)
-        self._earlier_entries = list(sys.path)
         self._inherited_path = own_search_path()
-        self._directory = os.getcwd()
+        self._thread = threading.get_ident()
+        self._calls_left = 0
+        self._opened: set[object] = set()
+        self._has_changed_directory = False
         self._read: set[str] = set()
         self._mentioned: set[str] = set()
         self._written: set[str] = set()
@@ -73,8 +85,7 @@ class FileRecorder:
     def __enter__(self) -> Self:
         _install_audit_hook()
         _active.append(self)
-        if self._traces_calls:
-            sys.settrace(self._trace)
+        self.resume_tracing()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -82,28 +93,33 @@ class FileRecorder:
             sys.settrace(self._earlier_trace)
         _active.remove(self)
 
+    def resume_tracing(self) -> None:
+        """Trace the next `CALLS_MAX` calls, if this thread is inside the `with` block."""
+        if self._traces_calls and self in _active and threading.get_ident() == self._thread:
+            if self._calls_left <= 0:
+                sys.settrace(self._trace)
+            self._calls_left = CALLS_MAX
+
     def usage(self) -> Usage:
         """Return what has been used so far."""
         with self._paused():
             added = [folder for folder in own_search_path() if folder not in self._inherited_path]
-            roots = dict(self._imported())
-            inherited = dict.fromkeys([*self._inherited_path, *roots.values()])
+            modules = dict(self._imported(added))
+            packages = set(modules.values()) - {""}
             paths = self._with_links(self._read | (self._mentioned - self._written))
             files = {path for path in paths if os.path.isfile(path)}
             folders = paths | self._with_links(self._folders | self._listed | set(map(os.path.dirname, self._written)))
-            is_relative = any(not os.path.isabs(entry) for entry in sys.path if entry not in self._earlier_entries)
-            is_relative |= not self._relative.isdisjoint(files)
             return Usage(
-                modules=tuple(sorted(roots)),
-                files=tuple(sorted(files - roots.keys())),
+                modules=tuple(sorted(file for file, package in modules.items() if not package)),
+                files=tuple(sorted(files - modules.keys())),
                 folders=tuple(sorted(path for path in folders if os.path.isdir(path) and is_own_folder(path))),
-                inherited_path=tuple(folder for folder in inherited if folder and folder not in added),
+                inherited_path=tuple(self._inherited_path),
                 added_path=tuple(added),
-                working_directory=self._directory if is_relative else None,
+                in_place=tuple(sorted(packages.union(filter(os.path.isfile, self._relative)))),
             )
 
-    def _imported(self) -> Iterator[tuple[str, str]]:
-        """Yield the file of each new module of the user's, and the folder that it was imported from, or ""."""
+    def _imported(self, added: list[str]) -> Iterator[tuple[str, str]]:
+        """Yield the file of each new module of the user's, and the path of its package if that is installed, or ""."""
         for name, module in list(sys.modules.items()):
             if module is self._earlier_modules.get(name):
                 continue
@@ -113,10 +129,12 @@ class FileRecorder:
             file = os.path.abspath(file)
             stem = file.removesuffix(".py").removesuffix("/__init__")
             root = stem.removesuffix("/" + name.replace(".", "/"))
-            if root == stem:
+            if root == stem or root in added:
                 yield file, ""
             elif is_own_import_root(root):
-                yield file, root
+                top = PurePath(file).relative_to(root).parts[0]
+                is_installed = root in self._inherited_path or has_import_hook(name.partition(".")[0])
+                yield file, os.path.join(root, top) if is_installed else ""
 
     def _with_links(self, paths: set[str]) -> set[str]:
         """Add the names that `paths` had before the strategy resolved them, since a copy has no symbolic links."""
@@ -150,15 +168,21 @@ class FileRecorder:
         path = os.path.abspath(text)
         if not is_own_folder(os.path.dirname(path)):
             return
-        if paths is self._written or (path not in self._written and os.path.exists(path)):
+        if paths is not self._written and (path in self._written or not os.path.exists(path)):
+            return
+        # After `os.chdir(Path(__file__).parent)`, a relative path leads into the copy.
+        if os.path.isabs(text) or self._has_changed_directory:
             paths.add(path)
-            if not os.path.isabs(text) and os.getcwd() == self._directory:
-                self._relative.add(path)
+        else:
+            self._relative.add(path)
 
     def _note_event(self, event: str, arguments: tuple[Any, ...], caller: FrameType) -> None:
+        path = arguments[0]
+        if self._traces_calls and path not in self._opened:
+            self._opened.add(path)
+            self.resume_tracing()
         if _is_for_tradetui(caller):
             return
-        path = arguments[0]
         if event == "open":
             is_output = arguments[2] & (os.O_WRONLY | os.O_TRUNC | os.O_EXCL)
             self._add(self._written if is_output else self._read, path)
@@ -168,14 +192,20 @@ class FileRecorder:
                 self._add(self._read if os.path.exists(database) else self._written, database)
                 self._add(self._read, f"{database}-wal")
         elif event in ("ctypes.dlopen", "os.chdir"):
+            self._has_changed_directory |= event == "os.chdir"
             self._add(self._read, path)
         elif _is_own_code(_initiator(caller).f_code.co_filename):
             self._add(self._listed, path or ".")
 
     def _trace(self, frame: FrameType, event: str, argument: object) -> None:
+        self._calls_left -= 1
+        if self._calls_left <= 0:
+            sys.settrace(self._earlier_trace)
         code = frame.f_code
         caller = frame.f_back
         if caller is None or _is_own_code(code.co_filename):
+            return
+        if code.co_name not in _PATH_FUNCTIONS and _is_standard(code.co_filename):
             return
         if code.co_name in _PROBES or _is_own_code(caller.f_code.co_filename):
             self._observe(self._note_call, frame)
@@ -194,7 +224,7 @@ class FileRecorder:
             self._note_glob(os.path.join(values[0], *(["**"] if name == "rglob" else []), *values[1:2]))
         elif name in _JOINS:
             self._add(self._folders, values[0])
-        elif name in _PROBES or name in _RESOLVERS or name in ("__str__", "__fspath__"):
+        else:
             path = os.path.abspath(values[0])
             # Code that filters a folder's listing looks at unrelated files too.
             if os.path.dirname(path) not in self._listed:
@@ -225,6 +255,7 @@ def _is_own_code(file: str) -> bool:
     return file.startswith("/") and is_own_folder(os.path.dirname(file))
 
 
+@functools.cache
 def _is_standard(file: str) -> bool:
     return file.startswith(("<frozen", STANDARD_LIBRARY)) and "site-packages" not in file
 

@@ -14,19 +14,23 @@ SCANNED_BYTES_MAX: Final = MIB
 _FOLDERS: Final = frozenset((".ssh", ".aws", ".gnupg", ".kube", ".docker", ".secrets"))
 _NAME: Final = re.compile(
     r"\.env(rc|\..*)?|\.(netrc|pgpass|pypirc|npmrc)|id_(rsa|dsa|ecdsa|ed25519)|.*\.(env|key|pem|p12|pfx|jks|kdbx)"
-    r"|((.*[._-])?(secrets?|credentials?|passwords?|api[_-]?keys?|token|key)|keys)(\.(txt|json|toml|ya?ml|ini|cfg))?",
+    r"|(.*[._-])?(secrets?|credentials?|passwords?|api[_-]?keys?)(\.(txt|csv|json|toml|ya?ml|ini|cfg))?"
+    r"|((.*[._-])?(token|key)|keys)(\.txt)?",
     re.IGNORECASE,
 )
 _WORDS: Final = (b"key", b"secret", b"pass", b"token", b"://")
-_LITERAL: Final = re.compile(rb"PRIVATE KEY-----|://[\w.-]{0,64}:[^\s/@{}$%<\"']{3,128}@\w")
+_LITERAL: Final = re.compile(
+    rb"PRIVATE KEY-----|://[\w.-]{0,64}:[^\s/@{}$%<\"']{3,128}@\w|hooks\.slack\.com/services/\w|/api/webhooks/\d"
+)
 _ASSIGNMENT: Final = re.compile(
-    rb"(?P<name>secret|passw(?:or)?d|passphrase|(?:api|secret|private|access)[_-]?key|key|token)"
+    rb"(?P<name>secret|passw(?:or)?d|passphrase|(?:api|secret|private|access)[_-]?key|key|token)(?P<rest>_\w{1,16})?"
     rb"""["'\]]{0,2}(?:: str)?[ \t]*[:=][ \t]*(?P<quote>["']?)(?P<value>[^\s"',]{6,})""",
     re.IGNORECASE,
 )
-_REFERENCE: Final = re.compile(rb"[A-Z]+(_[A-Z]+)+|[$<{\[].*|[-+.\de]{1,24}}*|0x[\da-fA-F]{40}")
+_REFERENCE: Final = re.compile(rb"[A-Z]+(_[A-Z]+)+|[$<{\[].*|[-+.\de]{1,24}[]}]*|0x[\da-fA-F]{40}")
 """Values that are not secrets: the name of a variable, a placeholder, a number, or a coin's contract address."""
-_RANDOM_TEXT: Final = re.compile(rb"(?=[A-Za-z]*\d)[A-Za-z\d]{16}")
+_RANDOM_TEXT: Final = re.compile(rb"(?=([A-Za-z]{1,16}\d{1,16}){3})[A-Za-z\d]{16}|[A-Za-z\d]{32}|\d{8}:[\w-]{32}")
+"""Generated keys and Telegram tokens, but not the name of a feature, such as `RollingMean20Days`."""
 
 
 def holds_secret(file: Path) -> bool:
@@ -50,5 +54,5 @@ def _is_secret(assignment: re.Match[bytes], is_code: bool) -> bool:
     is_expression = is_code and not assignment["quote"]
     if is_expression or _REFERENCE.fullmatch(assignment["value"]):
         return False
-    is_ambiguous = assignment["name"].lower() in (b"key", b"token")
+    is_ambiguous = assignment["rest"] or assignment["name"].lower() in (b"key", b"token")
     return not is_ambiguous or _RANDOM_TEXT.search(assignment["value"]) is not None

@@ -54,7 +54,7 @@ def scan_processes() -> dict[Path, SwarmProcesses]:
     for pid in pids:
         directory = directory_run_by(pid)
         with contextlib.suppress(psutil.Error, OSError):  # The process has ended, or belongs to another user.
-            if directory is None or not _shares_home(psutil.Process(pid)):
+            if directory is None or not _shares_home(psutil.Process(pid), directory):
                 continue
             # Forked members have their supervisor's command line, but only the supervisor leads the process session.
             is_supervisor = os.getsid(pid) == pid
@@ -66,7 +66,7 @@ def scan_processes() -> dict[Path, SwarmProcesses]:
     return found
 
 
-def _shares_home(process: psutil.Process) -> bool:
+def _shares_home(process: psutil.Process, directory: Path) -> bool:
     if process.uids().real != os.getuid():
         return False
     root = f"/proc/{process.pid}/root"
@@ -78,5 +78,7 @@ def _shares_home(process: psutil.Process) -> bool:
         is_default = home_directory() == platformdirs.user_state_path("tradetui").resolve()
         return is_default and environment.get("HOME") == os.environ.get("HOME")
     if not os.path.isabs(home):
+        if directory.is_relative_to(home_directory()):  # A node may have changed its working directory.
+            return True
         home = os.path.join(process.cwd(), home)
     return Path(home).resolve() == home_directory()

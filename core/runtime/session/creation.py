@@ -20,6 +20,7 @@ from core.market.symbols import resolve_symbol
 from core.runtime.errors import SessionError
 from core.runtime.home import unnamed_session_directory
 from core.runtime.machine import machine
+from core.runtime.project.origin import write_origin
 from core.runtime.project.project import Project, tried_project
 from core.runtime.session.directory import Session
 from core.runtime.session.members import (
@@ -93,6 +94,8 @@ def create_session(
         _fill(session, settings, traded or _market_of(settings), add_members)
         if project.strategies:
             project.copy_to(session.folder("strategy"))
+        if settings.strategy:
+            write_origin(session.directory, project.usage.in_place)
     except OSError as error:
         if not was_there:  # a partial session would block the next attempt
             shutil.rmtree(directory, ignore_errors=True)

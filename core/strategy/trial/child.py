@@ -65,6 +65,7 @@ class _Child:
             return
         if self._recorder is not None:
             self._report.usage = self._recorder.usage()
+            self._recorder.resume_tracing()
         os.write(self._report_file, msgspec.json.encode(self._report) + b"\n")
 
     def _follow_parent(self, pipe: int) -> None:

@@ -92,11 +92,13 @@ def _missing_secret(strategy: Path | None, file_name: str) -> str:
 def _missing_file(strategy: Path, path: Path) -> str:
     top = next((folder for folder in strategy.parents if is_session(folder)), strategy.parent)
     if not path.is_absolute():
-        what = f"{path} was not found in the working directory"
-    elif path.is_relative_to(top):
-        what = f"{os.path.relpath(path, strategy.parent)} was not found next to the strategy"
-    else:
+        return (
+            f"{path} was not found in the working directory; put the file there, or build its path from `__file__` so"
+            " that a new session copies it"
+        )
+    if not path.is_relative_to(top):
         return f"{path} was not found on this host; put the file there, or correct the path"
+    what = f"{os.path.relpath(path, strategy.parent)} was not found next to the strategy"
     return (
         f"{what}. Check the path. If the file exists in your project, open it in start() so that a new session copies"
         " it, or open it by its absolute path"

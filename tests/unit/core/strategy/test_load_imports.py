@@ -96,7 +96,7 @@ def test_each_folder_gets_its_own_modules_and_digest(tmp_path: Path) -> None:
         ("Path(__file__).with_suffix('.toml')", ["mine.toml"]),
         ("Path(__file__).parent / '../outside.txt' / f'{a}{b}' / '' / '.'", []),
         ("settings['models']", []),
-        ("__file__, settings['models']", []),
+        ("__file__, settings['models'], settings.get('models'), {'models': 1}, kind == 'models'", []),
         ("Path(__file__).parent / 'models' / 'other.pkl'", []),
         ("importlib.import_module('helper')", ["helper.py"]),
         ("import json", []),

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
 import sqlite3
 import sys
 from collections.abc import Iterator
+from importlib.machinery import PathFinder
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from core.runtime.home import home_directory
 from core.runtime.hosts.invitation import invitation_to
-from core.runtime.project import importing, named
+from core.runtime.project import importing, named, recorder
 from core.runtime.project.imports import is_self_contained
 from core.runtime.project.manifest import MANIFEST
+from core.runtime.project.origin import enter_origin, read_origin
 from core.runtime.project.project import Project, changed_files, find_project, remember
 from core.runtime.project.recorder import FileRecorder, Usage
 from core.runtime.project.secrets import holds_secret
@@ -52,9 +57,7 @@ LAYOUTS = {
     "two levels": ("from ..values import X", "", {"values.py": SEVEN}),
     "absolute import": ("from app.values import X", "", {"app/values.py": SEVEN}),
     "code above": (ABOVE + "from common.values import X", "", {"common/values.py": SEVEN}),
-    "relative sys.path": ("sys.path.append('common'); from values import X", "", {"common/values.py": SEVEN}),
     "rare import above": (ABOVE, "from values import X", {"values.py": SEVEN}),
-    "PYTHONPATH": ("import lib", "from lib.rare import X", {"src/lib/__init__.py": "", "src/lib/rare.py": SEVEN}),
     "pickle": ("X = pickle.loads((HERE / 'm').read_bytes())", "", {"app/m": "cvalues\nX\n.", "app/values.py": SEVEN}),
     "through the parent": ("X = (HERE.parent / 'app' / 'w').read_text()", "", {"app/w": "7"}),
     "exists": ("X = 7 * (HERE / 'flag').exists()", "", {"app/flag": ""}),
@@ -62,8 +65,18 @@ LAYOUTS = {
     "listing": ("X = min(p for p in HERE.iterdir() if p.is_file()).read_text()", "", {"app/a": "7"}),
     "native": ("import native; X = native.run('cat', file=f'{HERE}/w')", "", {"app/w": "7"}),
     "native output": ("import native; native.run('mktemp', HERE / 'out/XXXX')", SEVEN, {"app/out/unrelated": ""}),
-    "working directory": ("X = Path('data/w').read_text()", "", {"data/w": "7"}),
+    "chdir": ("os.chdir(HERE.parent); X = Path('data/w').read_text()", "", {"data/w": "7"}),
     "output": ("X = (HERE / 'out/log').write_text('7 bytes')", "", {"app/out/unrelated.log": ""}),
+}
+IN_PLACE = {
+    "data/w": ("Path('data/w').read_text()", "X = Path('data/w').read_text()[-1]", {"data/w": SEVEN}),
+    "w": ("X = (Path.cwd() / 'w').read_text()[-1]", "", {"w": SEVEN}),
+    "common/values.py": ("sys.path.append('common'); from values import X", "", {"common/values.py": SEVEN}),
+    "src/lib": (
+        "import lib",
+        "X = Path(lib.__file__).with_name('w').read_text()[-1]",
+        {"src/lib/__init__.py": "", "src/lib/w": SEVEN},
+    ),
 }
 
 
@@ -109,9 +122,9 @@ def value(file: Path) -> int:
 
 
 def usage_of(file: Path) -> Usage:
-    with own_process(), FileRecorder() as recorder:
+    with own_process(), FileRecorder() as recording:
         load(file)
-        return recorder.usage()
+        return recording.usage()
 
 
 def tried(file: Path) -> Project:
@@ -134,6 +147,64 @@ def test_the_copy_works_after_the_project_has_changed(home: Path, layout: str) -
     assert not {"unrelated", "native", "__pycache__"} & {path.stem for path in folder.rglob("*")}
 
 
+@pytest.mark.parametrize("used", IN_PLACE)
+def test_relative_paths_and_importable_packages_stay_in_place_at_any_size(
+    home: Path, monkeypatch: pytest.MonkeyPatch, used: str
+) -> None:
+    monkeypatch.setattr(named, "BYTES_MAX", 1_000)
+    early, late, files = IN_PLACE[used]
+    file = write(home, early, late, {name: "\n" * 1_000 + text for name, text in files.items()})
+    project = tried(file)
+    assert project.summary() == f"copied with the strategy: paths.py; used in place: {home / used}"
+    copy = project.copy_to(home.parent / "copy")[file]
+    write(home, early, late, dict.fromkeys(files, "X = 8"))
+    assert value(copy) == 8
+
+
+@pytest.mark.parametrize("has_hook", [False, True])
+def test_a_strategy_inside_an_editable_package_does_not_copy_the_package(
+    home: Path, monkeypatch: pytest.MonkeyPatch, has_hook: bool
+) -> None:
+    if has_hook:
+        hook = SimpleNamespace(find_spec=lambda name, *_: PathFinder.find_spec(name, [str(home)]))
+        monkeypatch.setattr(sys, "meta_path", [*sys.meta_path, hook])
+    else:
+        sys.path.append(str(home))
+    file = write(home, "from app.values import X", "", {"app/__init__.py": "", "app/values.py": SEVEN})
+    assert tried(file).summary().startswith(f"copied with the strategy: paths.py; used in place: {home / 'app'}")
+
+
+def test_an_unused_package_keeps_the_layout_that_release_0_5_reads(home: Path) -> None:
+    file = write(home, SEVEN, "", {"app/__init__.py": ""})
+    assert tried(file).copy_to(home.parent / "copy") == {file: home.parent / "copy/mine.py"}
+
+
+@pytest.mark.slow
+def test_a_node_returns_to_the_folder_in_which_the_session_was_created(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = write(home, *IN_PLACE["data/w"])
+    remember(tried(file))
+    session = create_session(load_settings(strategy=str(file)), home.parent / "session")
+    assert read_origin(session.directory).in_place == (str(home / "data/w"),)
+    monkeypatch.chdir(home.parent)
+    monkeypatch.setattr(os, "environ", {**os.environ, "TRADETUI_HOME": "state"})
+    assert not enter_origin(session.directory)
+    assert value(session.directory / "strategy/mine.py") == 7
+    assert home_directory() == home.parent / "state"
+    home.rename(home.with_name("moved"))
+    assert f"{home}: No such file" in enter_origin(session.directory)
+
+
+def test_tracing_pauses_in_a_long_computation_until_a_file_is_opened(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(recorder, "CALLS_MAX", 1_000)
+    code = "sum(n for n in range(1_000)), (HERE / 'a').exists(), (HERE / 'b').read_text(), (HERE / 'c').exists()"
+    file = write(home, code, "", {"app/a": "", "app/b": "", "app/c": ""})
+    assert {Path(path).name for path in usage_of(file).files} & set("abc") == {"b", "c"}
+
+
 def test_a_database_behind_a_symbolic_link_is_copied(home: Path) -> None:
     early = "db = sqlite3.connect((HERE / 'data').resolve() / 'db'); [[X]] = db.execute('select * from t'); db.close()"
     file = write(home, early, "", {"disk/unrelated": ""})
@@ -147,11 +218,11 @@ def test_a_database_behind_a_symbolic_link_is_copied(home: Path) -> None:
     assert project.summary() == "copied with the strategy: data/db, paths.py"
 
 
-def test_only_an_absolute_path_may_exceed_the_limits(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_a_file_in_place_may_exceed_the_limits(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(named, "BYTES_MAX", 1_000)
     file = write(home, "(Path.home() / 'large').read_text()", "", {"large": "7" * 1_000})
     project = tried(file)
-    assert project.outside == (home / "large",)
+    assert project.usage.in_place == (str(home / "large"),)
     assert project.copy_to(home.parent / "copy") == {file: home.parent / "copy/mine.py"}
     shutil.rmtree(home.parent / "trial")
     with pytest.raises(OSError, match=r"with \.\./large, the files that it uses exceed"):
@@ -184,6 +255,9 @@ def test_a_secret_is_readable_on_this_host_but_is_neither_stored_nor_sent(home: 
         ("config.yaml", "exchange:\n  key: a1b2c3d4e5f6a7b8c9", True),
         ("config.py", "API_SECRET: str = 'made-up-value'", True),
         ("config.ini", "url = postgres://me:made-up@localhost/prices", True),
+        ("config.py", "API_KEY_LIVE = 'a1b2c3d4e5f6a7b8c9'", True),
+        ("config.py", "HOOK = 'https://hooks.slack.com/services/made-up'", True),
+        ("keys.json", '[{"key": "Ema12MinusEma26Ratio", "vocabulary": {"secret":3595}}]', False),
         ("deploy", "-----BEGIN PRIVATE KEY-----", True),
         ("config.py", "api_key = os.environ['KEY']\nsecret = 'MY_SECRET'\nkey = 'momentum_20'", False),
         ("tokenizer.json", '{"secret": 123456, "pad_token": "<|endoftext|>", "token": "BTCUSDT"}', False),
