@@ -48,4 +48,4 @@ def test_a_strategy_of_the_guide_trades_and_passes_the_trial(tmp_path: Path, fil
 
     script = str(Path(sys.executable).with_name("tradetui"))
     assert re.search(r"orders\s+[1-9]", python(tmp_path, script, "backtest", "--strategy", file, "--from=2022-01-01"))
-    assert Path(file).name in python(tmp_path, script, "doctor", "--strategy", file)
+    assert re.search(r"strategy\s+ok", python(tmp_path, script, "doctor", "--strategy", file))
