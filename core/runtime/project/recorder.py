@@ -1,6 +1,6 @@
 """Records which of the user's files a strategy uses while it runs in this process.
 
-Modules come from `sys.modules`, and opened files from an audit hook. Python raises no audit event for `exists()` or for
+Modules come from `sys.modules`, and opened files from `file_events`. Python raises no audit event for `exists()` or for
 a file that native code opens, so a trace function also looks at the paths that are passed to libraries. Tracing
 makes Python code several times slower, so it pauses during a long computation.
 """
@@ -23,6 +23,7 @@ from typing import Any, Final, Self
 import msgspec
 
 from core.own_packages import NAMES
+from core.runtime.project.file_events import audit_events, open_calls
 from core.runtime.project.named import FILES_MAX, has_suffix
 from core.runtime.project.ownership import (
     STANDARD_LIBRARY,
@@ -32,7 +33,6 @@ from core.runtime.project.ownership import (
     own_search_path,
 )
 
-_EVENTS: Final = frozenset(("open", "sqlite3.connect", "ctypes.dlopen", "os.listdir", "os.scandir", "os.chdir"))
 _PROBES: Final = frozenset(("exists", "is_file", "isfile", "is_dir", "isdir", "stat", "getsize", "getmtime"))
 _RESOLVERS: Final = frozenset(("resolve", "realpath", "absolute", "abspath"))
 _JOINS: Final = frozenset(("__truediv__", "joinpath", "join"))
@@ -41,8 +41,6 @@ _PATH_FUNCTIONS: Final = _PROBES | _RESOLVERS | _JOINS | _GLOBS | {"__str__", "_
 _PATH_CHARACTERS_MAX: Final = 4096
 CALLS_MAX: Final = 1_000_000
 """Number of calls after which tracing pauses, counted from the last time that Python opened a new file."""
-
-_active: Final[list[FileRecorder]] = []
 
 
 class Usage(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,7 +59,10 @@ class Usage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FileRecorder:
-    """Records file use inside a `with` block. `traces_calls` finds more files, but slows Python code down."""
+    """Records file use inside a `with` block.
+
+    `traces_calls` finds more files, but slows Python code down, and is only for a process that ends afterwards.
+    """
 
     def __init__(self, *, traces_calls: bool = True) -> None:
         self._traces_calls = traces_calls
@@ -81,21 +82,25 @@ class FileRecorder:
         self._links: dict[str, str] = {}
         """The paths that the strategy resolved, keyed by their targets."""
         self._busy_threads: set[int] = set()
+        self._listening = contextlib.ExitStack()
+        self._is_recording = False
 
     def __enter__(self) -> Self:
-        _install_audit_hook()
-        _active.append(self)
+        events = audit_events if self._traces_calls else open_calls
+        self._listening.enter_context(events(functools.partial(self._observe, self._note_event)))
+        self._is_recording = True
         self.resume_tracing()
         return self
 
     def __exit__(self, *_: object) -> None:
         if self._traces_calls:
             sys.settrace(self._earlier_trace)
-        _active.remove(self)
+        self._is_recording = False
+        self._listening.close()
 
     def resume_tracing(self) -> None:
         """Trace the next `CALLS_MAX` calls, if this thread is inside the `with` block."""
-        if self._traces_calls and self in _active and threading.get_ident() == self._thread:
+        if self._traces_calls and self._is_recording and threading.get_ident() == self._thread:
             if self._calls_left <= 0:
                 sys.settrace(self._trace)
             self._calls_left = CALLS_MAX
@@ -269,15 +274,3 @@ def _initiator(frame: FrameType) -> FrameType:
 
 def _is_for_tradetui(frame: FrameType) -> bool:
     return _initiator(frame).f_globals.get("__name__", "").partition(".")[0] in NAMES
-
-
-@functools.cache
-def _install_audit_hook() -> None:
-    """Install one hook for all recorders, because Python cannot remove an audit hook."""
-
-    def audit(event: str, arguments: tuple[Any, ...]) -> None:
-        if _active and event in _EVENTS:
-            for recorder in _active:
-                recorder._observe(recorder._note_event, event, arguments, sys._getframe().f_back)
-
-    sys.addaudithook(audit)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
+import multiprocessing
 import os
 import shutil
 import sqlite3
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
 from importlib.machinery import PathFinder
 from pathlib import Path
 from types import SimpleNamespace
@@ -121,10 +124,16 @@ def value(file: Path) -> int:
         return int(load(file).value())
 
 
-def usage_of(file: Path) -> Usage:
-    with own_process(), FileRecorder() as recording:
+def record(file: Path) -> Usage:
+    with FileRecorder() as recording:
         load(file)
         return recording.usage()
+
+
+def usage_of(file: Path) -> Usage:
+    """Record in a child, as the trial does, because the recorder's audit hook would stay for all later tests."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as child:
+        return child.submit(record, file).result()
 
 
 def tried(file: Path) -> Project:
@@ -324,6 +333,7 @@ def test_a_backtest_warns_of_a_file_that_the_trial_would_not_see(home: Path) -> 
         assert not watch.warnings()
         strategy.value()
         assert watch.warnings()[0].startswith("a session would not copy b, which")
+    assert inspect.isbuiltin(open)
 
 
 @pytest.mark.parametrize(("code", "expected"), [("import numpy", True), ("np.load(x)", False), ("import a", False)])
