@@ -7,12 +7,13 @@ from typing import Final
 
 WAITING_FOR_FIT: Final = "leading, waiting for a fit"
 """The `NodeStatus.activity` of a leader that postpones a step until the model is ready."""
-_FITTED: Final = re.compile(r"(.{1,200}) was fitted in [\d,.]+ m?s on the [\d,]+ bars before step (-?[\d,]{1,30})")
+_FITTED: Final = re.compile(r"fitted in [\d,.]+ m?s: (.{1,200}), on the [\d,]+ bars before step (-?[\d,]{1,30})")
 
 
 def fitted_text(name: str, *, bars: int, first_step: int, duration_s: float) -> str:
     """Return the event for a successful fit of the strategy `name`, whose model serves from `first_step` on."""
-    return f"{name} was fitted in {fit_duration(duration_s)} on the {bars:,} bars before step {first_step:,}"
+    # The duration comes first, because a narrow panel cuts the line.
+    return f"fitted in {fit_duration(duration_s)}: {name}, on the {bars:,} bars before step {first_step:,}"
 
 
 def fit_duration(duration_s: float) -> str:
