@@ -158,7 +158,7 @@ $(PROVE_TARGETS): $(TESTS_READY) kernels
 # The soak tests run alone, because some count every step that a swarm misses.
 prove-swarms:
 	$(PROVE) $(SIDE_BY_SIDE) --real-processes -m "swarm and not prove" $(THE_REST); status=$$?; \
-		$(PROVE) -m "swarm and prove" $(THE_REST) && exit $$status
+		$(PROVE) -m "swarm and prove and not peers" $(THE_REST) && exit $$status
 
 prove-hosts:
 	$(PROVE) -m "" $(HOSTS)
@@ -168,8 +168,8 @@ prove-installation:
 
 prove-peers:
 	PATH="$$PATH:$(BIN)" uv pip install --quiet --python $(BIN)/python --target $(PEERS) --constraint requirements.lock \
-		backtesting bt empyrical-reloaded TA-Lib
-	PYTHONPATH="$(abspath $(PEERS))" $(PROVE) -m "peers and not swarm" $(THE_REST)
+		backtesting bt empyrical-reloaded TA-Lib scikit-learn lightgbm torch
+	PYTHONPATH="$(abspath $(PEERS))" $(PROVE) -m peers $(THE_REST)
 
 prove-soak:
 	$(PROVE) -n logical --dist worksteal -m "prove and not (swarm or peers)" $(THE_REST)

@@ -21,7 +21,7 @@ def invocations(script: str) -> list[list[str]]:
     """Return the arguments of each `tradetui` command in a shell script, including a quoted one for ssh."""
     found = []
     for line in script.replace("\\\n", " ").splitlines():
-        if "tradetui" not in line:
+        if "tradetui" not in line or line.startswith("pipx "):  # For pipx, it is the name of a package.
             continue
         lexer = shlex.shlex(REDIRECTED_DESCRIPTOR.sub(" >", line), posix=True, punctuation_chars=True)
         lexer.whitespace_split = True
