@@ -65,10 +65,12 @@ from core.node.parts.components import (
     NodeTrader,
 )
 from core.node.parts.foresight import prepare_forever
+from core.node.parts.last_step import finish_step
 from core.node.parts.market import open_exchange, open_prices
 from core.node.parts.publisher import CyclePublisher
 from core.node.parts.round_trips import report_round_trips_forever
 from core.node.parts.router import MessageRouter
+from core.node.parts.strategy_start import StrategyStart
 from core.node.plans.check import PlanCheck
 from core.node.plans.leading import LeaderPlans
 from core.node.positions.last_stops import finish_placements
@@ -251,6 +253,7 @@ class Node(FormerNodeMethods):
         self._checkpoint = NodeCheckpoint(self._state, self._folder / "proofs", durable=is_durable)
 
     def _build_fits(self) -> None:
+        self.strategy_start = StrategyStart(self._trader, self._state, self._event)
         self._fits = FitCoordinator(
             self._node,
             self._state,
@@ -258,6 +261,7 @@ class Node(FormerNodeMethods):
             prices=self._prices,
             agreement=self._agreement,
             wire=self._faults,
+            spawn=self._background.spawn,
             wake_leader=lambda: self._leader.wake(),
             event=self._event,
         )
@@ -527,7 +531,7 @@ class Node(FormerNodeMethods):
 
         On a host's first start, the node does not join until `take_part_when_confirmed` is called.
         """
-        await self._trader.start()
+        await self.strategy_start.begin()
         if isinstance(self._prices, LivePrices):
             await self._timekeeping.enter_async_context(keeping_time(self._prices.source))
             QUIET.follow(self._state.spec.step_ms, self._prices.now_ms)
@@ -580,9 +584,11 @@ class Node(FormerNodeMethods):
 
     def _start_background_tasks(self) -> None:
         spawn = self._background.spawn
-        if self._trader.models:
-            self._observer.followers.append(self._fits)
-            self._fits.start(spawn)
+        if self._trader.is_starting:
+            self._fits.start()
+            spawn(self._serve_strategy_later())
+        else:
+            self._serve_strategy()
         spawn(self._trader.signals.run())
         spawn(learn_forever(self._trader))
         spawn(check_peers_forever(self._observer, self._endpoint, self._checkpoint))
@@ -607,15 +613,27 @@ class Node(FormerNodeMethods):
         if isinstance(self._prices, LivePrices):
             spawn(self._prices.run())
             spawn(prepare_forever(self._parts, self._trader, plans=self._plans, wire=self._faults, trace=self._trace))
-            if self._trader.needs_books:
-                spawn(self._prices.follow_books(Pause(self._session.pause_file)))
+
+    async def _serve_strategy_later(self) -> None:
+        await self.strategy_start.wait()
+        self._serve_strategy()
+
+    def _serve_strategy(self) -> None:
+        """Start the tasks that depend on what the strategies declare."""
+        if self._trader.models:
+            self._observer.followers.append(self._fits)
+        self._fits.start()
+        if isinstance(self._prices, LivePrices) and self._trader.needs_books:
+            self._background.spawn(self._prices.follow_books(Pause(self._session.pause_file)))
 
     async def close(self) -> None:
+        if self._trader.models and not self._prices.is_live:
+            await finish_step(self._state, self._leader)
         await finish_placements(self._state, self._leader)
         self._observer.stop_leading()
         self._fits.stop()
         await self._background.close()
-        stopping_models = asyncio.create_task(self._trader.stop())  # It may need most of the supervisor's patience.
+        stopping_models = asyncio.create_task(self.strategy_start.stop())  # It may take most of the time allowed.
         await self._timekeeping.aclose()
         await self._service.close()
         await self._orders.publish_held_records()
@@ -654,13 +672,19 @@ async def run_node_process(
         if task.cancelled() or task.exception():
             stopping.set()
 
+    async def report_ready() -> None:
+        await body.strategy_start.wait()  # A `start` may hold the GIL, so no watchdog must run yet.
+        ready()
+
     body = Node(node, session, listen, compiles=compiles)
     await body.start()
-    ready()
-    confirming = asyncio.create_task(body.take_part_when_confirmed())
-    confirming.add_done_callback(stop_on_failure)
+    tasks = [asyncio.create_task(report_ready()), asyncio.create_task(body.take_part_when_confirmed())]
+    for task in tasks:
+        task.add_done_callback(stop_on_failure)
     await stopping.wait()
-    confirming.cancel()
+    for task in tasks:
+        task.cancel()
     await body.close()
-    with contextlib.suppress(asyncio.CancelledError):
-        await confirming
+    for task in tasks:
+        with contextlib.suppress(asyncio.CancelledError):
+            await task

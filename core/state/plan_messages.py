@@ -140,8 +140,11 @@ class Stance(msgspec.Struct, frozen=True, array_like=True):
 class FitReport(msgspec.Struct, frozen=True, array_like=True):
     """Whether a node has the model that serves its next step."""
 
-    model: int
+    model: int | None
+    """None if the node knows no schedule, because its strategy is starting, did not load or is not fitted."""
     state: FitState
+    is_response: bool = False
+    """Whether the node reports only on request. Such a report gets no response."""
 
 
 class PlanRefusedError(RuntimeError):

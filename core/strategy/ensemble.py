@@ -7,6 +7,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import zip_longest
+from typing import TYPE_CHECKING
 
 import numpy as np
 from numpy.typing import NDArray
@@ -22,13 +23,15 @@ from core.strategy.decide import OWN_DECISION, DecisionConfig
 from core.strategy.guarded import GuardedStrategy
 from core.strategy.inputs import LEAST
 from core.strategy.load import AGENTS_MAX, WEIGHT, with_prefixes
-from core.strategy.model_process.fitter import FitMarket
-from core.strategy.model_process.member import FittedStrategy, looks_fitted
 from core.strategy.model_process.models import Models
 from core.strategy.runner import Question, TimedPart
 from core.strategy.sizing import position_sizing
 from core.strategy.user.answers import Answer, Options, constant, unset
 from net.frozen import dataclass
+
+if TYPE_CHECKING:  # Only `start` imports these modules, because a backtest has no use for them.
+    from core.strategy.model_process.fitter import FitMarket
+    from core.strategy.model_process.member import FittedStrategy
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +65,7 @@ class Voices:
     fault: str = ""
     """The error of the first strategy that failed at this step."""
     is_held: bool = False
-    """Whether a fitted strategy was not called, on request or for lack of its model."""
+    """Whether a strategy was not called, on request or for lack of its model."""
 
 
 _BUILT_IN_VOICES = Voices(tuple(name.replace("_", " ") for name in BuiltInAgents.agents))
@@ -91,6 +94,10 @@ class Ensemble:
         """The members that `start` has moved to model processes."""
         self.models = Models()
         """The models that run in model processes; known once `start` has returned."""
+        self.is_starting = False
+        """Whether `start` is running. Meanwhile no strategy is called, and every step is held."""
+        self._holds_all = False
+        """Whether no strategy was called at the last step."""
         self._built_in = BuiltInAgents()
         """The built-in agents are trusted, so they run without `GuardedStrategy`."""
         self._weights = {f"{prefix}{WEIGHT.name}": WEIGHT.default for _, prefix in each} if len(each) > 1 else {}
@@ -156,8 +163,8 @@ class Ensemble:
 
     @property
     def is_held(self) -> bool:
-        """Whether a fitted strategy was not called at the last step, on request or for lack of its model."""
-        return bool(self._fitted) and any(member.is_held for member in self._fitted)
+        """Whether a strategy was not called at the last step, on request or for lack of its model."""
+        return self._holds_all or (bool(self._fitted) and any(member.is_held for member in self._fitted))
 
     @property
     def digest(self) -> bytes:
@@ -172,7 +179,7 @@ class Ensemble:
     @property
     def is_quick(self) -> bool:
         """Whether every strategy's last call was fast enough to run the next one on the event loop."""
-        return not self._members or all(member.is_quick for member in self._members)
+        return not self._members or (not self.is_starting and all(member.is_quick for member in self._members))
 
     @property
     def verification(self) -> Verification:
@@ -197,7 +204,7 @@ class Ensemble:
             prefix = f"{member.name}: " if len(self._members) > 1 else ""
             agents += [f"{prefix}{agent}" for agent in member.agents] or [member.name]
             is_warming_up |= member.is_warming_up
-            if isinstance(member, FittedStrategy) and member.is_held:
+            if self._holds_all or (not isinstance(member, GuardedStrategy) and member.is_held):
                 if (fit := member.status.fit) and fit.state is FitState.FAILED:
                     fault = fault or fit.problem
             elif member.said is None and not member.is_warming_up:
@@ -215,6 +222,9 @@ class Ensemble:
 
         A fitted strategy is only loaded, in a model process. It needs `market`, on which `models` then fits it.
         """
+        from core.strategy.model_process.member import looks_fitted
+
+        self.is_starting = True
         self._weigh(parameters)
         keys = list(SWITCH_OF_KEY)
         for at, member in enumerate(self.members):
@@ -225,11 +235,15 @@ class Ensemble:
                     await self._move(member, market, parameters, keys=keys)
             del keys[: len(self._members[at].status.switches)]
         self.models = Models([member.fitter for member in self._fitted if member.fitter is not None])
+        self._last = [None] * len(self._members)  # A step that was held meanwhile did not know the agents.
+        self.is_starting = False
 
     async def _move(
         self, member: GuardedStrategy, market: FitMarket | None, parameters: Mapping[str, float], *, keys: Sequence[str]
     ) -> bool:
         """Move a strategy to a model process. Return False if the import there shows that it is not fitted."""
+        from core.strategy.model_process.member import FittedStrategy
+
         assert market is not None
         fitted = FittedStrategy(
             member, market=market, parameters=parameters, keys=keys, limit_s=self._limit_s, event=self._event
@@ -261,12 +275,10 @@ class Ensemble:
 
     async def ask(self, question: Question, *, held: bool = False) -> Said:
         """Call the strategies and merge their results. They run in turn, as concurrent calls would slow each other.
-        With `held`, fitted strategies are not called, as if their models were not ready."""
+        With `held`, they are not called, as if their models were not ready."""
+        self._holds_all = held or self.is_starting
         for member in self._members:
-            if isinstance(member, FittedStrategy):
-                await member.ask(question, held=held)
-            else:
-                await member.ask(question)
+            await member.ask(question, held=self._holds_all)
         if self.is_held and len(self._members) == 1:
             # All nodes must plan the same, whichever steps they have computed, so the positions give the votes.
             self._last = [None]
@@ -275,6 +287,8 @@ class Ensemble:
 
     def ask_now(self, question: Question) -> Said | None:
         """Call the strategies synchronously. Return None if one is too slow; the caller must then await `ask`."""
+        if self.is_starting:
+            return None
         if len(self._members) == 1:  # the usual case, and at every bar of a backtest
             answered = self._members[0].is_quick and self._members[0].ask_now(question)
         else:

@@ -46,7 +46,7 @@ from core.tracing.thread_sampling import sampled_thread
 from net.frozen import dataclass
 
 START_MAX_S: Final = trial.START_MAX_S
-"""Time limit for the import, and separately for `Strategy.start`. A node waits for both before it trades."""
+"""Time limit for the import, and separately for `Strategy.start`."""
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
 """CPU time limit for the import. It is above the limit in `trial`, so that a strategy that passed there also loads."""
 REMEDIES: Final = {
@@ -284,8 +284,12 @@ class GuardedStrategy:
         self._is_started = True
         self._is_quick = False  # The first call may import and compile.
 
-    async def ask(self, question: Question) -> None:
-        """Call the strategy and store its result in `said`. A slow strategy runs in its own thread."""
+    async def ask(self, question: Question, *, held: bool = False) -> None:
+        """Call the strategy, unless `held`, and store its result in `said`. A slow strategy runs in its own thread."""
+        if held:
+            self.said = None
+            self.parts = ()
+            return
         if self.is_quick and self.ask_now(question):
             return
         assert self.strategy is not None, "a strategy that failed to load is handled by ask_now"

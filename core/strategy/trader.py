@@ -42,9 +42,11 @@ from core.strategy.decide import Combined, combine, plan_of_agents, target_weigh
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.inputs import StepPrices
 from core.strategy.judgement import judge
+from core.strategy.lessons import MEMORY_RETRY_S as MEMORY_RETRY_S
+from core.strategy.lessons import TRADES_WAITING_MAX as TRADES_WAITING_MAX
+from core.strategy.lessons import Lessons
 from core.strategy.market_view import Levels, market_at, market_before, recorded_book
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
-from core.strategy.memory_file import MemoryFileError
 from core.strategy.model_process.fitter import FitMarket, LiveWindow
 from core.strategy.model_process.models import Models
 from core.strategy.news.headlines import SentimentAggregator, news_symbols
@@ -75,8 +77,6 @@ from core.tracing.tracer import CycleTracer
 PYTHON_CHUNK, CELLS_AT_ONCE, DISTANCES_AT_ONCE = matcher.PYTHON_CHUNK, matcher.CELLS_AT_ONCE, matcher.DISTANCES_AT_ONCE
 """Aliases of constants that earlier releases defined in this module."""
 NEIGHBOURS_REMEMBERED = 8
-TRADES_WAITING_MAX = 10_000
-MEMORY_RETRY_S = 5.0
 MODELLED_LIQUIDITY = "modelled liquidity"
 GPU_CAPTION = "batch DTW on a CUDA device"
 _NEEDS_RULES = (
@@ -133,9 +133,6 @@ class Trader:
         self._is_live = data.spec.is_live
         self.clock_ns: Callable[[], int] = lambda: time.time_ns()
         """Unix time for the pre-trade checks; on a live market the node sets the exchange's clock."""
-        self._closed_trades: list[ClosedTrade] = []
-        self._learn_not_before = 0.0
-        self._memory_problem = ""
         self._captions: tuple[str, ...] = () if data.spec.has_depth or data.spec.is_live else (MODELLED_LIQUIDITY,)
         if settings.patterns and library is not None and (caption := hindsight(library, data)):
             self._captions += (caption,)
@@ -167,6 +164,7 @@ class Trader:
         """A live step that this node leads, and its `Books.missed`."""
         self.refused_exits = RefusedExits(state)
         self._bank = ReasoningBank(folder / "memory.sqlite", len(symbols), DIMENSIONS, self._ensemble.agents_max)
+        self._lessons = Lessons(self._bank, event)
         # Last, because an RSS feed starts a thread that nothing would stop if this constructor raised.
         self._headlines = headline_feed(settings, news_symbols(settings, data))
 
@@ -211,6 +209,10 @@ class Trader:
     @property
     def is_loaded(self) -> bool:
         return self._ensemble.is_loaded
+
+    @property
+    def is_starting(self) -> bool:
+        return self._ensemble.is_starting
 
     @property
     def computation(self) -> Computation:
@@ -376,8 +378,7 @@ class Trader:
         """Add newly closed trades to the memory, then look up past trades in situations like the current one."""
         situations = self._steps.prices().situations
         start_ns = perf_counter_ns()
-        self._bank.absorb(self._closed_trades)
-        self._closed_trades = []
+        self._lessons.absorb()
         part_ns = tracer.timed("reasoningbank_learning", start_ns)
         indices, similarity = self._bank.vector_search(situations, NEIGHBOURS_REMEMBERED)
         part_ns = tracer.timed("reasoningbank_vector_search", part_ns)
@@ -387,7 +388,7 @@ class Trader:
 
     async def consult(self, tracer: CycleTracer, *, held: bool = False) -> None:
         """Get the strategies' signals for the current step, and record the spans of user strategies.
-        With `held`, fitted strategies keep their positions although their models may be ready."""
+        With `held`, the strategies are not called, and keep their positions."""
         start_ns = perf_counter_ns()
         if self._ensemble.is_own:
             async with self._asking:
@@ -594,8 +595,8 @@ class Trader:
     ) -> Computation | None:
         """Call the user's strategy as a leader would on `basis`. Return None if the feed is past `step`.
 
-        `states` replaces this node's own view of the instruments, and `missed` is `Books.missed`. With `held`, fitted
-        strategies keep their positions although their models may be ready.
+        `states` replaces this node's own view of the instruments, and `missed` is `Books.missed`. With `held`, the
+        strategy is not called, and keeps its positions.
         """
         async with self._asking:
             if self._steps.reach(step) != step:
@@ -681,25 +682,8 @@ class Trader:
 
     def remember(self, trades: Sequence[ClosedTrade]) -> None:
         """Queue closed trades to be added to the memory."""
-        self._closed_trades += trades
-        del self._closed_trades[:-TRADES_WAITING_MAX]
+        self._lessons.add(trades)
 
     def learn(self) -> None:
-        """Add the queued closed trades to the memory, and write all unsaved trades to its file.
-
-        The memory is only advisory: a write failure is reported once, the trades stay queued, and trading continues.
-        """
-        problem = self._bank.problem
-        if self._closed_trades or not self._bank.is_saved:
-            if time.monotonic() < self._learn_not_before:
-                return
-            try:
-                self._bank.learn(self._closed_trades)
-                self._closed_trades = []
-            except MemoryFileError as error:
-                self._learn_not_before = time.monotonic() + MEMORY_RETRY_S
-                problem = str(error)
-        if problem != self._memory_problem:
-            self._memory_problem = problem
-            if problem:
-                self._event(Severity.WARNING, problem)
+        """Add the queued closed trades to the memory and its file. A write failure is reported, not raised."""
+        self._lessons.save()

@@ -24,6 +24,7 @@ print(*sorted({unneeded} & set(sys.modules)))
         ("net.batch", {"core", "numba", "numpy", "aioquic"}),
         ("core.launch.supervisor", {"numba", "duckdb", "textual"}),
         ("core.recorder.process", {"numba", "textual"}),
+        ("core.backtest.engine", {"core.strategy.model_process.client"}),
         ("core.gateway", {"numba", "kernels", "textual"}),
         ("core.venue", {"numba", "kernels", "textual"}),
         ("core", {"textual", "tui"}),

@@ -1,7 +1,8 @@
 """Begins each fit on time, and tells the leader's loop, the plan check and the leader watch what the fits allow.
 
 The leader uses a model once it and a quorum have it. Until then it postpones a step that can wait, and otherwise
-proposes the held plan, which every node can verify without a model.
+proposes the held plan, which every node can verify without a model. A strategy that is still starting counts as a
+running fit, whether it is fitted or not.
 """
 
 from __future__ import annotations
@@ -13,13 +14,14 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from core.market.live.quiet_period import QUIET
+from core.model.fit_events import fit_duration
 from core.model.node_status import FitState
 from core.model.records import Severity
 from core.model.verification import Verification
 from core.node.agreement import Agreement
 from core.node.faults import Wire
 from core.node.fits.readiness import LeaderLag, Outlook, Readiness
-from core.node.fits.reports import FitReports
+from core.node.fits.reports import STARTING, FitReports
 from core.node.fits.urgency import can_wait, is_flattening
 from core.node.followers import LogFollower
 from core.node.prices import Prices
@@ -38,10 +40,12 @@ GRACE_S: Final = 40.0
 RESIGN_AGAIN_S: Final = 3.0
 DOUBT_S: Final = 5.0
 """How long a leader does without the model after nodes that reported it have left a step undecided."""
+STALE_S: Final = 10.0
+"""The wait of a live step from which the user is warned that its prices are old."""
 
 
 class FitCoordinator(LogFollower):
-    """Begins no fit and delays no step until `start` is called."""
+    """Without a fitted strategy, it works only while some node's strategy is starting."""
 
     def __init__(
         self,
@@ -52,6 +56,7 @@ class FitCoordinator(LogFollower):
         prices: Prices,
         agreement: Agreement,
         wire: Wire,
+        spawn: Callable[[Coroutine[Any, Any, None]], None],
         wake_leader: Callable[[], None],
         event: Callable[[Severity, str], None],
     ) -> None:
@@ -61,7 +66,9 @@ class FitCoordinator(LogFollower):
         self._prices = prices
         self._agreement = agreement
         self._wake_leader = wake_leader
+        self._spawn = spawn
         self._event = event
+        self._has_joined = False
         self._is_on = False
         self._reports = FitReports(node, state, wire)
         self._lag = LeaderLag()
@@ -75,25 +82,38 @@ class FitCoordinator(LogFollower):
 
     # Following the log, the clock and the other nodes
 
-    def start(self, spawn: Callable[[Coroutine[Any, Any, None]], None]) -> None:
-        """Begin the first fit. A fitted strategy must be loaded, and the log replayed."""
-        self._is_on = True
+    def start(self) -> None:
+        """Begin to report and fit. Call it once the log is replayed, and again if the strategy starts after that."""
+        self._has_joined = True
+        if self._trader.models:
+            self._spawn(self._await_fits_forever())
+        self._switch_on_if_needed()
         self._update()
-        spawn(self._check_forever())
-        spawn(self._await_fits_forever())
 
     def stop(self) -> None:
         """Begin no further fit, although entries may still arrive."""
+        self._has_joined = False
         self._is_on = False
 
-    async def _check_forever(self) -> None:
+    def _is_needed(self) -> bool:
+        has_starting_peer = self._prices.is_live and bool(self._trader.strategies) and self._reports.is_any_starting
+        return bool(self._trader.models) or self._trader.is_starting or has_starting_peer
+
+    def _switch_on_if_needed(self) -> None:
+        if not self._is_on and self._is_needed():
+            self._is_on = True
+            self._spawn(self._check_while_needed())
+
+    async def _check_while_needed(self) -> None:
         """Notice what has no event, such as a bar that passes undecided, a lost model or a successful retry."""
-        while True:
+        while self._is_needed():
             await QUIET.sleep(CHECK_INTERVAL_S)
             self._update()
             self._resign_if_behind()
             if not QUIET.is_resting:
                 self._reports.repeat()
+        self._is_on = False
+        self._notify()
 
     async def _await_fits_forever(self) -> None:
         while True:
@@ -109,11 +129,14 @@ class FitCoordinator(LogFollower):
         self._update()
 
     def receive(self, sender: int, message: Application) -> None:
-        if self._is_on and self._reports.receive(sender, message):
+        if not self._has_joined:
+            return
+        if self._reports.receive(sender, message):
+            self._switch_on_if_needed()
             self._update()
             self._notify()
-        elif not (self._trader.models or self._trader.is_loaded):
-            self._reports.decline(sender, message)
+        if not self._is_on:
+            self._reports.respond(sender, self._own_report(self._next_step()))
 
     def connected(self) -> None:
         self._reports.repeat()
@@ -129,7 +152,7 @@ class FitCoordinator(LogFollower):
         own = self._own_report(step)
         if self._reports.publish(own):
             self._notify()
-            if own.state is FitState.FITTING:
+            if own.state is FitState.FITTING and self._trader.models:
                 self._fit_began.set()
         leader = self._agreement.leader
         holder, held_step = self._last_hold
@@ -153,7 +176,13 @@ class FitCoordinator(LogFollower):
 
     def _own_report(self, step: int) -> FitReport:
         models = self._trader.models
-        return FitReport(models.model_id(step), models.state(step))
+        if self._trader.is_starting:
+            return STARTING
+        if models:
+            return FitReport(models.model_id(step), models.state(step))
+        # Without fits, a strategy that failed to start plans to hold, and the comparison of plans deals with that.
+        is_missed = not self._trader.is_loaded and self._reports.is_any_fitted
+        return FitReport(None, FitState.FAILED if is_missed else FitState.READY)
 
     def _readiness(self, step: int) -> Readiness:
         return self._reports.readiness(self._own_report(step))
@@ -168,7 +197,9 @@ class FitCoordinator(LogFollower):
 
     def postpones(self, step: int) -> bool:
         """Return whether an honest leader would now wait for a fit before it trades `step`."""
-        return self._is_on and self._outlook(step) is Outlook.PENDING and can_wait(self._state, self._prices, step)
+        if not self._is_on or self._outlook(step) is not Outlook.PENDING:
+            return False
+        return can_wait(self._state, self._prices, step, is_fitted=bool(self._trader.models))
 
     def is_waiting(self) -> bool:
         """Return whether the next step is due, but postponed."""
@@ -179,12 +210,27 @@ class FitCoordinator(LogFollower):
 
     async def next_live_step(self) -> int:
         """Wait for a step like `Prices.next_step`, and then for as long as it is postponed."""
+        postponed = None
         while self.postpones(step := await self._prices.next_step()):
+            postponed = step
             self._wake_leader()
             while self.postpones(step):
                 self._changed.clear()
                 await self._changed.sleep(CHECK_INTERVAL_S)
+                if self._next_step() > step:
+                    break
+        if step == postponed:
+            self._warn_if_stale(step)
         return step
+
+    def _warn_if_stale(self, step: int) -> None:
+        age_s = (self._prices.now_ms() - self._prices.closing_ms(step)) / 1e3
+        if age_s >= STALE_S and self._outlook(step) is Outlook.READY:
+            self._event(
+                Severity.WARNING,
+                f"step {step:,} waited for the strategy until {fit_duration(age_s)} after its close; its orders are"
+                " priced from that close, so they may not fill",
+            )
 
     def choose_hold(self, step: int) -> bool:
         """Return whether the cycle that has begun at `step` must do without the model."""
@@ -217,7 +263,7 @@ class FitCoordinator(LogFollower):
         is_due = self._prices.now_ms() + 1e3 * HANDOVER_S >= self._prices.closing_ms(step)
         if not (is_due and self._agreement.leads()) or now_s < self._resign_again_s:
             return
-        own = self._trader.models.state(step)
+        own = self._own_report(step).state
         successors = self._readiness(step).successors(self._node)
         may_catch_up = own is FitState.FITTING and self._lag.seconds(now_s) < HANDOVER_S
         if own is FitState.READY or may_catch_up or not successors:
@@ -225,8 +271,10 @@ class FitCoordinator(LogFollower):
         self._resign_again_s = now_s + RESIGN_AGAIN_S
         self._resignations += 1  # A transfer of leadership can fail, so each attempt picks another node.
         problem = "is still running" if own is FitState.FITTING else "has failed"
-        text = f"its fit {problem}, but {len(successors)} other nodes have the model; check this node and its host"
-        self._event(Severity.WARNING, f"resigning as leader: {text}")
+        text = f"its fit {problem}, but {len(successors)} other nodes have the model"
+        if self._trader.is_starting:
+            text = f"its strategy is still starting, unlike on {len(successors)} other nodes"
+        self._event(Severity.WARNING, f"resigning as leader: {text}; check this node and its host")
         # These errors mean that a handover or a change of epoch is in progress.
         with contextlib.suppress(RuntimeError, ValueError):
             self._agreement.shell.resign(successors[self._resignations % len(successors)])

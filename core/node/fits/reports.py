@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from core.market.live.quiet_period import QUIET
@@ -13,6 +15,8 @@ from core.node.opinions import OpinionKind
 from core.state.machine import SwarmState
 from core.state.plan_messages import FitReport
 from net.messages import Application, Channel
+
+STARTING: Final = FitReport(None, FitState.FITTING)
 
 
 class FitReports:
@@ -42,10 +46,10 @@ class FitReports:
         peers = [peer for peer in self._state.membership.nodes if peer != self._node]
         self._send(peers, own)
 
-    def decline(self, sender: int, message: Application) -> None:
-        """Respond that this node will never have the reported model. Without the strategy, it knows no schedule."""
-        report = msgspec.msgpack.decode(message.body, type=FitReport)
-        self._send([sender], FitReport(report.model, FitState.FAILED))
+    def respond(self, sender: int, own: FitReport) -> None:
+        """Respond to the latest report of `sender`, on behalf of a node that does not repeat its own."""
+        if not self._reports[sender].is_response:
+            self._send([sender], FitReport(own.model, own.state, is_response=True))
 
     def _send(self, peers: list[int], report: FitReport) -> None:
         body = msgspec.msgpack.encode(report)
@@ -55,6 +59,15 @@ class FitReports:
     def receive(self, sender: int, message: Application) -> bool:
         """Keep a peer's report, and return whether it has changed."""
         return self._keep(sender, msgspec.msgpack.decode(message.body, type=FitReport))
+
+    @property
+    def is_any_starting(self) -> bool:
+        """Whether this node or a connected one has reported that its strategy is still starting."""
+        return STARTING in self._reports.values()
+
+    @property
+    def is_any_fitted(self) -> bool:
+        return any(report.model is not None for report in self._reports.values())
 
     def forget(self, peer: int) -> None:
         self._reports.pop(peer, None)
@@ -66,7 +79,7 @@ class FitReports:
         if self._state.rules < RULES_OF_PLANS:  # Earlier releases send no reports, and nobody compares plans.
             reports = dict.fromkeys(voters, own)
         states = {
-            node: report.state if report.model == own.model else FitState.FITTING
+            node: report.state if own.model is None or report.model in (own.model, None) else FitState.FITTING
             for node, report in reports.items()
             if node in voters
         }

@@ -19,10 +19,12 @@ POSTPONED_SHARE_MAX: Final = 0.5
 """The part of the next live bar for which a step may wait. The rest leaves time to replace a faulty leader."""
 
 
-def can_wait(state: SwarmState, prices: Prices, step: int) -> bool:
+def can_wait(state: SwarmState, prices: Prices, step: int, *, is_fitted: bool) -> bool:
     if not isinstance(prices, LivePrices):
         # A recording has no prices between its steps, so `flatten` needs one, unless earlier orders close everything.
         return not is_flattening(state) or any(each.step < step for each in orders_under_way(state))
+    if not is_fitted:  # Before the strategy has started, only a stop is worth a cycle.
+        return not _triggers_stop(state, prices, step)
     step_ms = state.spec.step_ms
     if step_ms < LONG_BAR_MS or not state.logs_stops:
         return False

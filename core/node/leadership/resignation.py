@@ -233,7 +233,7 @@ class StrategyFailures:
         """Return the error of each strategy that did not load, or whose latest calls all failed."""
         for index, status in enumerate(strategies):
             before = self._before.get(index)
-            if before is not None and before.steps == status.steps:
+            if before is not None and before.steps == status.steps and before.fault == status.fault:
                 continue
             earlier_successes = 0 if before is None else before.steps - before.silent
             has_worked = status.steps - status.silent > earlier_successes

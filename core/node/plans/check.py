@@ -105,7 +105,7 @@ class PlanCheck:
         self, sender: int, request: Application, claim: Claim | None, plan: StepPlan | None
     ) -> Verdict | Refusal:
         """Check a request whose step's bars and log entry this node has. `plan` comes from `plan_behind`."""
-        if claim is None and not self._trader.is_loaded:
+        if claim is None and not (self._trader.is_loaded or self._trader.is_starting):
             return Verdict.SIGN  # Only the strategy's code says whether its plans can be compared.
         bars = bars_in(request)
         if claim is None or bars is None:

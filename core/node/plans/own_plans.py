@@ -126,7 +126,7 @@ class OwnPlans:
 
     def _lacks_model(self, step: int) -> bool:
         models = self._trader.models
-        return bool(models) and models.state(step) is not FitState.READY
+        return self._trader.is_starting or (bool(models) and models.state(step) is not FitState.READY)
 
     async def _plan(
         self, step: int, index: int, proposed_bars: NDArray[np.void] | None, *, held: bool

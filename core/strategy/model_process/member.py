@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import asyncio
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -135,7 +136,11 @@ class FittedStrategy:
 
         A failure is reported and disables the strategy permanently.
         """
-        loaded = await self._client.load()
+        try:
+            loaded = await self._client.load()
+        except asyncio.CancelledError:
+            await self.stop()
+            raise
         if isinstance(loaded, Failed):
             self._notices.note_fault(loaded.fault, tell=True)
             return True

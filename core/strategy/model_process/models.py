@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from core.model.node_status import FitState
-from core.strategy.model_process.fitter import Fitter
+
+if TYPE_CHECKING:
+    from core.strategy.model_process.fitter import Fitter
 
 _WORST_FIRST: Final = (FitState.FITTING, FitState.FAILED, FitState.TOO_FEW_BARS, FitState.READY)
 

@@ -7,8 +7,11 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from tests.support.agreement.rig import Rig
 from tests.support.processes.swarm import RunningSwarm
+from tests.support.waiting import until
 
+PROMPT_S = 5.0
 FORECASTER = """\
 import numpy as np
 from tradetui import Strategy, Targets
@@ -44,6 +47,13 @@ def write_forecaster(folder: Path, *, every: int, ending: str = "") -> str:
 def random_walks(bars: int, instruments: int) -> NDArray[np.float64]:
     steps = np.random.default_rng(1).normal(0, 0.01, (bars, instruments))
     return (100 * np.exp(np.cumsum(steps, axis=0))).round(2)
+
+
+async def until_traded(rig: Rig, instrument: int, timeout_s: float = PROMPT_S) -> None:
+    def is_filled() -> bool:
+        return any(each.instrument == instrument and each.fills for each in rig.orders())
+
+    await until(is_filled, timeout_s, lambda: rig.summary(f"a fill of instrument {instrument}"), every_s=0.25)
 
 
 def disagreements(swarm: RunningSwarm) -> list[str]:

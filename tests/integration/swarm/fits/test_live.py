@@ -17,12 +17,13 @@ from core.backtest.period import Period
 from core.client.flatten import flatten
 from core.model.node_status import FitState
 from core.node.fits.coordinator import GRACE_S
+from core.node.fits.readiness import Outlook
 from core.node.node import Node
 from core.runtime.settings import load_settings
 from core.state.plan_messages import FitReport
 from core.state.signed_changes import TradingState
 from tests.support.agreement.checks import PlanChecks
-from tests.support.agreement.fits import disagreements, random_walks, write_forecaster
+from tests.support.agreement.fits import PROMPT_S, disagreements, random_walks, until_traded, write_forecaster
 from tests.support.agreement.rig import AUTO, BYZANTINE, CASH, DEFAULT, PATIENCE_S, RAFT, Rig, steady, trading
 from tests.support.market.recordings import Sheet
 from tests.support.strategy_models import virtual_models
@@ -33,7 +34,6 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
 
-PROMPT_S = 5.0
 NEVER_S = 1e6
 STRATEGY = """\
 from tradetui import Strategy, Targets
@@ -90,13 +90,6 @@ async def refitting(
         assert [each.instrument for each in rig.all_orders()] == [FALLS, DIPS, STAYS]
         rig.begin_fault()
         yield rig
-
-
-async def until_traded(rig: Rig, instrument: int, timeout_s: float = PROMPT_S) -> None:
-    def is_filled() -> bool:
-        return any(each.instrument == instrument and each.fills for each in rig.orders())
-
-    await until(is_filled, timeout_s, lambda: rig.summary(f"a fill of instrument {instrument}"), every_s=0.25)
 
 
 def assert_undisturbed(rig: Rig) -> None:
@@ -163,7 +156,7 @@ def test_followers_without_the_model_do_not_sign_its_orders(
     async def main() -> None:
         async with refitting(tmp_path, monkeypatch, toggles, step="1h", fits_s=(0, 0, 4, NEVER_S)) as rig:
             with monkeypatch.context() as patch:
-                patch.setattr(rig.nodes[rig.leader]._fits, "_is_on", False)  # The leader ignores the reports.
+                patch.setattr(rig.nodes[rig.leader]._fits, "_outlook", lambda step: Outlook.READY)
                 await rig.close_bar()
                 await asyncio.sleep(2.0)
             assert not rig.orders()
@@ -247,3 +240,32 @@ def test_a_model_trades_like_a_backtest_of_the_same_bars_through_a_killed_leader
     orders = backtester.run(Period(HISTORY_BARS, HISTORY_BARS + bars + 1)).orders[["step", "instrument", "side"]]
     assert len(found) > bars
     assert found == sorted(each for each in orders.tolist() if each[0] < bars)
+
+
+@pytest.mark.full
+def test_a_leader_whose_fits_always_end_last_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        async with refitting(tmp_path, monkeypatch, BYZANTINE, step="1s", fits_s=(8, 1, 1, 1), every=10) as rig:
+            await asyncio.sleep(2 * GRACE_S)
+            assert [each.instrument for each in rig.orders()] == [RISES]
+            assert_undisturbed(rig)
+
+    asyncio.run(main())
+
+
+@pytest.mark.full
+def test_a_postponed_order_does_not_chase_the_price_and_is_repeated_at_the_next_close(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> None:
+        async with refitting(tmp_path, monkeypatch, BYZANTINE, step="1h", fits_s=(20,) * 4) as rig:
+            step = await rig.close_bar()
+            await asyncio.sleep(1.0)
+            rig.account.venue.control.inject("price DDDUSDT 93")
+            await rig.swarm.told("priced from that close, so they may not fill")
+            await until(lambda: rig.is_settled(step), PROMPT_S, rig.summary)
+            assert not rig.orders()  # The gateway denies a price that is so far from the venue's quote.
+            await rig.trade_bars()
+            await until_traded(rig, RISES)
+
+    asyncio.run(main())

@@ -11,6 +11,7 @@ import pytest
 
 from core.client.flatten import flatten
 from core.model.fit_events import WAITING_FOR_FIT
+from core.node.cycle import CycleRunner
 from core.node.fits.coordinator import HANDOVER_S
 from core.runtime.session import Session
 from tests.support.agreement.checks import PlanChecks
@@ -210,3 +211,121 @@ def test_a_failed_fit_holds_until_the_next_one(tmp_path: Path, monkeypatch: pyte
     assert steps.isdisjoint(range(3, 3 + EVERY)), steps
     assert min(steps) < 3
     assert max(steps) >= 3 + EVERY
+
+
+@pytest.mark.parametrize("decided", [1, 3])
+@pytest.mark.full
+def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire_during_the_next_fit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, decided: int
+) -> None:
+    settings = written(tmp_path)
+    steps = EVERY + 1
+    expected = backtest_orders(settings, steps, has_stops=False)
+    last_step = max(step for step, instrument, *_ in expected if instrument == 0 and step < EVERY)
+    decide = CycleRunner._decide
+    is_partly_decided = False
+
+    async def decide_slowly(self: CycleRunner, step: int, rows: Any, *arguments: Any, **keywords: Any) -> Any:
+        nonlocal is_partly_decided
+        if step == last_step and rows["instrument"][0] == decided:
+            is_partly_decided = True
+            await asyncio.sleep(1.0)
+        return await decide(self, step, rows, *arguments, **keywords)
+
+    async def trade() -> Session:
+        monkeypatch.setattr(CycleRunner, "_decide", decide_slowly)
+        async with running_swarm(tmp_path, toggles=DEFAULT, cycles=steps, pace="2/s", **settings) as swarm:
+            await until(lambda: is_partly_decided, what="a partly decided step")
+        virtual_models(monkeypatch, fit_s=lambda node: 12.0)
+        async with running_session(swarm.session) as swarm:
+            await until_last_step(swarm, steps)
+        return swarm.session
+
+    assert venue_orders(asyncio.run(trade())) == expected
+
+
+@pytest.mark.parametrize(
+    ("every", "flags"),
+    [
+        (1, {"toggles": AUTO}),
+        (1, {"toggles": BYZANTINE}),
+        (EVERY, {"toggles": BYZANTINE, "fast_path": True}),
+        (EVERY, {"toggles": AUTO, "rules": 5}),
+        (EVERY, {"toggles": DEFAULT, "rules": 5}),
+    ],
+)
+@pytest.mark.full
+def test_a_leader_whose_fits_always_end_last_stays_and_sends_the_backtests_orders(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, every: int, flags: dict[str, Any]
+) -> None:
+    settings = written(tmp_path) | {"strategy": write_forecaster(tmp_path, every=every)}
+
+    async def trade() -> Session:
+        async with running_swarm(tmp_path, cycles=STEPS, pace="5/s", **flags, **settings) as swarm:
+            leader = await swarm.leader()
+            virtual_models(monkeypatch, fit_s=lambda node: 3.0 if node == leader else 0.1 * node)
+            await until_last_step(swarm)
+            assert not disagreements(swarm)
+        return swarm.session
+
+    assert venue_orders(asyncio.run(trade())) == backtest_orders(settings, STEPS, has_stops=False)
+
+
+PLAIN = """\
+import numpy as np
+from tradetui import Strategy
+
+
+class Plain(Strategy):
+    def signals(self, market):
+        return 1.0 * (market.closes[:, -1] > market.closes[:, -3])
+"""
+MEANS = """\
+import numpy as np
+from tradetui import Strategy, parameter
+
+
+class Means(Strategy):
+    fit_history = 60
+    refit_every = 5
+    agents = {agents}
+    bars = parameter(3)
+
+    def start(self, market):
+        self.mean = market.closes[:, -self.bars :].mean(axis=1)
+
+    def signals(self, market):
+        signals = (market.closes[:, -1] > self.mean) * 3 / self.bars
+        return np.stack([signals, signals], axis=1) if self.agents else signals
+"""
+
+
+@pytest.mark.parametrize("kind", ["several", "agents", "parameter"])
+@pytest.mark.full
+def test_the_orders_do_not_depend_on_when_the_fits_end(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
+) -> None:
+    means = tmp_path / "means.py"
+    means.write_text(MEANS.format(agents=("a", "b") if kind == "agents" else ()), encoding="utf-8")
+    plain = tmp_path / "plain.py"
+    plain.write_text(PLAIN, encoding="utf-8")
+    settings = written(tmp_path) | {"strategy": f"{plain},{means}" if kind == "several" else str(means)}
+
+    async def trade(folder: Path, delay_s: float) -> Session:
+        folder.mkdir()
+        virtual_models(monkeypatch, fit_s=lambda node: delay_s * (1 + node))
+        async with running_swarm(folder, toggles=BYZANTINE, cycles=2, **settings) as swarm:
+            await until(lambda: swarm.last_cycle == 2, what="two steps")
+            if kind == "parameter":
+                await swarm.client.change_parameters({"bars": 6})
+            await swarm.client.trade_on(STEPS)
+            if kind == "parameter" and delay_s:
+                await swarm.cycles(EVERY)
+                swarm.kill(f"node-{(await swarm.leader() + 1) % 4}")
+            await until_last_step(swarm)
+            assert not disagreements(swarm)
+        return swarm.session
+
+    prompt = venue_orders(asyncio.run(trade(tmp_path / "prompt", 0.0)))
+    assert len(prompt) > EVERY
+    assert venue_orders(asyncio.run(trade(tmp_path / "late", 0.5))) == prompt

@@ -161,7 +161,7 @@ def test_a_swarm_that_holds_nothing_yet_wants_no_more_than_its_value_at_risk_all
 def test_a_memory_that_cannot_be_written_is_told_once_and_its_trades_wait(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("core.strategy.trader.MEMORY_RETRY_S", 0.0)
+    monkeypatch.setattr("core.strategy.lessons.MEMORY_RETRY_S", 0.0)
     said: list[str] = []
     trader = trader_in(tmp_path, said)
     votes, situations = np.zeros((20, 6)), np.zeros((20, DIMENSIONS), np.float32)
@@ -202,7 +202,7 @@ def test_a_memory_that_failed_is_left_alone_for_a_while(tmp_path: Path, monkeypa
         trader.remember([ClosedTrade(0, 1, 1, 3, 4, 10_000, 10_300, 0, 300, "o", "c", number)])
         trader.learn()
     assert tries == [1]
-    trader._learn_not_before = 0.0
+    trader._lessons._retry_s = 0.0
     trader.learn()
     assert tries == [1, 3]
     trader.close()

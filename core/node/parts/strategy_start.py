@@ -1,0 +1,46 @@
+"""Starts the user's strategies, without letting a slow import or `start` keep a node from protecting positions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from core.model.records import Severity
+from core.state.machine import SwarmState
+from core.strategy.trader import Trader
+
+JOIN_AFTER_S: Final = 3.0
+STILL_STARTING: Final = "the strategy is still starting; until then, this node takes part only in stops and exits"
+
+
+class StrategyStart:
+    def __init__(self, trader: Trader, state: SwarmState, event: Callable[[Severity, str], None]) -> None:
+        self._trader = trader
+        self._state = state
+        self._event = event
+        self._task: asyncio.Task[None] | None = None
+
+    async def begin(self) -> None:
+        """Return when the node may join. It does so early only if prices move on, and the log holds the stops."""
+        if not (self._trader.strategies and self._state.spec.is_live and self._state.logs_stops):
+            await self._trader.start()
+            return
+        self._task = asyncio.create_task(self._trader.start())
+        await asyncio.wait({self._task}, timeout=JOIN_AFTER_S)
+        if self._task.done():
+            self._task.result()
+        else:
+            self._event(Severity.INFO, STILL_STARTING)
+
+    async def wait(self) -> None:
+        """Wait until every strategy has started or failed."""
+        if self._task is not None:
+            await asyncio.shield(self._task)
+
+    async def stop(self) -> None:
+        """Give up an unfinished start, and shut down the model processes."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait({self._task})
+        await self._trader.stop()
