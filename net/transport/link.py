@@ -198,6 +198,7 @@ class Link:
         "redeemed_from",
         "resumed",
         "round_trip_s",
+        "stalled_s",
         "started_at",
         "state",
         "tickets",
@@ -236,6 +237,8 @@ class Link:
         self.timer_at = math.inf
         """When the connection's deadlines are next checked. `timer` is None while that is after the next sweep."""
         self.started_at = now
+        self.stalled_s = 0.0
+        """How long this process has stalled since then, which extends the time limit of the handshake."""
         self.first_word_at = 0.0
         self.first_message_at = 0.0
         self.unanswered_ticket: tls.SessionTicket | None = None

@@ -413,15 +413,16 @@ class PeerLinks:
             if late_s > settings.heartbeat_s / 2:
                 # This process stalled, so the peers' packets are still unread. Do not count that time as their silence.
                 link.last_heard_at += late_s
-                link.started_at += late_s
+                link.stalled_s += late_s
+            waited_s = now - link.started_at - link.stalled_s
             if link.state is UP:
                 self._check_heartbeat(link, now)
                 link.permit_late_acks(not self._emulates, now)
             elif link.dials:
                 answered = link.datagrams_received > 0
-                if now - link.started_at > (settings.handshake_s if answered else settings.unanswered_dial_s):
+                if waited_s > (settings.handshake_s if answered else settings.unanswered_dial_s):
                     link.close(HandshakeRefusal.NO_ANSWER, refused=False)
-            elif now - link.started_at > settings.proof_s:
+            elif waited_s > settings.proof_s:
                 link.close(HandshakeRefusal.NO_PROOF if link.http is None else "served", refused=link.http is None)
         self.flush()
         self._arm_sweep()

@@ -343,6 +343,7 @@ def test_an_own_stall_is_not_held_against_the_peers() -> None:
             a.endpoint._sweep_due_at = a.endpoint.clock() - 3.0
             a.endpoint._sweep()
             assert a.endpoint.connected(1)
+            assert all(link.started_at <= link.first_word_at for link in a.endpoint._links), "no negative duration"
             await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, what="the peer answers")
             assert b.endpoint.connected(0)
 
