@@ -232,7 +232,7 @@ def _open(
     Once `OPEN_DECISIONS_MAX` are open, further orders are vetoed by changing `vetoes` in place."""
     proposals = unpack_proposals(batch.proposals)
     opened = []
-    epoch, index, sending = committed.epoch, committed.entry.index, (batch.generation, batch.deadline_ms)
+    sending = (batch.generation, batch.deadline_ms)
     for at, row in compress(enumerate(proposals.rows), proposals.sides):
         if vetoes[at]:
             continue
@@ -240,7 +240,7 @@ def _open(
             vetoes[at] = Veto.ORDER_RATE.value
             continue
         step, lots, price, _, _, instrument, side, reason = row
-        name = order_name(batch, epoch, index, at, digest)
+        name = order_name(batch, committed.epoch, committed.entry.index, at, digest)
         decision = OpenDecision(name, committed, part, at, step, instrument, side, lots, price, *sending)
         if batch.places_stops:
             books.stops.orders[name] = StopOrder(request_of(decision), reason)

@@ -69,12 +69,15 @@ class _Stopper:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self.is_exiting = False
+        self._shutdown = Shutdown()
+        """Keeps the interrupted frames alive until the exit handlers have run. Their objects can be half changed, and
+        a LightGBM booster then crashes the process when it is freed."""
         signal.signal(signal.SIGTERM, self._unwind)
         threading.Thread(target=self._watch, name="stop pipe", daemon=True).start()
 
     def _unwind(self, number: int, frame: FrameType | None) -> None:
         if not self.is_exiting:
-            raise Shutdown
+            raise self._shutdown
 
     def _watch(self) -> None:
         os.read(self._descriptor, 1)

@@ -55,6 +55,7 @@ def test_fifty_fits_keep_no_model_and_a_stop_in_mid_fit_is_a_normal_exit(
             self.net = [np.ones(1_000_000)]
             self.net.append(self.net)
             if os.path.exists(__file__ + ".hang"):
+                crashes_when_freed = type("HalfChanged", (), {"__del__": lambda _, end=os._exit: end(1)})()
                 started()
                 time.sleep(600)
         def signals(self, market):
