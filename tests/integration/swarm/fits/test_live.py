@@ -122,7 +122,9 @@ def test_stops_and_flatten_do_not_wait_for_a_long_fit(
             await asyncio.gather(flatten(rig.swarm.client, (STAYS,), "a test"), until_traded(rig, STAYS))
             await rig.swarm.client.change_trading(TradingState.ACTIVE, "a test")
             await until_traded(rig, RISES, 80)
-            assert time.monotonic() - start_s == pytest.approx(max(fits_s[0], sorted(fits_s)[2]), abs=0.9)
+            after_fit_s = time.monotonic() - start_s - max(fits_s[0], sorted(fits_s)[2])
+            next_close_s = 1.0 if step == "1s" else 0.0  # A short bar is held, so the model first trades the next one.
+            assert -0.9 < after_fit_s < 0.9 + next_close_s
             await asyncio.sleep(sized(0.5, full=4.0))
             assert_undisturbed(rig)
             assert all(len(checks.confirmed[each.step]) >= 2 for each in rig.swarm.client.cycles)
