@@ -314,6 +314,14 @@ class RenamesOrders(Protocol):
 
 
 @runtime_checkable
+class FindsStopsById(Protocol):
+    """A connector whose venue replaces the client order id of a stop order that the account's owner cancels."""
+
+    def remember_stop(self, name: str, venue_order_id: int) -> None:
+        """Let `query` find the stop order `name` by the id that the venue gave it, perhaps in an earlier process."""
+
+
+@runtime_checkable
 class AccountHistory(Protocol):
     """A connector whose account may have trades from before this session."""
 
@@ -333,6 +341,12 @@ class PlacesStops(Protocol):
 
     def refusal(self, request: OrderRequest) -> Refusal | None:
         """Return why `place` would now refuse an order of any kind unsent, or None. No stop makes room for it then."""
+
+
+def remember_stop_at(connector: object, request: OrderRequest, venue_order_id: int) -> None:
+    """Prepare any connector for the query of an order. `venue_order_id` is 0 if it is unknown."""
+    if request.trigger_ticks and venue_order_id > 0 and isinstance(connector, FindsStopsById):
+        connector.remember_stop(request.client_order_id, venue_order_id)
 
 
 def stop_terms_at(connector: object, instrument: int, side: int) -> StopTerms | None:

@@ -43,6 +43,7 @@ from core.gateway.connector import (
     RenamesOrders,
     VenueTrade,
     VenueUpdate,
+    remember_stop_at,
 )
 from core.gateway.doubts import DoubtWatch
 from core.gateway.holdings import EarlierBooks
@@ -300,6 +301,7 @@ class Reconciler:
     async def look_up(self, order: Order) -> bool:
         """Query an order, and journal its state and fills. Return whether the venue knows it. Raises ConnectorError."""
         request = order.request
+        remember_stop_at(self._connector, request, order.venue_order_id)
         for lag_s in (*_LAGS_S, None):
             update = await self._connector.query(request)
             if update is None:

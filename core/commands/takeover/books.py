@@ -85,8 +85,8 @@ class FinalBooks:
         self._adopted_lots = self._adopted_at_start()
         self.open_orders = {name: request_of(each) for name, each in self._state.open_decisions.items()}
         stops = self._state.stops.orders
-        self.acknowledged = set(stops) - set(self.open_orders)
-        """The stop orders that are known to have rested at the venue."""
+        self.acknowledged = dict.fromkeys(set(stops) - set(self.open_orders), 0)
+        """The stop orders that are known to have rested at the venue, each with its id there, or else 0."""
         self.open_orders |= {name: each.request for name, each in stops.items()}
         self.ended_stops: list[EndedStop] = []
         """The stop orders whose end was given to `end_stop`; `settled_stops` has the records to store for them."""
@@ -137,7 +137,7 @@ class FinalBooks:
             else:
                 self.open_orders.setdefault(request.client_order_id, request)
                 if request.trigger_ticks and order.venue_order_id:
-                    self.acknowledged.add(request.client_order_id)
+                    self.acknowledged[request.client_order_id] = order.venue_order_id
             if order.cumulative_quantity:
                 self.last_filled = request
                 self.last_filled_venue_id = order.venue_order_id

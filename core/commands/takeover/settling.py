@@ -14,7 +14,7 @@ from typing import Final
 
 from core.commands.takeover.books import FinalBooks
 from core.gateway.adapters.factory import unchecked_connector
-from core.gateway.connector import Connector, RenamesOrders, RulesSource, VenueClock, VenueUpdate
+from core.gateway.connector import Connector, RenamesOrders, RulesSource, VenueClock, VenueUpdate, remember_stop_at
 from core.gateway.doubts import SETTLE_MS
 from core.gateway.settings import GatewaySettings
 from core.market.live.exchange_clock import ExchangeClock
@@ -103,6 +103,7 @@ class OrderLookup:
     async def _settle(self, request: OrderRequest, visible_ms: int) -> None:
         """Settle one order. If it reached the venue in time, queries find it from `visible_ms` on."""
         connector = self._connector
+        remember_stop_at(connector, request, self._books.acknowledged.get(request.client_order_id, 0))
         give_up_ms = max(visible_ms, self._clock.now_ms()) + PATIENCE_MS
         while (asked_ms := self._clock.now_ms()) < give_up_ms:
             update = await connector.query(request)

@@ -6,10 +6,11 @@ import asyncio
 
 import pytest
 
+from core.gateway.doubts import SETTLE_MS
 from core.market.live.quiet_period import AWAKE_S
 from core.venue.rejects import filter_failure
 from tests.support.stops.exchange import CANCEL, PLACE
-from tests.support.stops.situation import BOUGHT, CANCELLED, PROMPT_S, SOLD, Situation, Stage
+from tests.support.stops.situation import BOUGHT, CANCELLED, PROMPT_S, RESTS, SOLD, Situation, Stage
 from tests.support.tiers import sized
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
@@ -92,5 +93,32 @@ def test_a_venue_without_stop_orders_gets_no_trigger_and_the_swarm_sells_within_
             await asyncio.sleep(2 * AWAKE_S)
             await sells_after_a_short_dip(swarm)
         assert swarm.requests.stops() == []
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft-resumed")
+@pytest.mark.parametrize("session", ["resumed", "new"])
+def test_the_owners_cancel_during_a_downtime_is_recognised_at_once(stage: Stage, session: str) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.enter()
+            await swarm.shown_as("resting")
+            await swarm.account.crash(swarm.rig.swarm)
+            position = swarm.exchange.position()
+            position.allow_cancel()
+            await swarm.account.request(CANCEL, symbol="AAAUSDT", orderId=position.stop.number)
+            if session == "new":
+                await swarm.start_new_session()
+                await swarm.expect(BOUGHT, CANCELLED, RESTS, within_s=5)
+                _, cancelled, placed = position.orders
+                assert placed.placed_s - cancelled.ended_s < SETTLE_MS / 1e3
+            else:
+                await swarm.resume_session()
+                await swarm.shown_as("watched")
+                await swarm.alerted("cancelled outside the swarm")
+                await swarm.command("flatten", "--yes")
+                await swarm.expect(BOUGHT, CANCELLED, SOLD)
+            assert not any("in doubt" in text for text in swarm.rig.alerts)
 
     asyncio.run(play())

@@ -313,6 +313,9 @@ class BinanceConnector:
 
     # Queries
 
+    def remember_stop(self, name: str, venue_order_id: int) -> None:
+        self._open_ids[name] = venue_order_id
+
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
         name = request.client_order_id
         symbol = self._scale.instruments[request.instrument]

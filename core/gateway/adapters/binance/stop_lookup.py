@@ -4,7 +4,7 @@ Source: Binance Spot API documentation, "Cancel order". Three lookups are tried 
 
 1. The stop's own id finds it unless it was cancelled.
 2. Our cancel chooses the new id, `cancelled_id`, so even a gateway without a journal finds a stop that we cancelled.
-3. After the owner's cancel, only the exchange's order id is left, if this process has seen the order.
+3. After the owner's cancel, only the exchange's order id is left, if this process or its journal has seen the order.
 """
 
 from __future__ import annotations

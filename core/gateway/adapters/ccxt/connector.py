@@ -381,6 +381,9 @@ class CcxtConnector:
 
     # Queries
 
+    def remember_stop(self, name: str, venue_order_id: int) -> None:
+        self._stops.remember(name, venue_order_id)
+
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
         update: VenueUpdate | None = await self._ask(lambda exchange: self._query(exchange, request))
         streamed_lots = self._seen.streamed_lots(request.client_order_id)

@@ -21,16 +21,21 @@ class CcxtStops:
     def __init__(self) -> None:
         self.open: dict[str, Row] = {}
         """ccxt's structure of each stop order that was last seen open, by client order id."""
+        self._journalled_ids: dict[str, int] = {}
+
+    def remember(self, name: str, venue_order_id: int) -> None:
+        self._journalled_ids[name] = venue_order_id
 
     def note(self, order: Row, update: VenueUpdate) -> None:
         if update.state in FINAL:
             self.open.pop(update.client_order_id, None)
+            self._journalled_ids.pop(update.client_order_id, None)
         elif update.client_order_id.startswith(STOP_PREFIX):
             self.open[update.client_order_id] = order
 
     async def find(self, exchange: Any, symbol: str, name: str) -> Row | None:
         """Return the stop order that was placed as `name`, or None if the exchange does not know it."""
-        venue_order_id = int(self.open[name]["id"]) if name in self.open else None
+        venue_order_id = int(self.open[name]["id"]) if name in self.open else self._journalled_ids.get(name)
         for params in stop_lookups(name, venue_order_id):
             try:
                 order: Row = await exchange.fetch_order(str(params.pop("orderId", "")), symbol, params)

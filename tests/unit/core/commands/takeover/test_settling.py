@@ -40,7 +40,7 @@ def update(state: OrderState, *trades: VenueTrade) -> VenueUpdate:
 def booked(venue: VenueWithoutDeadlines, unsent: tuple[str, ...] = ()) -> list[VenueUpdate]:
     place = {"step": 0, "epoch": 1, "index": 1, "position": 0}
     request = OrderRequest("tt-1", 0, 1, 10, 100, TimeInForce.IOC, deadline_ms=int(time.time() * 1e3), **place)
-    books = mock.Mock(unsent=unsent, acknowledged=())
+    books = mock.Mock(unsent=unsent, acknowledged={})
     with mock.patch("core.commands.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     return [call.args[1] for call in books.book.call_args_list]
@@ -71,7 +71,7 @@ EXPIRED = update(OrderState.EXPIRED, TRADE)
 def test_a_stop_order_is_never_cancelled(responses, ends) -> None:
     venue = VenueWithoutDeadlines(*responses)
     request = OrderRequest("ts-1", 0, -1, 10, 0, TimeInForce.IOC, 0, 1, 1, 0, deadline_ms=1, trigger_ticks=95)
-    books = mock.Mock(unsent=(), acknowledged={"ts-1"})
+    books = mock.Mock(unsent=(), acknowledged={"ts-1": 0})
     with mock.patch("core.commands.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     assert [call.args[1] for call in books.end_stop.call_args_list] == ends
