@@ -11,7 +11,7 @@ from rich.table import Table
 from core.commands.arguments import Commands
 from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, settings_of
 from core.launch.loading.phase import finish_loading
-from core.runtime.consoles import remarks
+from core.runtime.consoles import is_broken_output, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.output_file import add_json_flag, output_file
 
@@ -116,7 +116,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     try:
         outcome, search = carry_out(request, remarks(console))
     except StrategyError as error:
-        if traceback := user_traceback(error):
+        if not is_broken_output(error) and (traceback := user_traceback(error)):
             remarks(console).print(traceback, markup=False, highlight=False, soft_wrap=True)
         raise
     _show(outcome, search, console)
