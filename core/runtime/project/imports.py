@@ -64,7 +64,7 @@ def imported_modules(files: Iterable[Path], roots: Sequence[Path], within: Path 
             elif 0 < level < len(module.parents) and within in module.parents[level:]:
                 waiting += _files_of(name, module.parents[level - 1])
                 if within not in roots:
-                    waiting += _files_of("__init__", module.parents[level - 1])
+                    waiting += (file for folder in module.parents[:level] for file in _files_of("__init__", folder))
     return found
 
 

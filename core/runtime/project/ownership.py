@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import glob
 import os
@@ -59,3 +60,15 @@ def is_own_import_root(folder: str) -> bool:
     if folder == str(root()) or not os.path.isdir(folder) or not is_own_folder(folder):
         return False
     return not glob.glob("*.dist-info", root_dir=folder)
+
+
+def installed_prefixes() -> tuple[str, ...]:
+    """Return what `pip install --target` has put into the folders of `sys.path`, as paths with a final slash."""
+    folders = {os.path.abspath(entry) for entry in sys.path if isinstance(entry, str)}
+    found: set[str] = set()
+    for folder in filter(is_own_folder, folders):
+        for record in glob.glob("*.dist-info/RECORD", root_dir=folder):
+            with contextlib.suppress(OSError, ValueError), open(os.path.join(folder, record), encoding="utf-8") as rows:
+                names = {row.partition(",")[0].partition("/")[0] for row in rows}
+                found.update(f"{folder}/{name}/" for name in names)
+    return tuple(found)

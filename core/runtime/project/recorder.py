@@ -28,6 +28,7 @@ from core.runtime.project.named import FILES_MAX, has_suffix
 from core.runtime.project.ownership import (
     STANDARD_LIBRARY,
     has_import_hook,
+    installed_prefixes,
     is_own_folder,
     is_own_import_root,
     own_search_path,
@@ -69,6 +70,7 @@ class FileRecorder:
         self._earlier_trace = sys.gettrace()
         self._earlier_modules = dict(sys.modules)
         self._inherited_path = own_search_path()
+        self._installed = installed_prefixes()
         self._thread = threading.get_ident()
         self._calls_left = 0
         self._opened: set[object] = set()
@@ -132,6 +134,8 @@ class FileRecorder:
             if not isinstance(file, str) or not _is_own_code(file) or not os.path.isfile(file):
                 continue
             file = os.path.abspath(file)
+            if f"{file}/".startswith(self._installed):
+                continue
             stem = file.removesuffix(".py").removesuffix("/__init__")
             root = stem.removesuffix("/" + name.replace(".", "/"))
             if root == stem or root in added:
@@ -171,7 +175,7 @@ class FileRecorder:
         if not 0 < len(text) < _PATH_CHARACTERS_MAX:
             return
         path = os.path.abspath(text)
-        if not is_own_folder(os.path.dirname(path)):
+        if not is_own_folder(os.path.dirname(path)) or f"{path}/".startswith(self._installed):
             return
         if paths is not self._written and (path in self._written or not os.path.exists(path)):
             return

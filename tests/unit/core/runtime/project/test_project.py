@@ -183,6 +183,17 @@ def test_a_strategy_inside_an_editable_package_does_not_copy_the_package(
     assert tried(file).summary().startswith(f"copied with the strategy: paths.py; used in place: {home / 'app'}")
 
 
+def test_a_library_in_a_target_folder_is_neither_copied_nor_listed(home: Path) -> None:
+    files = {"src/lib/__init__.py": "", "src/lib/w": "7", "src/lib-1.dist-info/RECORD": "lib/w,,\n"}
+    file = write(home, "import lib; X = Path(lib.__file__).with_name('w').read_text()", "", files)
+    assert tried(file).summary() == "copied with the strategy: paths.py"
+
+
+def test_a_relative_import_copies_the_packages_that_it_passes(home: Path) -> None:
+    file = write(home, "from ..values import X", "", {"values.py": SEVEN, "app/__init__.py": "Y = 8"})
+    assert home / "app/__init__.py" in tried(file).files
+
+
 def test_an_unused_package_keeps_the_layout_that_release_0_5_reads(home: Path) -> None:
     file = write(home, SEVEN, "", {"app/__init__.py": ""})
     assert tried(file).copy_to(home.parent / "copy") == {file: home.parent / "copy/mine.py"}
