@@ -19,7 +19,7 @@ _STARTING_SWARMS: Final = ("monitor", "tour", "run")
 _OPENING_MONITORS: Final = ("monitor", "tour", "attach")
 _EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop")
 """These commands skip Python's shutdown. They run the user's code only in other processes."""
-_FINISHING_LOADING: Final = (*_OPENING_MONITORS, "backtest")
+_FINISHING_LOADING: Final = (*_OPENING_MONITORS, "backtest", "flatten")
 """These commands call `finish_loading`."""
 _YOUNG_OBJECTS_MAX: Final = 50_000
 """With the default of 700, garbage collection takes a seventh of the time of our imports."""
@@ -92,6 +92,8 @@ def _run(command: str, words: list[str]) -> None:
                 _halt_first()
             elif command in _STARTING_SWARMS and not only_prints:
                 _launch_supervisor(command, words)
+            elif words[:1] == ["flatten"]:
+                os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # Its idle threads would spin during the imports.
             elif command == "node":
                 from core.strategy.user.process_exit import limited_exit
 

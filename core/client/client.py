@@ -471,9 +471,11 @@ async def linked(session: Session, *, read_only: bool = False, **link: Any) -> A
 
 
 @contextlib.asynccontextmanager
-async def attached(session: Session, timeout_s: float, *, read_only: bool = False) -> AsyncIterator[SwarmClient]:
+async def attached(
+    session: Session, timeout_s: float, *, read_only: bool = False, past_cycles: bool = True
+) -> AsyncIterator[SwarmClient]:
     """Connect to a session's swarm, and wait up to `timeout_s` for a leader. Raises SessionError if either fails."""
-    async with linked(session, read_only=read_only) as client:
+    async with linked(session, read_only=read_only, past_cycles=past_cycles) as client:
         if not await wait_until(lambda: client.snapshot().leader is not None, timeout_s):
             raise SessionError(
                 f"no leader of session {session.directory.name} responded within {timeout_s:g} s; "

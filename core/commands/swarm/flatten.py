@@ -11,6 +11,7 @@ from rich.console import Console
 
 from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
+from core.launch.loading.phase import finish_loading
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
 
@@ -67,7 +68,8 @@ async def _connected(session: Session, names: list[str], arguments: argparse.Nam
         if warning := replacement_warning(client.snapshot(), earlier, instruments):
             remarks(console).print(warning, style="yellow", highlight=False, markup=False)
 
-    async with attached(session, CONNECT_TIMEOUT_S) as client:
+    finish_loading()
+    async with attached(session, CONNECT_TIMEOUT_S, past_cycles=False) as client:
         await wait_until(lambda: bool(client.snapshot().positions), CONNECT_TIMEOUT_S)
         snapshot = client.snapshot()
         instruments = instruments_named(snapshot, names)
