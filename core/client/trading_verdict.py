@@ -10,8 +10,10 @@ from typing import Final, NamedTuple
 from core.client.fits.status import awaited_fit, holding_fits
 from core.client.swarm_facts import STALE_AFTER_S, has_failed, has_started, market_of, voters
 from core.model.node_status import Duty, NodeStatus, why_no_signals
+from core.model.orders import FINAL
+from core.model.orders.ends import Cause, cause_of, was_overtaken_by_stop
 from core.model.phase import RunState
-from core.model.records import SwarmSnapshot, VenueState
+from core.model.records import OrderRow, OrderState, SwarmSnapshot, VenueState
 from core.runtime.disk_trouble import FullDisk
 from core.runtime.plain_text import age
 from core.state.signed_changes import TradingState
@@ -19,6 +21,7 @@ from net.consensus.membership import byzantine_quorum, majority
 from net.messages import Mode
 
 ALL_REFUSED: Final = "every recent order was either not sent, or rejected by the venue"
+REFUSED_STEPS: Final = 10
 
 
 class TradingStatus(StrEnum):
@@ -80,6 +83,22 @@ class Observed:
     """Whether all of the user's strategies failed at the latest steps."""
     are_orders_refused: bool = False
     """Whether the gateway denied, or the venue rejected, all of the latest orders."""
+
+
+def are_all_refused(orders: Sequence[OrderRow]) -> bool:
+    """Return whether every order was refused in the last `REFUSED_STEPS` steps that had any. The newest comes first.
+
+    This gives `Observed.are_orders_refused` to a client that looks only once.
+    """
+    steps = set()
+    for order in orders:
+        is_intended = cause_of(order.reason) is Cause.KILL_SWITCH or was_overtaken_by_stop(order.reason)
+        if order.trigger_price or is_intended or order.state not in FINAL:
+            continue
+        if order.state not in (OrderState.DENIED, OrderState.REJECTED):
+            break
+        steps.add(order.step)
+    return len(steps) >= REFUSED_STEPS
 
 
 def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -> Verdict:

@@ -7,9 +7,16 @@ from dataclasses import replace
 import pytest
 
 from core.client.alerts import alerts
-from core.client.trading_verdict import Activity, Observed, TradingStatus, trading_verdict
+from core.client.trading_verdict import (
+    REFUSED_STEPS,
+    Activity,
+    Observed,
+    TradingStatus,
+    are_all_refused,
+    trading_verdict,
+)
 from core.model.node_status import MarketStatus, PeerLink, StrategyStatus
-from core.model.records import SwarmSnapshot, VenueState
+from core.model.records import OrderState, SwarmSnapshot, VenueState
 from core.recorder.notify.watch import AlertWatch
 from net.messages import Mode
 from tests.support.sessions.node_reports import SESSION
@@ -110,3 +117,12 @@ def test_a_swarm_that_starts_halted_is_shown_as_halted():
     snapshot = swarm(trading="halted", trading_reason="from the monitor", cycles=(), cycles_total=0)
     assert trading_verdict(snapshot, Observed(is_stalled=True)).activity is Activity.HALTED
     assert any("HALTED" in alert.text for alert in alerts(snapshot, snapshot.taken_ns))
+
+
+def test_one_snapshot_shows_that_the_gateway_keeps_denying_orders() -> None:
+    filled = replace(swarm().orders[0], state=OrderState.FILLED)
+    denied = [replace(filled, step=step, state=OrderState.DENIED, reason="old prices") for step in range(REFUSED_STEPS)]
+    assert are_all_refused([*denied, filled])
+    assert not are_all_refused([filled, *denied])
+    assert not are_all_refused(2 * denied[1:])
+    assert not are_all_refused([replace(order, reason="trading is halted") for order in denied])
