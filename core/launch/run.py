@@ -38,6 +38,7 @@ from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.recorder.notify.files import describe_undelivered
 from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import FullDisk
+from core.runtime.exit_problems import read_exit_problems
 from core.runtime.left_stops import read_left_stops
 from core.runtime.output_file import write_json
 from core.runtime.plain_text import age, duration, plain
@@ -279,8 +280,11 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
         session.mark_finished()
     finally:
         remarks(console).print("stopping the swarm", style="dim")
+        stopping_ns = time.time_ns()
         await client.close()
         await started.stop()
+        for line in read_exit_problems(session, stopping_ns):
+            remarks(console).print(line, style="yellow", highlight=False, markup=False)
         for line in (*read_left_stops(session, int(began_s * 1e9)), *describe_undelivered(session)):
             remarks(console).print(line, highlight=False, markup=False)
     result = result_of(measured, settings)

@@ -83,9 +83,9 @@ class VirtualLink:
     def queued_s(self) -> float:
         return 0.0
 
-    async def close(self, cause: str, *, is_patient: bool = False) -> bool:
+    async def close(self, cause: str, *, is_patient: bool = False) -> str:
         self._end(cause)
-        return False
+        return ""
 
     def kill(self) -> None:
         self._loop.call_soon_threadsafe(self._end, "was killed (SIGKILL), possibly for lack of memory")

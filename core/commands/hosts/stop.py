@@ -10,6 +10,7 @@ from rich.text import Text
 
 from core.model.records import VenueState
 from core.runtime.consoles import PlainConsole, print_error, remarks
+from core.runtime.exit_problems import read_exit_problems
 from core.runtime.left_stops import (
     describe_left_stops,
     describe_unprotected,
@@ -55,6 +56,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
             lines = read_left_stops(session, began_ns) or read_unprotected(session, began_ns)
             _print_warnings(lines or [_NO_STOP_LISTED], console)
         if was_running:
+            _print_warnings(read_exit_problems(session, began_ns), console)
             print_undelivered(session, console)
         console.print(f"{name}: {'stopped' if was_running else 'was not running'}", highlight=False)
         return True
@@ -71,6 +73,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
             f"`tradetui start` runs no process of session {name} on this host; stop services with `systemctl stop`, "
             "and foreground processes with SIGTERM"
         )
+    _print_warnings(read_exit_problems(session, began_ns), console)
     console.print(f"{name}: stopped on this host only; the other hosts keep running", highlight=False)
     return True
 
@@ -91,6 +94,7 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
     from core.client.client import linked
     from core.client.remote.stop import stop_members
 
+    began_ns = time.time_ns()
     async with linked(session, past_cycles=False) as client:
         left = await stop_members(client, lambda line: console.print(Text(plain(line))))
         if (report := client.last_gateway_report) is not None:
@@ -100,6 +104,7 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
                 lines += describe_unprotected(held, report.stop_checks)
             _print_warnings(lines if left else with_other_positions(lines), console)
     await stop_session(session)  # wait for this host's supervisor, so that `start` can follow at once
+    _print_warnings(read_exit_problems(session, began_ns), console)
     print_undelivered(session, console)
     if left:
         print_error(

@@ -158,13 +158,13 @@ class ModelClient:
     def _failed(self, problem: str, line: int | None = None) -> Failed:
         return Failed(sentence(self._load.source, line, problem))
 
-    async def stop(self) -> bool:
-        """End the process, and return whether it had to be killed."""
+    async def stop(self) -> str:
+        """End the process, and return what went wrong with its exit, or ""."""
         for task in (self._loading, self._freeing):
             if task is not None:
                 task.cancel()
         if self._link is None or self._link.ended.done():
-            return False
+            return ""
         return await self._link.close("was stopped", is_patient=True)
 
 

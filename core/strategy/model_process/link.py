@@ -55,8 +55,8 @@ class Link(Protocol):
     def queued_s(self) -> float:
         """Return how long the process has waited for a free processor; 0 where the system does not say."""
 
-    async def close(self, cause: str, *, is_patient: bool = False) -> bool:
-        """End the process and its workers, and return whether it had to be killed.
+    async def close(self, cause: str, *, is_patient: bool = False) -> str:
+        """End the process and its workers, and return what went wrong with its exit, or "".
         With `is_patient`, a process that is still working gets `STOP_AT_WORK_S` more."""
 
 
@@ -124,7 +124,7 @@ class ProcessLink:
         except OSError:
             return 0.0
 
-    async def close(self, cause: str, *, is_patient: bool = False) -> bool:
+    async def close(self, cause: str, *, is_patient: bool = False) -> str:
         self._cause = self._cause or cause
         self._is_patient = is_patient
         self._reading.cancel()
@@ -146,7 +146,7 @@ class ProcessLink:
         except Exception as error:
             self._cause = f"sent a response that cannot be read: {error!r}"
 
-    async def _end_after_reading(self) -> bool:
+    async def _end_after_reading(self) -> str:
         try:
             await asyncio.wait({self._reading})
             self._stop_pipe.close()
@@ -164,7 +164,10 @@ class ProcessLink:
         self.ended.set_result(Ended(self._cause or _cause_of(code)))
         if not self._response.done():
             self._response.set_result(self.ended.result())
-        return code is None
+        if code is None:
+            return "did not stop in time and was killed"
+        # A service manager sends SIGTERM to all processes, and it can arrive after Python has removed its handlers.
+        return "" if code in (0, -signal.SIGTERM) else _cause_of(code)
 
     def _release(self) -> None:
         """Kill what is left of the process group, and close all descriptors."""

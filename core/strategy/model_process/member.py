@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import ast
 import asyncio
-import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 
 from core.model.node_status import FitState, OwnParameter, StrategyStatus
 from core.model.records import Severity
@@ -21,6 +19,7 @@ from core.strategy.model_process.packing import data_for_child, pack_market, unp
 from core.strategy.notices import StrategyNotices
 from core.strategy.runner import Question, TimedPart
 from core.strategy.user.answers import Answer
+from core.strategy.user.process_exit import report_exit_problem
 from core.strategy.user.result_watch import HISTORY_CHECK_STEPS
 from core.tracing.thread_sampling import running_profiles
 from net.bounded import LimitError, read_bytes
@@ -157,11 +156,10 @@ class FittedStrategy:
     async def stop(self) -> None:
         if self.fitter is not None:
             self.fitter.stop()
-        if await self._client.stop():
-            text = f"{self.name} did not stop in time and was killed; its open files may be incomplete"
+        if problem := await self._client.stop():
+            text = f"the files that {self.name} had open may be incomplete: its process {problem}"
             self._event(Severity.WARNING, text)
-            with suppress(OSError):  # A stopping node may no longer send events.
-                print(text, file=sys.stderr)
+            report_exit_problem(text)  # A stopping node may no longer send events.
 
     def ask_now(self, question: Question) -> bool:
         """Return False, so that the caller awaits `ask`."""

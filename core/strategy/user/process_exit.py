@@ -28,6 +28,7 @@ _FILE_TYPE: Final = io.IOBase.__mro__[1]
 """The native base class of all files. A check against the abstract `IOBase` would be many times slower."""
 
 _has_run_user_code = False
+_report: Callable[[str], object] | None = None
 
 
 class ExitTimeout(BaseException):
@@ -46,15 +47,26 @@ def has_run_user_code() -> bool:
     return _has_run_user_code
 
 
+def report_exit_problem(problem: str) -> None:
+    """Write `problem` to standard error, and pass it to the `report` of the enclosing `limited_exit`."""
+    with contextlib.suppress(OSError):
+        if _report is not None:
+            _report(problem)
+        print(problem, file=sys.stderr)
+
+
 @contextlib.contextmanager
 def limited_exit(report: Callable[[str], object] | None = None) -> Iterator[None]:
     """Limit how long the user's code can delay the exit after this block, which must be the main thread's last work.
 
     Whatever is cut short is named on standard error, and passed to `report`.
     """
+    global _report
+    _report = report
     try:
         yield
     finally:
+        _report = None
         if _has_run_user_code:
             _start_time_limits(report)
 

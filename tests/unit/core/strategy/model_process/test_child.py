@@ -9,13 +9,18 @@ import os
 import signal
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import psutil
 import pytest
 
 from core.model.node_status import FitState
+from core.model.records import Severity
+from core.runtime.exit_problems import read_exit_problems
 from core.runtime.module_command import KEY_VARIABLE, with_one_thread
+from core.runtime.session import Session
+from core.strategy.user import process_exit
 from core.tracing.thread_sampling import running_profiles
 from tests.support.state.model_desk import model, model_desk
 from tests.support.waiting import block_until, until
@@ -163,3 +168,18 @@ def test_a_stop_is_bounded_during_a_fit_in_compiled_code(
         assert "did not stop in time and was killed" in events[-1]
     else:
         assert (tmp_path / "model.py.out").read_text() == "written and finished"
+
+
+def test_a_death_during_the_exit_reaches_the_stopping_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(process_exit, "_start_time_limits", lambda report: None)
+    session = Session(tmp_path)
+
+    async def run() -> None:
+        async with model_desk(tmp_path, model("def start(self, market): atexit.register(os._exit, 3)")) as desk:
+            await desk.fit_and_consult(0)
+
+    with process_exit.limited_exit(partial(session.add_event, Severity.WARNING, "node-2")):
+        asyncio.run(run())
+    assert read_exit_problems(session, 0) == [
+        "node-2: the files that model.py had open may be incomplete: its process ended with exit code 3"
+    ]
