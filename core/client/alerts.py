@@ -187,7 +187,8 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         if snapshot.trading_reason == FOLDER_LOST:
             remedy = "move it back and resume, or run `tradetui stop` and check the account's positions"
         may_rest = any(each.may_rest for each in protections(snapshot).values())
-        stops = "only resting stops act" if may_rest else "stops are off"
+        # `kill --cancel-stops` halts first, so the orders that rest now may be about to go.
+        stops = "stops are off unless left resting" if may_rest else "stops are off"
         text = f"HALTED, {snapshot.trading_reason}: no orders are sent, and {stops}; {remedy}"
         found.append(Alert(Severity.ERROR, text, HALTED))
     if snapshot.trading == TradingState.REDUCING:
@@ -217,7 +218,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
     faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
-    found += [Alert(*each) for each in fit_alerts(snapshot)]
+    found += [Alert(each.severity, each.text, each.kind) for each in fit_alerts(snapshot)]
     found += _plans(snapshot)
     found += _hangs(each for each in snapshot.hangs if each.cycle is not None)
     # These two are permanent, so they come after the current problems.

@@ -15,7 +15,6 @@ from dataclasses import replace
 
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
-from core.model.fit_events import WAITING_FOR_FIT
 from core.model.node_status import PAUSED, Duty, WaitingExit, done
 from core.model.records import CycleRecord, Severity, VenueState
 from core.model.toggles import Consensus
@@ -321,7 +320,7 @@ class LeaderLoop:
 
     def _goes_straight_on(self) -> bool:
         """Return whether the next cycle starts without a pause."""
-        if self._prices.is_live or self._slowdown.is_active or self._is_interrupted() or self._awaits_fit():
+        if self._prices.is_live or self._slowdown.is_active or self._is_interrupted() or self._fit_activity():
             return False
         return self._pacer.due_s <= time.monotonic()
 
@@ -402,9 +401,9 @@ class LeaderLoop:
         if self._awaits_log():
             return Rest(Awaited.LOG, f"{Duty.RECONCILING} orders")
         if self._coming is not None:
-            return Rest(Awaited.BAR, WAITING_FOR_FIT if self._awaits_fit() else f"{Duty.LEADING}, live")
-        if not self._prices.is_live and self._awaits_fit():
-            return Rest(Awaited.FIT, WAITING_FOR_FIT)
+            return Rest(Awaited.BAR, self._fit_activity() or f"{Duty.LEADING}, live")
+        if not self._prices.is_live and (activity := self._fit_activity()):
+            return Rest(Awaited.FIT, activity)
         if self._slow_pace.must_wait():
             return Rest(Awaited.PACE, f"{Duty.LEADING}, pace {self._settings.pace}")
         if self._slowdown.must_pause():
@@ -414,8 +413,8 @@ class LeaderLoop:
     def _awaits_log(self) -> bool:
         return self._agreement.has_entries_under_way
 
-    def _awaits_fit(self) -> bool:
-        return self._fits is not None and self._fits.is_waiting()
+    def _fit_activity(self) -> str:
+        return "" if self._fits is None else self._fits.waiting_activity()
 
     def _reason_to_stop(self) -> Rest | None:
         """Return a reason not to trade that the followers know too."""

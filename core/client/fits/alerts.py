@@ -17,6 +17,9 @@ class FitAlert(NamedTuple):
     severity: Severity
     text: str
     kind: str
+    strategy: str
+    follower: int | None = None
+    """The node that alone lacks the model; None if positions are held."""
 
 
 def fit_alerts(snapshot: SwarmSnapshot) -> list[FitAlert]:
@@ -27,8 +30,9 @@ def fit_alerts(snapshot: SwarmSnapshot) -> list[FitAlert]:
         severity = Severity.ERROR if state is FitState.FAILED else Severity.WARNING
         # The state is part of the kind, so that the failure of a late fit notifies again.
         kind = f"{NO_MODEL} ({state}): {plain(fit.strategy)}"
-        found.append(FitAlert(severity, f"positions are held, because {fit.text}", kind))
+        found.append(FitAlert(severity, f"positions are held, because {fit.text}", kind, fit.strategy))
     for fit in failed_follower_fits(snapshot):
         kind = f"{NO_MODEL} on node {fit.node}: {plain(fit.strategy)}"
-        found.append(FitAlert(Severity.WARNING, f"node {fit.node} cannot verify plans, because {fit.text}", kind))
+        text = f"node {fit.node} cannot verify plans, because {fit.text}"
+        found.append(FitAlert(Severity.WARNING, text, kind, strategy=fit.strategy, follower=fit.node))
     return found

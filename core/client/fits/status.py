@@ -41,11 +41,13 @@ class NodeFit:
         elif status.state is FitState.FAILED:
             text = f"{self.strategy} has no model"
         elif status.held_steps:
-            text = f"the fit of {self.strategy} is {_counted(status.held_steps, 'bar')} late"
+            text = f"{self.strategy} has had no model for {_counted(status.held_steps, 'bar')}"
         else:
             text = f"{self.strategy} is being fitted"
         if status.state is FitState.FITTING and status.running_s is not None:
-            text += f" ({age(status.running_s)} so far)"
+            # The held bars can span several fits, of which the earlier ones failed or were abandoned.
+            running = age(status.running_s)
+            text += f"; its current fit began {running} ago" if status.held_steps else f" ({running} so far)"
         if status.problem:
             text += f": {one_line(mask_text(status.problem))}"
         return plain(text)

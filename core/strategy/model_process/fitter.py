@@ -217,10 +217,14 @@ class Fitter:
         self._problem = ""
         self._abandoned = 0
         self._held_steps = 0
-        # A session or a lap can begin in the middle of a period.
-        steps_missed = self._market.data.layout.row_of(period.first_step) - period.window.stop
+        assert period.request is not None
+        data = period.request.data or self._market.data
         text = fitted_text(
-            self._name, bars=self._terms.bars, first_step=period.first_step - steps_missed, duration_s=duration_s
+            self._name,
+            bars=self._terms.bars,
+            last_bar_ns=data.time_ns(period.request.window.stop - 1),
+            duration_s=duration_s,
+            lap=0 if self._is_live else period.first_step // data.layout.steps_per_lap,
         )
         self._event(Severity.INFO, text)
 

@@ -29,11 +29,13 @@ def test_held_positions_notify_once_for_each_cause_and_the_alert_clears() -> Non
     watch = AlertWatch()
     assert notified(watch, fitted_swarm(ON_TIME)) == []
     (late,) = notified(watch, fitted_swarm(LATE))
-    assert late.startswith("positions are held, because the fit of Forecast is 2 bars late")
+    assert late == "positions are held, because Forecast has had no model for 2 bars; its current fit began 42 s ago"
     assert notified(watch, fitted_swarm(replace(LATE, held_steps=3))) == []
     (failed,) = notified(watch, fitted_swarm(FAILED))
     assert failed.endswith(FAILED.problem)
-    assert notified(watch, fitted_swarm(READY)) == []
+    for next_period in (ON_TIME, LATE, FAILED):
+        assert notified(watch, fitted_swarm(next_period)) == []
+    assert notified(watch, fitted_swarm(READY)) == ["the model of Forecast is now ready"]
     assert not watch.standing
 
 
@@ -81,7 +83,8 @@ def test_the_summary_names_each_strategy_once() -> None:
 
 def test_a_fit_is_shown_once_whatever_it_took_on_each_node() -> None:
     fits = [(-1_200, 0.02), (-1_200, 1_234.5), (300, 0.02)]
-    texts = [fitted_text("Forecast", bars=5_000, first_step=step, duration_s=took_s) for step, took_s in fits]
+    texts = [fitted_text("Forecast", bars=5_000, last_bar_ns=at * 10**9, duration_s=took_s) for at, took_s in fits]
+    assert texts[2].endswith("on the 5,000 bars up to 1970-01-01 00:05:00 UTC")
     events = FitEvents()
     admitted = [events.admit(EventRow(0, Severity.INFO, "node", text)) for text in (*texts, "other", "other")]
     assert admitted == [True, False, True, True, True]

@@ -30,7 +30,9 @@ def test_each_period_of_each_lap_gets_one_fit_on_the_bars_before_it(tmp_path: Pa
                 row = DATA.layout.row_of(fits.model_id(step))
                 np.testing.assert_array_equal(models.strategy().seen, DATA.closes(row - 30, row))
             assert desk.fit.fits == 3
-            assert desk.events[0] == fitted_text("model.py", bars=30, first_step=first, duration_s=600.0)
+            last_bar_ns = DATA.time_ns(DATA.layout.row_of(first) - 1)
+            assert desk.events[0] == fitted_text("model.py", bars=30, last_bar_ns=last_bar_ns, duration_s=600.0)
+            assert f"{desk.events[0]}, lap 2" in desk.events
 
     asyncio.run(run())
 
