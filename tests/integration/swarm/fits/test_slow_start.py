@@ -66,11 +66,13 @@ async def restarting(
     watched = ("--inject", "max-stops BBBUSDT 0")  # A stop at the exchange would sell without the swarm.
     async with trading(folder, patch, closes, None, toggles, watched, strategy=str(strategy), step=step) as rig:
         rig.begin_fault()
+        cycles = rig.nodes[rig.leader]._state.cycles_done
         slow.update(f"node-{node}" for node in range(4))
         for name in sorted(slow):
             rig.swarm.kill(name)
         await rig.swarm.told(STILL_STARTING)
         await until(lambda: rig.leader is not None, what="a leader")
+        await until(lambda: rig.nodes[rig.leader]._state.cycles_done >= cycles, what="the recovery of the last cycle")
         yield rig, slow
 
 
