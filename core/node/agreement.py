@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -27,7 +28,7 @@ from net.consensus.replica.core import Replica
 from net.consensus.replica.shell import Observer, ReplicaShell, Wire
 from net.consensus.settings import ConsensusSettings
 from net.identity import Identity, Roster
-from net.messages import Committed, Entry, EntryKind
+from net.messages import AppendEntries, Committed, Entry, EntryKind
 from net.storage.log import DurableLog
 from net.transport.endpoint import Endpoint
 
@@ -182,6 +183,23 @@ class Agreement:
         for back, payload in enumerate(reversed(payloads)):
             if payload_kind(payload) in HOLDS_DECISIONS:
                 prepare(epoch, last - back if one_each else last, payload)
+
+    def confine_to_epoch(self, payload: bytes) -> None:
+        self._replica.confine_to_epoch(payload)
+
+    @property
+    def can_reserve(self) -> bool:
+        return self._replica.can_reserve
+
+    def reserve(self, payloads: list[bytes]) -> AppendEntries:
+        """Reserve the next Raft entries. The log stands still until the caller ends the reservation."""
+        return self._replica.reserve(payloads, time.monotonic())
+
+    async def commit_reserved(self, payloads: list[bytes]) -> list[Decided]:
+        """Append the reserved `payloads`, and return once all are committed. Raises LeadershipLostError."""
+        decided = await self.pending.agree(payloads, lambda _: self.shell.end_reservation(appends=True))
+        FLIGHT_RECORDER.quorum_completed(self.shell.committed_by)
+        return decided
 
     def set_pipelined(self, is_on: bool) -> None:
         """Tell the replica whether another proposal will immediately follow each commit."""

@@ -11,7 +11,7 @@ import math
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 
 import numpy as np
 from numpy.typing import NDArray
@@ -126,7 +126,10 @@ class CycleRunner:
         self._record_activity = record_activity
         self._may_take_one_round = parts.single_round is not None and not _may_outlast_deadline(parts.settings)
         """Whether a batch may be committed while the peers are still judging it (`SingleRound`). On a live market a
-        quorum must first confirm each step's bars."""
+        quorum must confirm each step's bars."""
+        self._early_round = parts.early_round
+        self._is_early = False
+        """Whether the current live step is proposed before that confirmation."""
         self._after_index = 0
         """Index of a just-committed entry that peers must apply before they judge, or 0."""
         self._cuts: dict[int, int] = {}
@@ -317,9 +320,7 @@ class CycleRunner:
         """Run and time the coordination stage. On a live market, raise StepMissedError if it takes too long."""
         with self._tracer.coordination():
             if self._prices.is_live and self._single_round is not None:
-                delay_s = self._single_round.link_delay_s
-                is_wanted = self._single_round.applies(toggles, self._new_deadline())
-                self._may_take_one_round = is_wanted and await self._prices.is_confirmed(step, delay_s)
+                await self._choose_live_round(self._single_round, step, proposals, toggles)
             deciding = with_steps_timed(self._coordinate(step, proposals, toggles), self._record_activity)
             grace_s = self._deadlines.lifetime_ms / 1e3
             try:
@@ -330,6 +331,23 @@ class CycleRunner:
                 if self._plans is None or isinstance(error, StepMissedError):
                     raise
                 await self._plans.give_way(step, error)
+
+    async def _choose_live_round(
+        self, single_round: SingleRound, step: int, proposals: NDArray[np.void], toggles: Toggles
+    ) -> None:
+        """Decide whether a live step may take one round. Unless that round is early, wait for the peers' digests."""
+        is_one_batch = proposals.size <= (self._settings.batch_max if toggles.batching else 1)
+        self._is_early = (
+            self._early_round is not None
+            and self._early_round.begin_step(step, is_one_batch=is_one_batch)
+            and single_round.is_approved(self._new_deadline())
+        )
+        is_wanted = single_round.applies(toggles, self._new_deadline(), has_orders=False)
+        self._may_take_one_round = is_wanted and (
+            self._is_early or await self._prices.is_confirmed(step, single_round.link_delay_s)
+        )
+        if self._prices.shares_clock(self._deadlines.skew_ms):
+            single_round.approve(self._new_deadline())
 
     async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
         """Gather opinions on all proposals and commit them, either one at a time or in concurrent batches."""
@@ -423,8 +441,14 @@ class CycleRunner:
         single_round = self._single_round
         if single_round is None or not self._may_take_one_round:
             return None
-        if not single_round.applies(toggles, draft.deadline_ms):
+        has_orders = any(draft.proposals["side"].tolist())
+        if not single_round.applies(toggles, draft.deadline_ms, has_orders=has_orders):
             return None
+        agree = None
+        if self._is_early and self._early_round is not None:
+            if not self._early_round.can_propose:
+                return None
+            agree = partial(self._early_round.agree, draft.step)
         if self._plans is not None and not self._plans.expects_agreement():
             return None
         batch = self._build_batch(draft, opinions=())
@@ -433,12 +457,12 @@ class CycleRunner:
             return None
         prepare = None
         # On a recording the gateway is still busy with the last cycle, so preparing would only add work.
-        if self._prices.is_live and draft.proposals["side"].any():
+        if self._prices.is_live and has_orders:
             prepare = self._orders.prepare
         payloads = self._extra_payloads(toggles, reports=reports)
         payloads.append(payload)
         try:
-            return await single_round.decide(batch, payloads, prepare)
+            return await single_round.decide(batch, payloads, prepare, agree)
         except PlanRefusedError as error:
             if self._plans is not None and error.is_final and toggles.consensus is not Consensus.BFT:
                 single_round.pause()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Callable, Coroutine, Hashable
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -25,6 +26,7 @@ from core.node.opinions import (
     postdated,
     unwrapped,
 )
+from core.node.optimistic.early_round import EarlyRound
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.plans.check import PlanCheck, Verdict
 from core.node.prices import Prices
@@ -34,7 +36,7 @@ from core.strategy.trader import Trader
 from core.tracing.cycle_trace import TraceBuffer, Work
 from net.messages import Application
 
-_ABOUT_BARS = (OpinionKind.BARS_WANTED, OpinionKind.BARS, OpinionKind.BARS_DIGEST)
+_ABOUT_BARS = (OpinionKind.BARS_WANTED, OpinionKind.BARS, OpinionKind.BARS_DIGEST, OpinionKind.LISTING_CHANGED)
 _REQUESTS = (OpinionKind.REQUEST, OpinionKind.REQUEST_AFTER)
 
 
@@ -53,6 +55,7 @@ class Judge:
     event: Callable[[Severity, str], None]
     gate: VoteGate | None = None
     plans: PlanCheck | None = None
+    early_round: EarlyRound | None = None
     _waiting: defaultdict[int, set[Hashable]] = field(default_factory=lambda: defaultdict(set), init=False)
     """The messages of each sender that have a task."""
 
@@ -86,8 +89,12 @@ class Judge:
             self.opinions.deliver(sender, request, terms=claim.terms)
             return
         plan = None if claim is None else plans.plan_behind(sender, request.step, claim)
-        comparing = partial(self._compare_first, plans, sender, request, index=index, claim=claim, plan=plan)
-        self._spawn_once(sender, request, comparing)
+
+        async def compare() -> None:
+            with plans.keeping_model(request.step) if plans.follows(sender) else nullcontext():
+                await self._compare_first(plans, sender, request, index=index, claim=claim, plan=plan)
+
+        self._spawn_once(sender, request, compare)
 
     def _spawn_once(self, sender: int, message: Application, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Start a task for a message, unless it is a repetition, or its sender has more than any leader needs."""
@@ -161,6 +168,8 @@ class Judge:
             return
         if message.kind in _ABOUT_BARS:
             self.prices.deliver(sender, message)
+        elif message.kind == OpinionKind.RESERVED and self.early_round is not None:
+            self._spawn_once(sender, message, partial(self.early_round.reserved.receive, sender, message))
         elif message.kind == OpinionKind.REQUEST_AFTER:
             index, request = unwrapped(message)
             if self.has_strategy or self.prices.is_live:

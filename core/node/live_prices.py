@@ -21,6 +21,7 @@ from core.market.feed import BOOK_LEVELS
 from core.market.live.bar_feed import BarFeed
 from core.market.live.books import NO_BOOK, LiveBooks
 from core.market.live.late_bars import LATE_BARS_WARNING, LateBars
+from core.market.live.listing_watch import ListingWatch
 from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import source_for
@@ -352,7 +353,15 @@ class LivePrices(Prices):
         return self._rows(step, step)
 
     async def is_confirmed(self, step: int, delay_s: float = 0.0) -> bool:
-        return await self.bar_check.is_confirmed(step, delay_s)
+        patience_s = min(self._patience_ms(step) - self._feed.now_ms(), LATE_MS_MAX) / 1e3
+        return await self.bar_check.is_confirmed(step, delay_s, patience_s)
+
+    def shares_clock(self, skew_ms: int) -> bool:
+        return self.bar_check.shares_clock(self.now_ms(), skew_ms)
+
+    @property
+    def listings(self) -> ListingWatch | None:
+        return self._feed.listings
 
     async def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> _Result:
         """Await the decisions of `step` with a timeout, because a peer that lacks the step's bars never responds."""
@@ -586,6 +595,8 @@ class LivePrices(Prices):
                 self.adopt(np.array(sorted(row for row, peers in counts.items() if peers >= enough), BAR_DTYPE))
         elif message.kind == OpinionKind.BARS_DIGEST:
             self.bar_check.deliver(sender, message)
+        elif message.kind == OpinionKind.LISTING_CHANGED:
+            self.bar_check.doubt(self._feed.newest_closed() + 1)
         elif message.kind == OpinionKind.BARS_WANTED and len(message.body) == _WANTED.size:
             first, step = _WANTED.unpack(message.body)[0], message.step
             is_recent = self._feed.newest_closed() - BARS_KEPT <= first <= step < first + BARS_KEPT

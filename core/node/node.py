@@ -21,7 +21,7 @@ from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
 from core.model.records import Fault, Severity
 from core.node.accusations import Accusations
-from core.node.agreement import recover_replica
+from core.node.agreement import progress_timeout_s, recover_replica
 from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import CycleRunner
@@ -43,6 +43,8 @@ from core.node.members.first_start import DiskRegister
 from core.node.members.following import NodeMembers, claim_log
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.optimistic.byzantine_round import ByzantineRound
+from core.node.optimistic.early_round import EarlyRound
+from core.node.optimistic.reserved_entries import ReservedEntries
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.parts.background import ALONE_INTERVALS as ALONE_INTERVALS
@@ -64,7 +66,7 @@ from core.node.parts.components import (
     NodePages,
     NodeTrader,
 )
-from core.node.parts.foresight import prepare_forever
+from core.node.parts.foresight import prepare_forever, report_listings_forever
 from core.node.parts.last_step import finish_step
 from core.node.parts.market import open_exchange, open_prices
 from core.node.parts.publisher import CyclePublisher
@@ -266,6 +268,19 @@ class Node(FormerNodeMethods):
             event=self._event,
         )
 
+    def _new_early_round(self) -> EarlyRound | None:
+        if not isinstance(self._prices, LivePrices):
+            return None
+        reserved = ReservedEntries(
+            agreement=self._agreement,
+            bar_check=self._prices.bar_check,
+            wire=self._faults,
+            rounds=self._rounds,
+            timeout_s=progress_timeout_s(self._settings),
+            event=self._event,
+        )
+        return EarlyRound(self._state, agreement=self._agreement, prices=self._prices, reserved=reserved)
+
     def _build_trading(self, data: MarketData) -> None:
         """Build the components that run cycles and send orders."""
         self._single_round = ByzantineRound(
@@ -297,6 +312,7 @@ class Node(FormerNodeMethods):
             condition=self._condition,
             stops=StopLink(self._state, self._endpoint, data),
             fits=self._fits,
+            early_round=self._new_early_round(),
         )
         self._plans = PlanCheck(self._node, self._parts, trader=self._trader, wire=self._faults, event=self._event)
         leader_plans = LeaderPlans(
@@ -437,6 +453,7 @@ class Node(FormerNodeMethods):
     def _build_services(self) -> None:
         """Build the components that respond to the leader, monitors, operators and HTTP requests."""
         self._judge = Judge(
+            early_round=self._parts.early_round,
             plans=self._plans,
             trader=self._trader,
             prices=self._prices,
@@ -612,7 +629,13 @@ class Node(FormerNodeMethods):
             spawn(check)
         if isinstance(self._prices, LivePrices):
             spawn(self._prices.run())
-            spawn(prepare_forever(self._parts, self._trader, plans=self._plans, wire=self._faults, trace=self._trace))
+            spawn(
+                prepare_forever(
+                    self._node, self._parts, self._trader, plans=self._plans, wire=self._faults, trace=self._trace
+                )
+            )
+            if self._prices.listings is not None:
+                spawn(report_listings_forever(self._parts, self._prices.listings, self._faults))
 
     async def _serve_strategy_later(self) -> None:
         await self.strategy_start.wait()

@@ -62,7 +62,7 @@ class OpinionKind(IntEnum):
     RECALL = 9
     """A request for the peer's earlier opinions on these proposals. A peer that has kept none vetoes the proposals."""
     BARS_DIGEST = 10
-    """A digest of a follower's bars, sent to the leader when a live step ends; see `core.node.optimistic.bar_check`."""
+    """A digest of a follower's bars, with its clock in `request_id`; see `core.node.optimistic.bar_check`."""
     PLANNED_REQUEST = 11
     """A REQUEST_AFTER or a RECALL whose body ends with a `Claim`; see `claim_in`."""
     REFUSAL = 12
@@ -74,6 +74,10 @@ class OpinionKind(IntEnum):
     """Like PLANNING, but for slow pattern matching, which does not wait for the previous step's fills."""
     FIT = 17
     """A `FitReport`; see `core.node.fits.reports`."""
+    RESERVED = 18
+    """Raft entries whose bars are not confirmed yet; see `core.node.optimistic.reserved_entries`."""
+    LISTING_CHANGED = 19
+    """The sender has learnt of a halt or its end, so its next digest may differ from the leader's."""
 
 
 class OtherBarsError(RuntimeError):

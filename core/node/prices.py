@@ -122,6 +122,10 @@ class Prices:
         """Return whether a quorum is known to have this node's bars of `step`, over links that take `delay_s`."""
         return True
 
+    def shares_clock(self, skew_ms: int) -> bool:
+        """Return whether the clocks of a quorum are known to be within `skew_ms` of this node's."""
+        return False
+
     def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> Awaitable[_Result]:
         """Await `deciding`, which decides `step`.
 

@@ -64,6 +64,8 @@ class ListingWatch:
         """Whether the latest request for the listings succeeded."""
         self._on_problem = on_problem
         """Called with a message for the first failure in a series."""
+        self.changed = asyncio.Event()
+        """Set when `obstacles` changes. Whoever waits for it clears it."""
         self._has_failed = False
         self._outdated: set[int] = set()
         self._outdated_since_request: set[int] = set()
@@ -112,6 +114,7 @@ class ListingWatch:
     def _set(self, instrument: int, obstacle: str) -> None:
         if obstacle != self.obstacles[instrument]:
             self.obstacles[instrument] = obstacle
+            self.changed.set()
             self._doubts = {key: times for key, times in self._doubts.items() if key[0] != instrument}
 
     @property

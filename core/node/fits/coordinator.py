@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final
 
 from core.market.live.quiet_period import QUIET
@@ -76,6 +76,8 @@ class FitCoordinator(LogFollower):
         self._fit_began = asyncio.Event()
         self._last_hold: tuple[int | None, int] = (None, -1)
         """The leader and the step of the latest held plan."""
+        self._checked_steps: list[int] = []
+        """The step of each live plan that this node is checking."""
         self._doubt_until_s = 0.0
         self._resign_again_s = 0.0
         self._resignations = 0
@@ -167,12 +169,12 @@ class FitCoordinator(LogFollower):
         self._wake_leader()
 
     def _next_step(self) -> int:
-        """Return the oldest step that a leader may still decide."""
+        """Return the oldest step that a leader may still decide, or whose plan this node is still checking."""
         undecided: int = min(self._state.decided_step.tolist()) + 1
         if not self._prices.is_live:
             return undecided
         newest_closed = (self._prices.now_ms() - self._prices.closing_ms(0)) // self._state.spec.step_ms
-        return max(undecided, newest_closed)
+        return max(min([undecided, *self._checked_steps]), newest_closed)
 
     def _own_report(self, step: int) -> FitReport:
         models = self._trader.models
@@ -254,9 +256,9 @@ class FitCoordinator(LogFollower):
         if not self._is_on or self._trader.verification is not Verification.PLANS:
             return True
         models = self._trader.models
-        # The commit of a model's last step begins the next fit, which discards the model.
-        is_last = models.model_id(step) != models.model_id(step + 1)
-        return not is_last and self._readiness(step).is_unanimous and self._outlook(step) is Outlook.READY
+        # On a recording, the commit of a model's last step begins the next fit at once.
+        discards_model = not self._prices.is_live and models.model_id(step) != models.model_id(step + 1)
+        return not discards_model and self._readiness(step).is_unanimous and self._outlook(step) is Outlook.READY
 
     def note_no_quorum(self, step: int) -> None:
         """Doubt the reports, so that a node that reports a model but signs nothing cannot make stops wait for a fit."""
@@ -286,6 +288,19 @@ class FitCoordinator(LogFollower):
             self._agreement.shell.resign(successors[self._resignations % len(successors)])
 
     # The followers' side
+
+    @contextlib.contextmanager
+    def keeping_model(self, step: int) -> Iterator[None]:
+        """Postpone the next fit during the check of a live plan, which a single round may commit meanwhile."""
+        if not self._is_on or not self._prices.is_live or self._state.is_decided(step):
+            yield
+            return
+        self._checked_steps.append(step)
+        try:
+            yield
+        finally:
+            self._checked_steps.remove(step)
+            self._update()
 
     def check_hold(self, step: int) -> Objection | None:
         """Return why the leader may not propose a held plan at `step`, or None if it may."""

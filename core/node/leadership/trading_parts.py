@@ -9,6 +9,7 @@ from core.node.execution import OrderFlow
 from core.node.fits.coordinator import FitCoordinator
 from core.node.gateways.stops import StopLink
 from core.node.leadership.condition_check import ConditionCheck
+from core.node.optimistic.early_round import EarlyRound
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import Prices
 from core.runtime.settings import Settings
@@ -32,6 +33,8 @@ class TradingParts:
     """None for a leader outside a node, which places no stop orders."""
     fits: FitCoordinator | None = None
     """None for a leader outside a node, which waits for no fit."""
+    early_round: EarlyRound | None = None
+    """None on a recording, and for a leader outside a node, which always waits for the digests of live bars."""
 
 
 def needs_lockstep(settings: Settings, prices: Prices) -> bool:

@@ -17,7 +17,7 @@ from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided, progress_timeout_s
 from core.node.opinions import Opinions
 from core.node.optimistic.notices import Notices
-from core.node.optimistic.single_round import Log, Prepare, SingleRound
+from core.node.optimistic.single_round import Agree, Log, Prepare, SingleRound
 from core.node.optimistic.veto_budget import VetoBudget
 from core.node.optimistic.vote_gate import VoteGate, is_dispute
 from core.runtime.settings import Settings
@@ -89,7 +89,7 @@ class ByzantineRound(SingleRound):
         if now_s < self._slow_until_s and self._state.cycles_done < self._slow_until_cycle:
             self._notices.report(Severity.INFO, batch.step, _SLOW)
             return False
-        if self.veto_budget.is_spent:
+        if self.veto_budget.is_spent and batch.proposals["side"].any():
             return False
         is_live = self._state.spec.is_live
         latest = self._opinions.latest
@@ -99,11 +99,13 @@ class ByzantineRound(SingleRound):
             return False
         return not any(is_dispute(each.opinions, is_live=is_live) for each in latest.opinions)
 
-    async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
+    async def decide(
+        self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None, agree: Agree | None = None
+    ) -> list[Decided]:
         start_s = time.monotonic()
         epoch = self._consensus.place()[0]
         try:
-            decided = await super().decide(batch, payloads, prepare)
+            decided = await super().decide(batch, payloads, prepare, agree)
         except BaseException:  # losing the view cancels the task
             # A planned change, such as one of the members, starts a new epoch. That is no reason to fall back.
             if self._gate.is_active and self._consensus.place()[0] == epoch:

@@ -10,7 +10,7 @@ import asyncio
 import math
 import time
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, NamedTuple, Protocol
 
 from core.model.proposals import Veto, tally
@@ -37,6 +37,7 @@ CLOCK_JUMP_MS: Final = 1_000
 """If the leader's clock moves ahead by more than this, its deadlines must pass the peers' check again."""
 
 Prepare = Callable[[int, int, bytes], None]
+Agree = Callable[[list[bytes], Prepare | None], Awaitable[list[Decided]]]
 
 
 class Log(Protocol):
@@ -61,6 +62,8 @@ class SingleRound:
         self._log = log
         self._tracer = tracer
         self._is_optimistic = False
+        """Whether the peers have judged a batch since the last takeover or fault; on a recording, one with orders."""
+        self._expects_vetoes = False
         self._approved_ms = -math.inf
         """The last order deadline that the peers accepted, minus the monotonic time of their acceptance, in
         milliseconds."""
@@ -70,9 +73,13 @@ class SingleRound:
         self._unlogged: deque[bytes] = deque(maxlen=UNLOGGED_MAX)
         self._vetoed = 0
 
-    def applies(self, toggles: Toggles, deadline_ms: int) -> bool:
+    def applies(self, toggles: Toggles, deadline_ms: int, *, has_orders: bool = True) -> bool:
         """Return whether the next batch may take a single round, provided that it `suits` one."""
-        return self._is_optimistic and self.is_on(toggles) and self.is_approved(deadline_ms)
+        if not self._is_optimistic or not self.is_on(toggles):
+            return False
+        if self._state.spec.is_live and not has_orders:
+            return True  # It reserves nothing, and its deadline has no effect.
+        return not self._expects_vetoes and self.is_approved(deadline_ms)
 
     @property
     def link_delay_s(self) -> float:
@@ -88,7 +95,7 @@ class SingleRound:
         return deadline_ms - time.monotonic() * 1e3 <= self._approved_ms + CLOCK_JUMP_MS
 
     def approve(self, deadline_ms: int) -> None:
-        """Record that the peers have just accepted this deadline."""
+        """Record that the peers have just accepted this deadline, or that their clocks would."""
         self._approved_ms = deadline_ms - time.monotonic() * 1e3
 
     def is_on(self, toggles: Toggles) -> bool:
@@ -106,8 +113,13 @@ class SingleRound:
         """
         return toggles.consensus is Consensus.RAFT or not self._state.payload_is_critical(payload)
 
-    async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
-        """Commit `payloads`, the last of which encodes `batch`, while the peers judge it. Raises like `Log.agree`."""
+    async def decide(
+        self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None, agree: Agree | None = None
+    ) -> list[Decided]:
+        """Commit `payloads`, the last of which encodes `batch`, while the peers judge it.
+
+        Raises like `Log.agree`, which an early round replaces with `agree`.
+        """
         if not self._is_pipelined:
             self._is_pipelined = True
             self._log.set_pipelined(True)
@@ -116,7 +128,7 @@ class SingleRound:
         request = self._opinions.begin(batch.step, batch.proposals, batch.bars, batch.deadline_ms, batch.judged_index)
         try:
             with self._tracer.span("quic_consensus"):
-                decided = await self._log.agree(payloads, prepare)
+                decided = await (agree or self._log.agree)(payloads, prepare)
             opinions = await request.done
         finally:
             self._opinions.end(request)
@@ -147,7 +159,9 @@ class SingleRound:
         entries record no vetoes, so the other nodes cannot see that the leader should resign.
         """
         if vetoes:
-            self._is_optimistic = 0 in vetoes and set(vetoes) <= {0, Veto.MEMORY.value}
+            self._expects_vetoes = 0 not in vetoes or not set(vetoes) <= {0, Veto.MEMORY.value}
+        if vetoes or self._state.spec.is_live:
+            self._is_optimistic = True
 
     def pause(self) -> int:
         """Send the commit index to the peers now, because no further entry will carry it soon.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from enum import Enum, auto
 
 import numpy as np
@@ -79,6 +80,9 @@ class PlanCheck:
     def is_next(self, step: int) -> bool:
         """Return whether `step` is the first undecided step of a recording."""
         return step == self._state.cycles_done
+
+    def keeping_model(self, step: int) -> AbstractContextManager[None]:
+        return nullcontext() if self._fits is None else self._fits.keeping_model(step)
 
     async def prepare(self, step: int, index: int) -> None:
         """Compute a step from log entry `index` while the leader does. This node must have the step's bars."""

@@ -149,8 +149,12 @@ class RaftCore:
 
     @property
     def undecided(self) -> Iterator[Content]:
-        """The (kind, payload) of each uncommitted entry, then of each proposal held during a leadership transfer."""
+        """The (kind, payload) of each uncommitted entry, then of each proposal that is reserved or held."""
         return self._leader.undecided
+
+    @property
+    def can_reserve(self) -> bool:
+        return self._leader.can_reserve
 
     # -- the interface of a core -----------------------------------------------------------------------------------
 
@@ -201,6 +205,19 @@ class RaftCore:
         During a leadership transfer the contents are held: appended if the transfer fails, dropped if it succeeds.
         """
         self._leader.propose(contents, now)
+        return self._out.take()
+
+    def reserve(self, contents: list[Content], now: float) -> AppendEntries:
+        """Assign the next indices to `contents` without appending them, and hold later proposals.
+
+        Return a message that the caller may deliver to any follower at any time. Raises `RuntimeError` unless
+        `can_reserve` holds.
+        """
+        return self._leader.reserve(contents, now)
+
+    def end_reservation(self, now: float, *, appends: bool) -> list[Effect]:
+        """Append the reserved entries, or drop them and campaign for a new term. Without a reservation, do nothing."""
+        self._leader.end_reservation(now, appends=appends)
         return self._out.take()
 
     def next_deadline(self) -> float | None:

@@ -89,6 +89,11 @@ class RaftElection:
             return
         self._request_votes(state.term, pre_vote=False, transfer=transfer)
 
+    def stand_again(self, now: float) -> None:
+        """End this leader's term, and campaign for the next one."""
+        self.become_follower(self._state.term, None, now)
+        self._campaign(now)
+
     def _request_votes(self, term: int, pre_vote: bool, transfer: bool = False) -> None:
         state = self._state
         log = state.log

@@ -38,6 +38,14 @@ class Transfer:
     held: list[Content]
 
 
+@dataclass(slots=True)
+class Reservation:
+    """Contents that followers may already hold at the next indices, and the proposals that must wait behind them."""
+
+    contents: list[Content]
+    held: list[Content]
+
+
 class RaftLeader:
     def __init__(
         self, state: RaftState, election: RaftElection, reads: RaftReads, settings: ConsensusSettings, out: Outbox
@@ -51,6 +59,7 @@ class RaftLeader:
         self._voters: tuple[Progress, ...] = ()
         self._rounds = Rounds()
         self._begun_transfer: Transfer | None = None
+        self._reservation: Reservation | None = None
         self._lease_given_up = False
         self._quorum_check_at = 0.0
         self._commit_push_at: float | None = None
@@ -94,10 +103,13 @@ class RaftLeader:
 
     @property
     def undecided(self) -> Iterator[Content]:
-        """The (kind, payload) of each uncommitted entry, then of each proposal held during a leadership transfer."""
+        """The (kind, payload) of each uncommitted entry, then of each proposal that is reserved or held."""
         state = self._state
         for entry in state.log.slice(state.commit_index + 1, state.log.last_index - state.commit_index):
             yield (entry.kind, entry.payload)
+        if self._reservation is not None and state.role == "leader":
+            yield from self._reservation.contents
+            yield from self._reservation.held
         yield from () if self._transfer is None else self._transfer.held
 
     # -- replication (§5.3) ----------------------------------------------------------------------------------------
@@ -115,6 +127,7 @@ class RaftLeader:
         self._voters = tuple(self._progress[peer] for peer in state.peers)
         self._rounds = Rounds()
         self._begun_transfer = None
+        self._reservation = None
         self._reads.begin()
         self._lease_given_up = False
         self._quorum_check_at = now + self._settings.election_timeout_max_s
@@ -135,6 +148,10 @@ class RaftLeader:
         held.extend(contents[: max(0, self._settings.pending_limit - len(held))])
 
     def _append(self, contents: Sequence[Content], now: float) -> None:
+        if self._reservation is not None:
+            held = self._reservation.held
+            held.extend(contents[: max(0, self._settings.pending_limit - len(held))])
+            return
         state = self._state
         first, term = state.log.last_index + 1, state.term
         entries = tuple([Entry(first + offset, term, kind, payload) for offset, (kind, payload) in enumerate(contents)])
@@ -278,6 +295,42 @@ class RaftLeader:
                 progress.is_spare = progress.counted_index < index
             if self._progress:
                 self._commit_push_at = now + self._commit_push_delay_s
+
+    # -- entries that are sent before the leader writes them (thesis §10.2.1) --------------------------------------
+
+    @property
+    def can_reserve(self) -> bool:
+        """Whether this node leads, and has nothing under way that could end its term or the epoch."""
+        is_idle = self._state.commit_index == self._state.log.last_index
+        return self.is_settled and is_idle and self._reservation is None and self._transfer is None
+
+    def reserve(self, contents: list[Content], now: float) -> AppendEntries:
+        state = self._state
+        if not self.can_reserve:
+            raise RuntimeError(f"cannot reserve log entries: node {state.node} is not an idle Raft leader")
+        self._reservation = Reservation(contents, held=[])
+        last = state.log.last_index
+        return AppendEntries(
+            epoch=state.epoch.number,
+            term=state.term,
+            leader=state.node,
+            prev_log_index=last,
+            prev_log_term=state.log.last_term,
+            leader_commit=state.commit_index,
+            round=self._rounds.at(now),
+            entries=tuple(Entry(index, state.term, *content) for index, content in enumerate(contents, last + 1)),
+        )
+
+    def end_reservation(self, now: float, *, appends: bool) -> None:
+        reservation = self._reservation
+        self._reservation = None
+        if reservation is None or self._state.role != "leader":
+            return
+        if appends:
+            self._append(reservation.contents + reservation.held, now)
+        else:
+            # A follower may hold the entries, so no others may get their indices in this term (§5.3).
+            self._election.stand_again(now)
 
     # -- time ------------------------------------------------------------------------------------------------------
 

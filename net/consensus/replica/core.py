@@ -391,6 +391,23 @@ class Replica:
         self._ordering.submit([(EntryKind.DATA, payload) for payload in payloads], now)
         return self._finish(now)
 
+    def confine_to_epoch(self, payload: bytes) -> None:
+        """Make the next epoch refuse a payload that is about to be proposed, instead of submitting it again."""
+        self._cores.confine((EntryKind.DATA, payload))
+
+    @property
+    def can_reserve(self) -> bool:
+        return self.log.raft is not None and self.log.raft.can_reserve and not any(self.contents_under_way())
+
+    def reserve(self, payloads: Sequence[bytes], now: float) -> AppendEntries:
+        """Reserve entries as `RaftCore.reserve` does. The payloads get no witness, and are never submitted again."""
+        return self._cores.reserve([(EntryKind.DATA, payload) for payload in payloads], now)
+
+    def end_reservation(self, now: float, *, appends: bool) -> list[Effect]:
+        if self.log.raft is not None:
+            self._cores.absorb(self.log.raft.end_reservation(now, appends=appends), now)
+        return self._finish(now)
+
     def set_pipelined(self, is_on: bool, now: float) -> list[Effect]:
         """Set whether this node's application submits its next proposal right after each commit.
 

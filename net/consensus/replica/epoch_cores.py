@@ -10,7 +10,7 @@ from net.consensus.payload_batch import PAYLOADS_MAX, PIPELINED_BATCH_BYTES, con
 from net.consensus.replica.log import ReplicaLog
 from net.consensus.settings import ConsensusSettings
 from net.consensus.submissions import Content, Submissions
-from net.messages import ENDS_EPOCH, Committed, ConsensusMessage, Forward
+from net.messages import ENDS_EPOCH, AppendEntries, Committed, ConsensusMessage, Forward
 
 
 class EarlyMessages:
@@ -57,6 +57,8 @@ class EpochCores:
         self._settings = settings
         self._out = out
         self._elections_before = 0
+        self._confined: set[Content] = set()
+        """The submissions that are refused if the epoch ends before their commit."""
         self.is_pipelined = False
         self.rounds = 0
         """Number of proposal rounds that were committed while this node was the leader."""
@@ -82,6 +84,14 @@ class EpochCores:
             for refused in log.auto.add(contents):
                 self.give_up(refused)
             self._pump_auto(now)
+
+    def reserve(self, contents: list[Content], now: float) -> AppendEntries:
+        assert self._log.raft is not None
+        return self._log.raft.reserve(self._packed(contents), now)
+
+    def confine(self, content: Content) -> None:
+        self._confined.intersection_update(self._submissions.all())
+        self._confined.add(content)
 
     def _packed(self, contents: list[Content]) -> list[Content]:
         if self.is_pipelined:
@@ -226,6 +236,9 @@ class EpochCores:
     def begin_epoch(self, now: float) -> None:
         """Start the cores of the epoch that the log has just entered, and release the messages buffered for it."""
         self._drop_settled_changes()
+        for content in sorted(self._confined):
+            self.give_up(content)
+        self._confined.clear()
         self._submissions.handed_to = self._submissions.hand_over_at = None
         self.witness_at = None
         self.start(now)

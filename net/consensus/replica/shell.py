@@ -88,10 +88,12 @@ class Core(Protocol):
     def next_deadline(self) -> float | None: ...
 
 
-class _ViewCore(Core, Protocol):
-    """A core that can give up a view. The released `Core` does not require that."""
+class _FullCore(Core, Protocol):
+    """A core that can give up a view, and reserve entries. The released `Core` does not require that."""
 
     def give_up_view(self, now: float) -> list[Effect]: ...
+
+    def end_reservation(self, now: float, *, appends: bool) -> list[Effect]: ...
 
 
 class Observer(Protocol):
@@ -198,8 +200,13 @@ class ReplicaShell:
 
     def give_up_view(self) -> None:
         """Vote to replace the leader of a Byzantine epoch. The core must have `give_up_view`, as `Replica` does."""
-        core = cast(_ViewCore, self._core)
+        core = cast(_FullCore, self._core)
         self._ask(lambda: core.give_up_view(self._clock()))
+
+    def end_reservation(self, *, appends: bool) -> None:
+        """Append the entries from `Replica.reserve`, if there are any, or drop them and campaign for a new term."""
+        core = cast(_FullCore, self._core)
+        self._ask(lambda: core.end_reservation(self._clock(), appends=appends))
 
     async def read_index(self) -> int | None:
         """Return the index from which a read is linearizable. None means that no leader confirmed it: retry."""

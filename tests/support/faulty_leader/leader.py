@@ -127,9 +127,9 @@ class FaultyLeader:
         finally:
             opinions.end(request)
 
-    async def _decide(self, batch: DecisionBatch, payloads: list[bytes], prepare) -> list[Decided]:
+    async def _decide(self, batch: DecisionBatch, payloads: list[bytes], prepare, agree) -> list[Decided]:
         if not batch.proposals["side"].any():
-            return await self._decide_honestly(batch, payloads, prepare)
+            return await self._decide_honestly(batch, payloads, prepare, agree)
         if not self.batches:
             take_control(self.node, self.outgoing)
             insist_on_one_round(self.node)
@@ -161,7 +161,7 @@ def take_control(node: Node, outgoing: Callable[[int, Message], Message | None])
 
 
 def insist_on_one_round(node: Node) -> None:
-    override(node._single_round, "applies", lambda *args: True)
+    override(node._single_round, "applies", lambda *args, **keywords: True)
     override(node._single_round, "suits", lambda *args, **keywords: True)
 
 

@@ -14,6 +14,10 @@ from core.node.optimistic.bar_check import BINDING_S, BarCheck
 from tests.support.state.machine import make_state
 
 
+def node(close: int) -> BarCheck:
+    return BarCheck(make_state(), lambda step: np.array([(step, close, close, close, close, 1, 0)], BAR_DTYPE))
+
+
 @pytest.mark.parametrize(
     ("step", "closes", "is_confirmed"),
     [
@@ -28,9 +32,6 @@ from tests.support.state.machine import make_state
 def test_bars_are_confirmed_by_the_same_bars_at_enough_voters(
     step: int, closes: dict[int, int], is_confirmed: bool
 ) -> None:
-    def node(close: int) -> BarCheck:
-        return BarCheck(make_state(), lambda step: np.array([(step, close, close, close, close, 1, 0)], BAR_DTYPE))
-
     leader = node(7)
     for peer, close in closes.items():
         leader.deliver(peer, node(close).message(step))
@@ -56,3 +57,49 @@ def test_a_digest_binds_only_to_its_own_states_and_for_longer_than_the_leader_re
 
     clock.return_value = 1.1 * BINDING_S
     assert not follower.has_confirmed(0, 0, Cause.NONE)
+
+
+def test_a_follower_counts_the_leader_and_itself_once_each() -> None:
+    follower = node(7)
+
+    def is_seen() -> bool:
+        follower._arrived = asyncio.Event()  # Each call has its own event loop.
+        return asyncio.run(follower.until_quorum_has(0, node(7).digest(0), 0.0, leader=0))
+
+    follower.message(0)
+    follower.deliver(0, node(7).message(0))
+    follower.deliver(2, node(8).message(0))
+    assert not is_seen()
+    follower.deliver(3, node(7).message(0))
+    assert is_seen()
+
+
+@pytest.mark.parametrize("obstacle", [None, "wrong", "adopted", "late", "missed", "halt", "dissent"])
+def test_digests_are_expected_only_after_a_step_that_was_promptly_confirmed(
+    monkeypatch: pytest.MonkeyPatch, obstacle: str | None
+) -> None:
+    clock = Mock(return_value=0.0)
+    monkeypatch.setattr("core.node.optimistic.bar_check.time", Mock(monotonic=clock))
+    leader = node(8 if obstacle in ("wrong", "adopted") else 7)
+    assert not leader.begin_step(0, 0.0)
+    clock.return_value = 0.5 if obstacle == "late" else 0.1
+    for peer in (1, 2):
+        leader.deliver(peer, node(7).message(0))
+    if obstacle == "adopted":
+        leader._bars_at = node(7)._bars_at
+        assert not leader.begin_step(0, 0.0)
+    if obstacle != "missed":
+        leader._state.decided_step[:] = 0
+    if obstacle == "halt":
+        leader.doubt(1)
+    if obstacle == "dissent":
+        leader.deliver(1, node(8).message(1))
+    assert leader.begin_step(1, 0.0) is (obstacle is None)
+
+
+def test_a_clock_is_shared_only_with_a_quorum() -> None:
+    hour_ms = 3_600_000
+    leader = node(7)
+    for peer, hours in {1: 5, 2: 5, 3: 6}.items():
+        leader.deliver(peer, node(7).message(0, hours * hour_ms))
+    assert [leader.shares_clock(hours * hour_ms, hour_ms // 2) for hours in (4, 5, 6)] == [False, True, False]

@@ -59,7 +59,8 @@ def test_a_live_step_is_given_up_if_the_opinions_on_its_entry_never_come() -> No
     prices: Any = LivePrices(*(MagicMock() for _ in range(9)))
     prices.left_s, prices.question, prices.held = lambda step: 0.0, lambda rows: None, lambda rows: rows
     prices.source.clock.now_ms.return_value = 1
-    prices.bar_check.is_confirmed = AsyncMock(return_value=True)
+    prices.is_confirmed = AsyncMock(return_value=True)
+    prices.shares_clock = Mock(return_value=False)
     cycle, _ = cycle_of(Settings.model_construct(order_lifetime_s=0.0), Mock(decide=never, take_unlogged=list), prices)
     with pytest.raises(StepMissedError, match="step 0"):
         asyncio.run(asyncio.wait_for(cycle.run(0, OPTIMISED), 5))

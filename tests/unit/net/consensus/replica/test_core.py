@@ -534,3 +534,13 @@ def test_a_resting_raft_follower_beats_sooner_if_it_leads_the_view(node: int, du
     follower.tick(0.01)
     assert (follower.leader, follower.log.byzantine.leader) == (2, 0)
     assert follower.next_deadline_at_rest() == pytest.approx(due_s)
+
+
+@pytest.mark.parametrize("is_confined", [False, True])
+def test_a_payload_that_is_confined_to_its_epoch_is_not_submitted_in_the_next(is_confined: bool) -> None:
+    cluster = run_cluster(Mode.BFT, [b"first"])
+    cluster.switch(0, Mode.RAFT)
+    if is_confined:
+        cluster.nodes[0].replica.confine_to_epoch(b"unchecked")
+    cluster.propose(0, [b"unchecked"])
+    assert cluster.run(3.0, lambda: cluster.all_decided([b"unchecked"])) is not is_confined
