@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from net.consensus.outbox import Outbox
 from net.consensus.raft.election import RaftElection
@@ -20,7 +21,8 @@ class RaftFollower:
         """Handle AppendEntries: follow its sender unless the term is stale, and append entries that match the log."""
         state = self._state
         if message.term < state.term:
-            self._refuse_append(message, state.log.last_index + 1)
+            # The sender may lead the new term too, where the same round number would extend its lease.
+            self._refuse_append(replace(message, round=0), state.log.last_index + 1)
             return
         if message.term > state.term or state.role != "follower" or state.leader != message.leader:
             if state.role == "leader" and message.term == state.term:

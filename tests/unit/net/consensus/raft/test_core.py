@@ -211,7 +211,7 @@ def test_messages_of_an_older_term_change_nothing() -> None:
     follower = core()
     follower.step(4, append(5, 4, (0, 0), (entry(1, 5),), 0), 0.1)
     effects = follower.step(3, append(4, 3, (0, 0), (entry(1, 4, b"old"),), 1), 0.2)
-    assert sent(effects) == [AppendEntriesReply(1, 5, 0, False, 0, 2, ROUND)]
+    assert sent(effects) == [AppendEntriesReply(1, 5, 0, False, 0, 2, 0)]
     assert follower.log.entry_at(1).term == 5
     assert follower.leader == 4
 
