@@ -402,7 +402,8 @@ class RaftLeader:
         transfer = self._transfer
         if transfer is None or not counts or progress.follower != transfer.to:
             return
-        if progress.counted_index == state.log.last_index:
+        # Voters that hold reserved entries would refuse a target that lacks them.
+        if progress.counted_index == state.log.last_index and self._reservation is None:
             # The target may campaign whenever this message arrives, so the lease is void for the rest of the term.
             self._lease_given_up = True
             self._out.send(transfer.to, TimeoutNow(state.epoch.number, state.term, state.node))

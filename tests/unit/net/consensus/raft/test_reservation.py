@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from net.consensus.raft.core import RaftCore
-from net.messages import EntryKind, RequestVoteReply
-from tests.support.net.raft_cores import acknowledge, committed, core, elect, entry
+from net.messages import EntryKind, RequestVoteReply, TimeoutNow
+from tests.support.net.raft_cores import acknowledge, committed, core, elect, entry, sent
 
 RESERVED = [(EntryKind.DATA, b"reserved")]
 
@@ -47,3 +47,22 @@ def test_a_reservation_does_not_outlast_its_term(leader: RaftCore) -> None:
     elect(leader, 9.0)
     leader.end_reservation(9.0, appends=True)
     assert [(each.term, each.kind) for each in leader.log.slice(2, 9)] == [(3, EntryKind.NOOP)]
+
+
+def test_a_transfer_waits_until_its_target_has_the_reserved_entries(leader: RaftCore) -> None:
+    leader.reserve(RESERVED, 1.0)
+    assert TimeoutNow not in map(type, sent(leader.transfer_leadership(1, 1.0)))
+    leader.end_reservation(1.0, appends=True)
+    assert TimeoutNow in map(type, sent(acknowledge(leader, 1, 2)))
+
+
+def test_refusals_of_an_earlier_terms_entries_give_no_lease(leader: RaftCore) -> None:
+    late = leader.reserve(RESERVED, 1.0)
+    request = sent(leader.end_reservation(1.0, appends=False))[0]
+    followers = [core(1), core(2)]
+    for message in (request, late):
+        for follower in followers:
+            (reply,) = sent(follower.step(0, message, 1.0))
+            leader.step(follower.node, reply, 1.0)
+    assert leader.role == "leader"
+    assert leader.lease_until < 1.0
