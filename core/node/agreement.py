@@ -195,9 +195,9 @@ class Agreement:
         """Reserve the next Raft entries. The log stands still until the caller ends the reservation."""
         return self._replica.reserve(payloads, time.monotonic())
 
-    async def commit_reserved(self, payloads: list[bytes]) -> list[Decided]:
-        """Append the reserved `payloads`, and return once all are committed. Raises LeadershipLostError."""
-        decided = await self.pending.agree(payloads, lambda _: self.shell.end_reservation(appends=True))
+    async def agree_through(self, payloads: list[bytes], propose: Callable[[list[bytes]], None]) -> list[Decided]:
+        """Commit the payloads like `agree`, but let `propose` pass them to the replica."""
+        decided = await self.pending.agree(payloads, propose)
         FLIGHT_RECORDER.quorum_completed(self.shell.committed_by)
         return decided
 

@@ -278,6 +278,7 @@ class Node(FormerNodeMethods):
             rounds=self._rounds,
             timeout_s=progress_timeout_s(self._settings),
             event=self._event,
+            spawn=self._background.spawn,
         )
         return EarlyRound(self._state, agreement=self._agreement, prices=self._prices, reserved=reserved)
 

@@ -8,21 +8,22 @@ Raft, a follower's wait is a slow link, and a leader that gives up has crashed b
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 import msgspec
 
 from core.model.records import Severity
-from core.node.agreement import Agreement, Decided, LeadershipLostError
+from core.node.agreement import Agreement, Decided
 from core.node.faults import Wire
 from core.node.opinions import OpinionKind
 from core.node.optimistic.bar_check import BarCheck
 from core.node.optimistic.single_round import Prepare
 from core.node.rounds.events import Sent
 from core.node.rounds.sampler import RoundSampler
-from net.messages import AppendEntries, Application, Channel
+from net.messages import AppendEntries, Application, Channel, Mode
 
 _UNCONFIRMED: Final = "no quorum confirmed this node's bars, so it starts a new term; if this recurs, check the feeds"
 
@@ -41,25 +42,32 @@ class ReservedEntries:
     timeout_s: float
     """How long a node waits for the digests. The leader appends nothing else meanwhile."""
     event: Callable[[Severity, str], None]
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
 
     async def agree(self, step: int, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
         """Commit `payloads` if a quorum confirms this node's present bars of `step`, and otherwise end the term.
 
         The last payload is the batch. `Agreement.can_reserve` must hold. Raises LeadershipLostError.
         """
+        return await self.agreement.agree_through(payloads, partial(self._reserve, step, prepare))
+
+    def _reserve(self, step: int, prepare: Prepare | None, payloads: list[bytes]) -> None:
         digest = self.bar_check.digest(step)
         append = self.agreement.reserve(payloads)
-        try:
-            self._send(step, _Reserved(digest, append))
-            if prepare is not None:
-                prepare(append.epoch, append.entries[-1].index, payloads[-1])
-            if not await self.bar_check.until_quorum_has(step, digest, self.timeout_s):
-                self.event(Severity.WARNING, f"step {step}: {_UNCONFIRMED}")
-                raise LeadershipLostError(_UNCONFIRMED)
-        except BaseException:  # A cancelled cycle must not leave the log blocked either.
-            self.agreement.shell.end_reservation(appends=False)
-            raise
-        return await self.agreement.commit_reserved(payloads)
+        reserved = _Reserved(digest, append)
+        # Like any proposal, this one outlives a cancelled cycle. Withdrawing it would cost an election.
+        self.spawn(self._append_or_drop(step, reserved))
+        self._send(step, reserved)
+        if prepare is not None:
+            prepare(append.epoch, append.entries[-1].index, payloads[-1])
+
+    async def _append_or_drop(self, step: int, reserved: _Reserved) -> None:
+        is_confirmed = await self.bar_check.until_quorum_has(step, reserved.bars_digest, self.timeout_s)
+        if not self.agreement.leads() or self.agreement.place() != (reserved.append.epoch, reserved.append.term):
+            return  # The reservation ended with its term, and a later term may have its own.
+        if not is_confirmed:
+            self.event(Severity.WARNING, f"step {step}: {_UNCONFIRMED}")
+        self.agreement.shell.end_reservation(appends=is_confirmed)
 
     def _send(self, step: int, reserved: _Reserved) -> None:
         peers = [peer for peer in self.agreement.epoch.membership.voters if peer != reserved.append.leader]
@@ -71,6 +79,8 @@ class ReservedEntries:
 
     async def receive(self, sender: int, message: Application) -> None:
         """Pass a leader's reserved entries to Raft once a quorum has their bars. Dropping them only costs time."""
+        if sender != self.agreement.leader or self.agreement.epoch.mode is Mode.BFT:
+            return
         reserved = msgspec.msgpack.decode(message.body, type=_Reserved)
         if reserved.append.epoch != self.agreement.epoch.number:
             return  # That epoch may need another quorum.

@@ -11,8 +11,9 @@ from core.model.proposals import Veto
 from core.model.records import Fault
 from core.node.node import Node
 from core.node.optimistic.single_round import CLOCK_JUMP_MS
+from core.state.signed_changes import TradingState
 from core.strategy.trader import Trader
-from tests.support.agreement.rig import AUTO, BYZANTINE, RAFT, STRATEGY
+from tests.support.agreement.rig import AUTO, BYZANTINE, RAFT, STRATEGY, Rig
 from tests.support.agreement.rounds import (
     CLOSES,
     RESIZES,
@@ -224,5 +225,44 @@ def test_the_measured_round_of_reserved_entries_has_two_delays(tmp_path: Path, m
         async with distant(tmp_path, monkeypatch, AUTO) as rig:
             await rig.bars(1, wait_s=1.0)
             assert (await rig.swarm.client.rounds()).latest.delays == 2
+
+    asyncio.run(run())
+
+
+async def close_bar_with_late_digests(rig: Rig, delay_s: float) -> Node:
+    """Return the leader while it holds a reservation."""
+    leader = rig.begin_fault()
+    for node in rig.nodes.values():
+        delay_feed(node, 0.0 if node is leader else delay_s)
+    await rig.close_bar()
+    await until(lambda: leader._agreement.has_entries_under_way, what="the reservation")
+    return leader
+
+
+@FULL
+def test_a_cancelled_cycle_costs_no_term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> None:
+        async with distant(tmp_path, monkeypatch, AUTO) as rig:
+            term = term_of(rig)
+            leader = await close_bar_with_late_digests(rig, 0.5)
+            leader._leader._task.get_loop().call_soon_threadsafe(leader._leader.restart, 0.0)
+            await until(lambda: len(rig.orders()) == len(CLOSES), what=rig.summary)
+            assert term_of(rig) == term
+
+    asyncio.run(run())
+
+
+@FULL
+@pytest.mark.parametrize("delay_s", [0.6, 1.5], ids=["appended", "dropped"])
+def test_a_kill_during_a_reservation_is_committed_and_stops_its_orders(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, delay_s: float
+) -> None:
+    async def run() -> None:
+        async with distant(tmp_path, monkeypatch, AUTO) as rig:
+            await close_bar_with_late_digests(rig, delay_s)
+            answer = await rig.swarm.client.change_trading(TradingState.HALTED, "test")
+            await asyncio.sleep(1.0)
+            assert {node._state.trading for node in rig.nodes.values()} == {TradingState.HALTED}, answer
+            assert not rig.orders(), rig.summary()
 
     asyncio.run(run())
