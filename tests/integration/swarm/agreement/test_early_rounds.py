@@ -33,15 +33,18 @@ FULL = pytest.mark.full
 BOTH_MODES = pytest.mark.parametrize("toggles", [AUTO, pytest.param(BYZANTINE, marks=FULL)])
 
 
-@pytest.mark.parametrize(
-    ("toggles", "rules", "delays"),
-    [
-        (AUTO, 6, 3),
-        pytest.param(BYZANTINE, 6, 4, marks=FULL),
-        pytest.param(RAFT, 6, 3, marks=FULL),
-        pytest.param(AUTO, 5, 4, marks=FULL),
-    ],
-)
+def test_a_fill_takes_three_link_delays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    delay_ms = 70
+
+    async def run() -> None:
+        async with distant(tmp_path, monkeypatch, AUTO, delay_ms=delay_ms) as rig:
+            assert await time_to_fill_ms(rig) // delay_ms == 3
+
+    asyncio.run(run())
+
+
+@FULL
+@pytest.mark.parametrize(("toggles", "rules", "delays"), [(AUTO, 6, 3), (BYZANTINE, 6, 4), (RAFT, 6, 3), (AUTO, 5, 4)])
 @pytest.mark.events_max(60_000, "it compares two swarms")
 def test_the_link_delays_from_a_bar_to_its_fills(tmp_path: Path, toggles: str, rules: int, delays: int) -> None:
     async def measure_ms(delay_ms: int) -> float:
