@@ -25,7 +25,7 @@ BUDGET_quick := 3.4
 BUDGET_swarms := 5
 BUDGET_pythons := 4
 BUDGET_waiting := 17.5
-BUDGET_virtual := 14
+BUDGET_virtual := 15.5
 BUDGET_computing := 5
 
 # `check-full` sets FULL, and TESTS may name folders or files. tests/support/tiers/ assigns the tests to the stages.

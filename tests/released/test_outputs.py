@@ -14,7 +14,12 @@ SNAPSHOTS = sorted(Path(__file__).parent.glob("*-outputs.json.xz"))
 MARKS = {
     "program": pytest.mark.slow,
     "without a swarm": pytest.mark.slow,
-    "experiment": [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.real],
+    "experiment": [
+        pytest.mark.swarm,
+        pytest.mark.virtual,
+        pytest.mark.real,
+        pytest.mark.events_max(45_000, "an experiment runs its swarm without a pace"),
+    ],
 }
 
 
