@@ -69,15 +69,12 @@ class _Stopper:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self.is_exiting = False
-        self._shutdown = Shutdown()
-        """Keeps the interrupted frames alive until the exit handlers have run. Their objects can be half changed, and
-        a LightGBM booster then crashes the process when it is freed."""
         signal.signal(signal.SIGTERM, self._unwind)
         threading.Thread(target=self._watch, name="stop pipe", daemon=True).start()
 
     def _unwind(self, number: int, frame: FrameType | None) -> None:
         if not self.is_exiting:
-            raise self._shutdown
+            raise Shutdown
 
     def _watch(self) -> None:
         os.read(self._descriptor, 1)
@@ -148,6 +145,10 @@ def main() -> None:
         stopper = _Stopper(stop_descriptor)
         try:
             _serve(channel)
+        except Shutdown as interruption:
+            # Keep the interrupted frames until all exit handlers have run. Their objects can be half changed, and a
+            # LightGBM booster then crashes the process when it is freed.
+            atexit.register(id, interruption)
         finally:
             stopper.is_exiting = True
 

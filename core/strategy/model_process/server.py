@@ -109,13 +109,15 @@ class ModelServer:
                 return work()
             finally:
                 self.is_interruptible = False
+        except Shutdown:
+            raise
         except Interrupt as error:
             places = traceback.walk_tb(error.__traceback__)
             lines = [line for frame, line in places if is_of(self._load.source, frame.f_code.co_filename)]
             return Interrupted(lines[-1] if lines else None)
         except BaseException as error:
             raised = error.__cause__ if isinstance(error, StrategyError) else error
-            if isinstance(raised, Shutdown):
+            if isinstance(raised, Shutdown):  # The loader wraps whatever ends an import.
                 raise raised from None
             if raised is not None:
                 self._tracebacks.write(raised, when)
