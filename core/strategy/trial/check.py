@@ -239,11 +239,6 @@ class Trial:
         )
         if self._records_files and not self._process.request.copy_folder:
             text += ". The session's copy may lack a file that the strategy opens later"
-        if not all(need.fit_bars for need in self._needs):
-            text += (
-                ". Without `fit_history`, a node applies stops only once start() has ended, or after "
-                f"{limits.START_MAX_S:g} s"
-            )
         self._warnings.append(text)
 
     def _show_details(self) -> None:

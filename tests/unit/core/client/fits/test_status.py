@@ -11,7 +11,7 @@ from core.client.fits.events import FitEvents
 from core.client.fits.status import fit_summary
 from core.client.positions.protection import stops_off
 from core.client.trading_verdict import Activity, trading_verdict
-from core.model.fit_events import fitted_text
+from core.model.fit_events import WAITING_FOR_START, fitted_text
 from core.model.node_status import FitStatus, MarketStatus
 from core.model.records import EventRow, Severity, StopState, SwarmSnapshot
 from core.recorder.notify.watch import IDLE_LOOKS, STANDS_LOOKS, AlertWatch
@@ -56,6 +56,14 @@ def test_stops_stay_on(fit: FitStatus, waits: bool, activity: Activity) -> None:
     assert trading_verdict(snapshot).activity is activity
     assert not stops_off(snapshot)
     assert stops_off(replace(snapshot, trading="halted"))
+
+
+def test_a_swarm_whose_strategy_is_starting_does_not_count_as_trading() -> None:
+    snapshot = fitted_swarm(ON_TIME)
+    nodes = tuple(replace(node, strategies=(), activity=WAITING_FOR_START) for node in snapshot.nodes)
+    verdict = trading_verdict(replace(snapshot, nodes=nodes))
+    assert verdict.activity is Activity.STRATEGY_SILENT
+    assert "still starting" in verdict.reason
 
 
 @pytest.mark.parametrize("market", [None, MarketStatus(3_600_000, 500.0, 0, 0, 0, is_overdue=True)])
