@@ -23,6 +23,7 @@ from websockets.http11 import Request, Response
 from websockets.protocol import State
 from websockets.server import ServerProtocol
 
+from core.protocols.api_path import PATH as PATH
 from net.transport.socket_tuning import set_no_delay
 
 try:
@@ -308,6 +309,3 @@ class WebSocketConnection(asyncio.Protocol):
             transport.close()
         elif transport.get_write_buffer_size() > WRITE_BUFFER_BYTES_MAX:
             self.abort("the other side is not reading")
-
-
-PATH: Final = "/ws-api/v3"

@@ -25,8 +25,8 @@ from core.gateway.adapters.ccxt.order_ids import ways_of
 from core.gateway.adapters.live_permit import has_permit
 from core.market.live.budget.names import exchange_at
 from core.market.live.exchange_address import parse_address
+from core.protocols.api_path import PATH
 from core.protocols.credentials import Credentials, CredentialsError, load_credentials
-from core.protocols.websocket import PATH
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, PASSPHRASE_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError
