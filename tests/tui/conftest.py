@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import textual.app
 import textual.pilot
+import textual.timer
 
 from tests.support.event_loop import SteadyLoop
 
@@ -21,3 +23,6 @@ async def wait_for_idle(min_sleep: float = 0.0, max_sleep: float = 1.0) -> None:
 
 
 textual.app.wait_for_idle = textual.pilot.wait_for_idle = wait_for_idle
+# A repeating timer sleeps by the loop's clock, so it must read that clock too. By the real one, each skipped interval
+# would lengthen the next, and a fast machine would repaint a screen under a dialog only after the test had read it.
+textual.timer._time = SimpleNamespace(get_time=lambda: asyncio.get_running_loop().time())
