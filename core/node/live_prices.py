@@ -1,4 +1,4 @@
-"""A node's live market prices: the current step, which bars to trust, and the status shown to monitors.
+"""A node's live market prices: the current step, and which bars to trust.
 
 An instrument that is late, halted or delisted has an absent bar at a step, which names the cause. Peers compare it with
 their own view like any other bar, so a leader cannot change an instrument's state against f + 1 of them.
@@ -10,7 +10,7 @@ import asyncio
 import struct
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from itertools import compress
 from typing import Any, Final, TypeVar
 
@@ -30,10 +30,13 @@ from core.model.instrument_state import Cause
 from core.model.node_status import MarketStatus
 from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, veto_quorum
 from core.model.records import Fault, Severity
-from core.model.rules import RULES_OF_EXITS, RULES_OF_INSTRUMENT_STATES
+from core.model.rules import RULES_OF_EXITS
 from core.node.agreement import LeadershipLostError, fail_waiters
 from core.node.faults import Wire
-from core.node.instruments_out import RECENT_STEPS, instruments_out
+from core.node.instruments_out import RECENT_STEPS
+from core.node.live.feed_health import FeedHealth
+from core.node.live.own_view import LATE_MS_MAX as LATE_MS_MAX
+from core.node.live.own_view import OwnView
 from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.bar_check import BarCheck
 from core.node.prices import Prices, StepBars
@@ -46,9 +49,6 @@ from core.strategy.step.missed_bars import MissedBars, extremes_of
 from core.strategy.trader import Trader
 from net.messages import Application, Channel
 
-LATE_MS_MAX: Final = 2_000
-"""Longest wait for a node's own bars after a step closes; at most half a step. A leader then requests its peers'
-bars."""
 WRONG_BY: Final = 0.01
 """Relative error that `Fault.WRONG_PRICES` adds to each price."""
 LATE_STEPS: Final = 2
@@ -60,20 +60,6 @@ ASK_AGAIN_S: Final = 10.0
 STEPS_AHEAD_MAX: Final = 2
 """How many steps an opinion request may be ahead of the current step, by this node's estimate of the exchange's
 time."""
-START_S_MAX: Final = 30.0
-"""After this long, a member that is still missing is a fault and no longer part of the start-up."""
-OVERDUE_MS: Final = 30_000
-"""A bar that is undecided for this long after its close raises an alert."""
-OUTAGE_MS: Final = 15_000
-OUTAGE_STEPS_MIN: Final = 3
-"""Minimum of `OUTAGE_MS`, in steps. A step without bars is decided only that soon after the last decided step."""
-HELD_WAIT_MS_MAX: Final = 20_000
-"""Longest wait for a held instrument's long bar, from the step's first bar. It outlasts a request that times out."""
-HELD_WAIT_SHARE: Final = 1 / 12
-"""The fraction of a step that applies instead of `HELD_WAIT_MS_MAX`, if it is shorter."""
-_OLD_RULES: Final = (
-    "one symbol's missing bar stops all trading under this session's rules; run `tradetui members rules`"
-)
 _STATES: Final = {cause: cause.state.value for cause in Cause}
 _WANTED: Final = struct.Struct("<Q")  # the first step wanted; the message's `step` is the last
 _Result = TypeVar("_Result")
@@ -102,7 +88,6 @@ class LivePrices(Prices):
         pause: Pause | None = None,
     ) -> None:
         super().__init__(state)
-        self._pause = pause or Pause()
         self._market = market
         self._feed = feed
         self.source = feed.source
@@ -113,10 +98,13 @@ class LivePrices(Prices):
         self._fault = fault
         self._event = event
         self._instruments = range(len(market.traded.symbols))
+        self._own = OwnView(market, feed, state)
+        self._health = FeedHealth(
+            market=market, feed=feed, bars=bars, state=state, own=self._own, pause=pause or Pause(), event=event
+        )
         self._told: dict[int, set[tuple[int, ...]]] = {}
         """The BAR_DTYPE rows that each peer returned for the step `_asked_about`."""
         self._asked_about = -1
-        self._started_at = feed.newest_closed()
         self._leading: tuple[int, list[Cause]] = (-1, [])
         """The step that this node last began as leader, and for each instrument the reason why it is not traded
         then."""
@@ -128,10 +116,6 @@ class LivePrices(Prices):
         self._reported = [Cause.NONE for _ in self._instruments]
         self._last_opposed = -RECENT_STEPS - 1
         self._ask_again_s = 0.0
-        self._up_by_s = time.monotonic() + START_S_MAX
-        self._steps_differing = 0
-        self._last_differing = -2
-        """Last step at which the agreed prices differed from those this node received from its exchange."""
         self._first_answered: asyncio.Future[None] | None = None
         """Resolves when a quorum has responded to a step's first request. No batch is proposed before that."""
         self.bar_check = BarCheck(state, lambda step: self._rows(step, step))
@@ -160,7 +144,7 @@ class LivePrices(Prices):
 
     async def run(self) -> None:
         """Receive bars from the exchange until cancelled."""
-        self._started_at = self._feed.newest_closed()
+        self._own.started_at = self._feed.newest_closed()
         self.restored()
         await self._feed.run()
 
@@ -172,25 +156,8 @@ class LivePrices(Prices):
 
         market = self._market
         books = LiveBooks(source_for(market, pause), len(market.traded.symbols), BOOK_LEVELS, market.step_ms, lost)
-        self._trader.live_books = lambda at: NO_BOOK if self.listed_cause(at) else books.book(at)
+        self._trader.live_books = lambda at: NO_BOOK if self._own.listed_cause(at) else books.book(at)
         await books.follow()
-
-    # This node's view of each instrument
-
-    def listed_cause(self, instrument: int) -> Cause:
-        """Return why the exchange lists an instrument as not tradable, or `Cause.NONE`.
-
-        If this node's listing is not up to date, return the cause recorded in the log.
-        """
-        listings, logged = self._feed.listings, self._agreed.causes[instrument]
-        if listings is not None and listings.knows(instrument):
-            return Cause.of_status(listings.obstacles[instrument])
-        return Cause.NONE if logged is Cause.NO_BAR else logged
-
-    def _own_cause(self, step: int, instrument: int) -> Cause:
-        if not self._has_states:
-            return Cause.NONE
-        return self.listed_cause(instrument) or (Cause.NONE if self._feed.is_ready(step, instrument) else Cause.NO_BAR)
 
     def _causes(self, step: int) -> list[Cause]:
         """Return for each instrument why it is not traded at `step`, or `Cause.NONE` if it is traded.
@@ -199,63 +166,7 @@ class LivePrices(Prices):
         """
         if self._leading[0] == step:
             return self._leading[1]
-        return self._own_causes(step)
-
-    def _own_causes(self, step: int) -> list[Cause]:
-        listings = self._feed.listings
-        if self._feed.has(step) and not any(self._agreed.causes) and (listings is None or not any(listings.obstacles)):
-            return [Cause.NONE] * len(self._instruments)
-        return [self._own_cause(step, instrument) for instrument in self._instruments]
-
-    @property
-    def _has_states(self) -> bool:
-        return self._state.rules >= RULES_OF_INSTRUMENT_STATES
-
-    async def _until_settled(self, step: int, closing_ms: int, priced: Collection[int] | None = None) -> bool:
-        """Wait until no more bars of `step` are expected. Return False if some still are at `closing_ms`.
-
-        A follower passes the instruments that the leader has `priced`.
-        """
-        if not self._has_states:
-            return await self._feed.until(step, closing_ms)
-        if not await self._feed.until_settled(step, closing_ms, priced or ()):
-            return False
-        until_ms = min(closing_ms, self._held_deadline_ms(step))
-        return await self._feed.until_true(lambda: not self._awaits_held_bar(step, priced), until_ms)
-
-    def _held_deadline_ms(self, step: int) -> int:
-        """Return the Unix time until which `step` waits for the bars of held instruments, or 0 if it does not."""
-        first_bar_ms = self._feed.punctuality.first_bar_ms(step)
-        if first_bar_ms is None or self._market.step_ms < LONG_BAR_MS:
-            return 0
-        return first_bar_ms + min(round(self._market.step_ms * HELD_WAIT_SHARE), HELD_WAIT_MS_MAX)
-
-    def _awaits_held_bar(self, step: int, among: Collection[int] | None = None) -> bool:
-        """Return whether `step` still waits for a held instrument, whose stop could otherwise act only a bar later."""
-        if self._feed.now_ms() >= self._held_deadline_ms(step) or self._feed.has(step):
-            return False
-        positions = self._state.portfolio.positions
-        instruments = self._instruments if among is None else among
-        return any(positions[at] and self._own_cause(step, at) is Cause.NO_BAR for at in instruments)
-
-    def _patience_ms(self, step: int) -> int:
-        """Return the Unix time until which this node waits for a step's first bar before it turns to its peers."""
-        return self._market.closing_ms(step) + min(self._market.step_ms // 2, LATE_MS_MAX)
-
-    def _is_outage(self, step: int) -> bool:
-        """Return whether `step` is expected to have no bars: all instruments are halted, or the last step had none.
-
-        The latter does not count for long bars. A step is decided only once, and its stops must act when the link
-        returns.
-        """
-        if not self._has_states:
-            return False
-        # Only the clock shows that such a step has ended. Deciding a future step would stop trading until that step.
-        is_near = step <= self._agreed.newest_step + max(OUTAGE_STEPS_MIN, OUTAGE_MS // self._market.step_ms)
-        if all(map(self.listed_cause, self._instruments)):
-            return is_near or self.source.clock.is_known
-        had_none = step > self._started_at + 1 and self._feed.punctuality.deadline_ms(step - 1) is None
-        return is_near and had_none and self._market.step_ms < LONG_BAR_MS
+        return self._own.causes(step)
 
     def prepare(self, step: int) -> None:
         """Let the trader read up to `step`, including any bars that have arrived since the last call.
@@ -288,11 +199,13 @@ class LivePrices(Prices):
             if self._state.is_decided(step):  # The clock is behind the log, and may be corrected at any time.
                 await asyncio.sleep(min(1.0, self.left_s(step - 1)))
                 continue
-            is_due = await self._until_settled(step, self._patience_ms(step)) or await self._without_own_bars(step)
+            is_due = await self._own.until_settled(step, self._own.patience_ms(step)) or await self._without_own_bars(
+                step
+            )
             if is_due and self._feed.newest_closed() <= step and not self._feed.is_far_ahead(step):
                 self.prepare(step)
                 imposed = self._overruled[1] if self._overruled[0] == step else {}
-                self._leading = step, [imposed.get(at, own) for at, own in enumerate(self._own_causes(step))]
+                self._leading = step, [imposed.get(at, own) for at, own in enumerate(self._own.causes(step))]
                 if self._trader.strategies:
                     self._missed_closes = self._missed.closes(step, lambda at: not self._leading[1][at])
                     self._trader.missed = step, self._missed_closes
@@ -306,7 +219,7 @@ class LivePrices(Prices):
         step = self._feed.newest_closed()
         if step < 0 or self._state.is_decided(step):
             return None
-        has_bars = self.has_bars(step) if self._has_states else self._feed.has(step)
+        has_bars = self.has_bars(step) if self._own.has_states else self._feed.has(step)
         return step if has_bars else None
 
     async def _without_own_bars(self, step: int) -> bool:
@@ -321,15 +234,15 @@ class LivePrices(Prices):
         closing_ms = self._market.closing_ms(step + 1)
         try:
             soon_ms = self._feed.now_ms() + min(self._market.step_ms // 10, LATE_MS_MAX)
-            if await self._until_settled(step, min(soon_ms, closing_ms)):
+            if await self._own.until_settled(step, min(soon_ms, closing_ms)):
                 return True
-            if self._is_outage(step) and self._own_causes(step) != self._agreed.causes:
+            if self._own.is_outage(step) and self._own.causes(step) != self._agreed.causes:
                 return True
             # A peer responds only once it has the bars, which the exchange may publish late.
             pause_ms = min(self._market.step_ms // 4, LATE_MS_MAX)
             while self._feed.now_ms() < closing_ms and not self._feed.is_far_ahead(step):
                 self._wire.broadcast(self._peers(), message)
-                if await self._until_settled(step, min(self._feed.now_ms() + pause_ms, closing_ms)):
+                if await self._own.until_settled(step, min(self._feed.now_ms() + pause_ms, closing_ms)):
                     return True
             return False
         finally:
@@ -347,13 +260,15 @@ class LivePrices(Prices):
         return self._market.closing_ms(step)
 
     def has_bars(self, step: int) -> bool:
-        return step <= self._feed.newest_closed() and self._feed.is_settled(step) and not self._awaits_held_bar(step)
+        return (
+            step <= self._feed.newest_closed() and self._feed.is_settled(step) and not self._own.awaits_held_bar(step)
+        )
 
     def all_bars(self, step: int) -> NDArray[np.void]:
         return self._rows(step, step)
 
     async def is_confirmed(self, step: int, delay_s: float = 0.0) -> bool:
-        patience_s = min(self._patience_ms(step) - self._feed.now_ms(), LATE_MS_MAX) / 1e3
+        patience_s = min(self._own.patience_ms(step) - self._feed.now_ms(), LATE_MS_MAX) / 1e3
         return await self.bar_check.is_confirmed(step, delay_s, patience_s)
 
     def shares_clock(self, skew_ms: int) -> bool:
@@ -438,7 +353,7 @@ class LivePrices(Prices):
         causes = causes or self._causes(last)
         for instrument in compress(self._instruments, causes):
             table[-1, instrument] = absent_bar(causes[instrument])
-        if first == last and self._has_states:
+        if first == last and self._own.has_states:
             if (key := (last, table.tobytes())) != self._built[0]:
                 self._built = key, bar_rows(np.array(last), np.arange(count), table[0])
                 self._built[1].setflags(write=False)
@@ -449,13 +364,14 @@ class LivePrices(Prices):
 
     def overruled(self, rows: NDArray[np.void]) -> bool:
         """Adopt the bars and instrument states that f + 1 peers returned, and return whether any price differed."""
-        step, differing = int(rows["step"].max()), self._steps_differing
+        step = int(rows["step"].max())
+        differing = self._health.steps_differing
         imposed = self._overruled[1] if self._overruled[0] == step else {}
         for _, _, _, _, _, volume, instrument in rows[rows["step"] == step].tolist():
             imposed[instrument] = Cause(-volume) if volume < 0 else Cause.NONE
         self._overruled = step, imposed
         self.adopt(rows[~is_absent(rows)])
-        return self._steps_differing > differing
+        return self._health.steps_differing > differing
 
     def adopt(self, rows: NDArray[np.void]) -> None:
         """Use these agreed bars (BAR_DTYPE) in place of any that this node received from the exchange."""
@@ -473,13 +389,8 @@ class LivePrices(Prices):
         step, first, high, low, close, volume, instrument = row
         was_here = not self._bars.lacks(self._bars.first + step, instrument)
         changed = self._bars.put(self._bars.first + step, instrument, (first, high, low, close, volume), agreed=True)
-        if changed and was_here and step > self._last_differing:
-            self._steps_differing += 1
-            if step > self._last_differing + 1:
-                self._event(
-                    Severity.WARNING, f"step {step}: this node's exchange prices differ from those of the other nodes"
-                )
-            self._last_differing = step
+        if changed and was_here:
+            self._health.note_difference(step)
         return changed
 
     # The peers' side
@@ -491,7 +402,7 @@ class LivePrices(Prices):
             step = max(0 if self._feed.is_far_ahead(step) else step + 1, self._feed.newest_closed())
             if self._feed.is_far_ahead(step):  # by this machine's clock, the session has not begun
                 await asyncio.sleep(1.0)
-            if await self._until_settled(step, self._market.closing_ms(step + 1)):
+            if await self._own.until_settled(step, self._market.closing_ms(step + 1)):
                 yield step
 
     def is_too_far(self, step: int) -> bool:
@@ -509,15 +420,17 @@ class LivePrices(Prices):
             return None
         if int(asked["instrument"].max()) >= len(self._market.traded.symbols):
             return None
-        is_all_trading = first == step and not any(self._own_causes(step)) and self._has_states
+        is_all_trading = first == step and not any(self._own.causes(step)) and self._own.has_states
         if is_all_trading and not any(self._causes(step)):
             own: NDArray[np.void] = self._rows(step, step).take(asked["instrument"])
             if own.tobytes() == asked.tobytes():
                 self.prepare(step)
                 return own
         priced = set(asked["instrument"][(asked["step"] == step) & ~is_absent(asked)].tolist())
-        is_due = not priced and (await self._until_settled(step, self._patience_ms(step)) or self._is_outage(step))
-        if not (is_due or await self._until_settled(step, self._market.closing_ms(step + 1), priced)):
+        is_due = not priced and (
+            await self._own.until_settled(step, self._own.patience_ms(step)) or self._own.is_outage(step)
+        )
+        if not (is_due or await self._own.until_settled(step, self._market.closing_ms(step + 1), priced)):
             return None
         own = self._same_places(asked, step)
         wrong = np.unique(asked["instrument"][(own != asked) & ~is_absent(own) & ~is_absent(asked)]).tolist()
@@ -537,7 +450,7 @@ class LivePrices(Prices):
 
     def known_bars(self, step: int, basis: Basis, proposed: NDArray[np.void] | None = None) -> StepBars:
         """Return `step_bars` without fetching anything, and without disturbing the trader."""
-        causes = self._own_causes(step)
+        causes = self._own.causes(step)
         for at, volume in enumerate(() if proposed is None else proposed["volume"].tolist()):
             cause = max(0, -volume)
             if cause != causes[at] and self.bar_check.has_confirmed(step, at, cause):
@@ -567,7 +480,7 @@ class LivePrices(Prices):
 
         `proposed` is the leader's cause. Its NO_BAR is accepted if the leader did not have to wait for the bar.
         """
-        own, punctuality = self._own_cause(step, instrument), self._feed.punctuality
+        own, punctuality = self._own.cause(step, instrument), self._feed.punctuality
         if own == proposed:
             return own
         if self.bar_check.has_confirmed(step, instrument, proposed):
@@ -635,42 +548,4 @@ class LivePrices(Prices):
 
     @property
     def status(self) -> MarketStatus:
-        newest = self._feed.newest_closed()
-        oldest = max(-1, newest - 100)
-        known = next((step for step in range(newest, oldest, -1) if self._feed_has(step)), min(oldest, newest))
-        problem = self._feed.problem or ("prices differ from the other nodes" if self._differs else "")
-        if not self._has_states and newest - known > 1 and any(map(self._feed.is_stalled, self._instruments)):
-            problem = problem or _OLD_RULES
-        refusal_status, refusal_pause_s = self._pause.refusal()
-        undecided_ms = self._market.closing_ms(int(self._state.decided_step.min()) + 1)
-        is_settled = time.monotonic() > self._up_by_s
-        # A gateway sends the order rules as soon as it has reached the venue.
-        is_up = bool(self._state.venue_rules.instruments) or is_settled
-        return MarketStatus(
-            step_ms=self._market.step_ms,
-            age_ms=self._feed.age_s * 1e3,
-            steps_behind=newest - known,
-            steps_differing=self._steps_differing,
-            steps_missed=self._agreed.steps_missed,
-            problem=problem,
-            instruments=instruments_out(self._state),
-            is_all_out=all(self._agreed.causes),
-            clock_skew_ms=self.source.clock.skew_ms,
-            is_clock_skewed=self.source.clock.is_skewed,
-            refusal_status=refusal_status,
-            refusal_pause_s=refusal_pause_s,
-            next_close_ms=self._market.closing_ms(max(newest + 1, 0)),
-            exits_between_bars=self._state.exits_between_bars,
-            is_overdue=is_settled and self._feed.now_ms() > undecided_ms + OVERDUE_MS,
-            awaits_first_bar=is_up and not self._state.cycles_done and self._market.step_ms >= LONG_BAR_MS,
-        )
-
-    @property
-    def _differs(self) -> bool:
-        """Whether this node's prices differed from the agreed ones at the last decided step."""
-        decided = int(self._state.decided_step.max())
-        return decided >= 0 and self._last_differing >= decided
-
-    def _feed_has(self, step: int) -> bool:
-        row = self._bars.first + step
-        return bool(self._bars.known(row, row + 1).any()) if self._has_states else self._bars.is_whole(row)
+        return self._health.status()

@@ -1,7 +1,7 @@
 """One node process: its own feed, agents, replica, durable log and links; it runs the cycle while it leads.
 
-`Node` builds the components, and starts and stops them. `core.node.parts.router` passes each incoming message to one of
-them. Trading itself is in `core.node.leader` and `core.node.cycle`.
+`Node` builds the components, and `core.node.parts.lifecycle` starts and stops them. `core.node.parts.router` passes
+each incoming message to one of them. Trading itself is in `core.node.leader` and `core.node.cycle`.
 """
 
 from __future__ import annotations
@@ -15,9 +15,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
-from core.market.live.pause import Pause
-from core.market.live.quiet_period import QUIET
-from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
 from core.model.records import Fault, Severity
 from core.node.accusations import Accusations
@@ -25,7 +22,7 @@ from core.node.agreement import progress_timeout_s, recover_replica
 from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import CycleRunner
-from core.node.faults import EquivocatingWire, FaultyWire, contrary, first_fault
+from core.node.faults import FaultyWire, contrary, first_fault
 from core.node.fits.coordinator import FitCoordinator
 from core.node.former_node import FormerNodeMethods
 from core.node.gateways.links import GatewayLinks
@@ -34,7 +31,7 @@ from core.node.gossip import NodeGossip
 from core.node.judge import Judge
 from core.node.leader import LeaderLoop
 from core.node.leadership.condition_check import ConditionCheck
-from core.node.leadership.resignation import ResignationPolicy, resign_overdue, resignation_checks
+from core.node.leadership.resignation import ResignationPolicy, resign_overdue
 from core.node.leadership.trading_parts import TradingParts, needs_lockstep
 from core.node.leadership.unattended import Slowdown
 from core.node.live_prices import LivePrices
@@ -49,14 +46,7 @@ from core.node.optimistic.vote_gate import VoteGate
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.parts.background import ALONE_INTERVALS as ALONE_INTERVALS
 from core.node.parts.background import LEARN_INTERVAL_S as LEARN_INTERVAL_S
-from core.node.parts.background import (
-    BackgroundTasks,
-    check_peers_forever,
-    compile_kernels,
-    learn_forever,
-    switch_kernels,
-    wait_for_first_links,
-)
+from core.node.parts.background import BackgroundTasks
 from core.node.parts.components import (
     EndpointCallbacks,
     NodeEndpoint,
@@ -66,16 +56,13 @@ from core.node.parts.components import (
     NodePages,
     NodeTrader,
 )
-from core.node.parts.foresight import prepare_forever, report_listings_forever
-from core.node.parts.last_step import finish_step
+from core.node.parts.lifecycle import Lifecycle
 from core.node.parts.market import open_exchange, open_prices
 from core.node.parts.publisher import CyclePublisher
-from core.node.parts.round_trips import report_round_trips_forever
 from core.node.parts.router import MessageRouter
 from core.node.parts.strategy_start import StrategyStart
 from core.node.plans.check import PlanCheck
 from core.node.plans.leading import LeaderPlans
-from core.node.positions.last_stops import finish_placements
 from core.node.positions.stop_events import StopEvents
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.results import NodeResults
@@ -87,11 +74,9 @@ from core.node.watch.step_watch import StepWatch
 from core.node.watch.steps import Workload
 from core.node.watch.watcher import LeaderWatch
 from core.runtime.endpoints import listen_address
-from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import load_identity
 from core.runtime.hosts.service import MemberService
 from core.runtime.kernel_compiling import KernelSwitch
-from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, Session
 from core.runtime.session.attendance import Attendance
 from core.runtime.session.market import market_data
@@ -108,7 +93,7 @@ from net.transport.roster.chain import RosterChain
 
 
 class Node(FormerNodeMethods):
-    """Builds and runs the components of one node. `run_node_process` controls its life cycle."""
+    """Builds the components of one node. `run_node_process` starts and closes it."""
 
     def __init__(self, node: int, session: Session, listen: str | None = None, *, compiles: bool = False) -> None:
         """If `compiles` is set, this node compiles any missing kernels in the background."""
@@ -133,7 +118,6 @@ class Node(FormerNodeMethods):
             has_fault=lambda: self._faults.fault is not Fault.NONE,
         )
         self._kernels = KernelSwitch()
-        self._timekeeping = contextlib.AsyncExitStack()
         self._build_transport(chain.roster, listen)
         self._background = BackgroundTasks(self._event)
         self._build_market(data)
@@ -146,6 +130,7 @@ class Node(FormerNodeMethods):
         self._build_observer()
         self._build_services()
         self._build_router()
+        self._build_lifecycle()
 
     # Building. Some callbacks refer to a component that is built later; none of those is called before `start`.
 
@@ -542,6 +527,42 @@ class Node(FormerNodeMethods):
             background=self._background,
         )
 
+    def _build_lifecycle(self) -> None:
+        self._lifecycle = Lifecycle(
+            node=self._node,
+            session=self._session,
+            identity=self._identity,
+            compiles=self._compiles,
+            lost_disk=self._lost_disk,
+            parts=self._parts,
+            endpoint=self._endpoint,
+            faults=self._faults,
+            router=self._router,
+            log=self._log,
+            replica=self._replica,
+            observer=self._observer,
+            checkpoint=self._checkpoint,
+            members=self._members,
+            backfill=self._backfill,
+            gossip=self._gossip,
+            trader=self._trader,
+            strategy_start=self.strategy_start,
+            fits=self._fits,
+            plans=self._plans,
+            kernels=self._kernels,
+            leader=self._leader,
+            watch=self._watch,
+            resignation=self._resignation,
+            orders=self._orders,
+            gateways=self._gateways,
+            telemetry=self._telemetry,
+            reporter=self._reporter,
+            trace=self._trace,
+            pages=self._pages,
+            service=self._service,
+            background=self._background,
+        )
+
     # Starting and stopping
 
     async def start(self) -> None:
@@ -549,127 +570,17 @@ class Node(FormerNodeMethods):
 
         On a host's first start, the node does not join until `take_part_when_confirmed` is called.
         """
-        await self.strategy_start.begin()
-        if isinstance(self._prices, LivePrices):
-            await self._timekeeping.enter_async_context(keeping_time(self._prices.source))
-            QUIET.follow(self._state.spec.step_ms, self._prices.now_ms)
-            self._timekeeping.callback(QUIET.clear)
-            self._endpoint.follow_rest(QUIET, self._gateways.must_watch)
-        await self._endpoint.start()
-        if self._settings.http_port:
-            await self._pages.server.start(self._settings.http_port + self._node)
-        self._background.spawn(self._members.run())
-        if self._members.disks.is_confirmed:
-            self._take_part()
+        await self._lifecycle.start()
 
     async def take_part_when_confirmed(self) -> None:
         """Join consensus once the other nodes confirm that this node has never run before.
 
         Raises SessionError if it has, which means that it lost its disk.
         """
-        if not self._members.disks.is_confirmed:
-            await self._members.confirm_first_start()
-            self._take_part()
-
-    def _take_part(self) -> None:
-        """Replay the log, dial the peers and gateways, and start the background tasks."""
-        wire = EquivocatingWire(
-            wire=self._faults,
-            node=self._node,
-            sign=self._identity.sign,
-            context=lambda: self._replica.byzantine_context,
-            active=lambda: self._faults.fault is Fault.EQUIVOCATING,
-            fast_path=self._settings.fast_path,
-        )
-        if self._lost_disk:
-            text = "it will not vote until the other nodes readmit it through a membership change"
-            self._event(Severity.WARNING, f"this node has lost its log; {text}")
-        self._agreement.start(self._log, wire, self._observer)
-        self._router.admit_votes()
-        self._agreement.shell.on_work = self._trace.add_consensus  # only now, so that the replay is not traced
-        self._observer.apply_toggles()
-        self._observer.tell_members()
-        for gateway in self._state.generations.keys:
-            self._endpoint.dial(gateway)
-        self._background.spawn(self._run_gateway_links())
-        self._telemetry.start()
-        HEALTH.why_not_ready = self._reporter.why_not_ready
-        self._start_background_tasks()
-
-    async def _run_gateway_links(self) -> None:
-        await wait_for_first_links(self._observer.peers(), self._endpoint.connected)
-        await self._gateways.run()
-
-    def _start_background_tasks(self) -> None:
-        spawn = self._background.spawn
-        if self._trader.is_starting:
-            self._fits.start()
-            spawn(self._serve_strategy_later())
-        else:
-            self._serve_strategy()
-        spawn(self._trader.signals.run())
-        spawn(learn_forever(self._trader))
-        spawn(check_peers_forever(self._observer, self._endpoint, self._checkpoint))
-        if self._kernels.missing:
-            spawn(switch_kernels(self._kernels, self._event))
-            if self._compiles:
-                spawn(compile_kernels(self._event))
-        spawn(self._gossip.run_with_rests(lambda: self._replica.leader))
-        spawn(report_round_trips_forever(self._endpoint, self._replica))
-        spawn(self._backfill.serve_forever())
-        spawn(self._backfill.fetch_forever())
-        spawn(self._watch.run())
-        for check in resignation_checks(
-            policy=self._resignation,
-            parts=self._parts,
-            gossip=self._gossip,
-            gateways=self._gateways,
-            strategies=lambda: self._trader.strategies,
-            event=self._event,
-        ):
-            spawn(check)
-        if isinstance(self._prices, LivePrices):
-            spawn(self._prices.run())
-            spawn(
-                prepare_forever(
-                    self._node, self._parts, self._trader, plans=self._plans, wire=self._faults, trace=self._trace
-                )
-            )
-            if self._prices.listings is not None:
-                spawn(report_listings_forever(self._parts, self._prices.listings, self._faults))
-
-    async def _serve_strategy_later(self) -> None:
-        await self.strategy_start.wait()
-        self._serve_strategy()
-
-    def _serve_strategy(self) -> None:
-        """Start the tasks that depend on what the strategies declare."""
-        if self._trader.models:
-            self._observer.followers.append(self._fits)
-        self._fits.start()
-        if isinstance(self._prices, LivePrices) and self._trader.needs_books:
-            self._background.spawn(self._prices.follow_books(Pause(self._session.pause_file)))
+        await self._lifecycle.take_part_when_confirmed()
 
     async def close(self) -> None:
-        if self._trader.models and not self._prices.is_live:
-            await finish_step(self._state, self._leader)
-        await finish_placements(self._state, self._leader)
-        self._observer.stop_leading()
-        self._fits.stop()
-        await self._background.close()
-        stopping_models = asyncio.create_task(self.strategy_start.stop())  # It may take most of the time allowed.
-        await self._timekeeping.aclose()
-        await self._service.close()
-        await self._orders.publish_held_records()
-        await self._trader.signals.close()
-        await self._telemetry.close()
-        await self._endpoint.delivered(LAST_WORD_S)
-        await self._pages.server.close()
-        self._agreement.stop()
-        await self._endpoint.close()
-        self._log.close()
-        await stopping_models
-        self._trader.close()
+        await self._lifecycle.close()
 
     # Judging as a follower
 

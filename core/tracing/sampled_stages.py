@@ -35,7 +35,7 @@ SOURCES: Final = {
         "core/state/entries.py",
         "core/strategy/judgement.py",
     ),
-    SampledStage.ANALYSIS: ("core/strategy/", "core/market/feed.py", "core/node/live_prices.py"),
+    SampledStage.ANALYSIS: ("core/strategy/", "core/market/feed.py", "core/node/live_prices.py", "core/node/live/"),
     SampledStage.ORDERS: ("core/node/execution.py", "core/node/orders/", "core/node/leadership/reports.py"),
     SampledStage.NETWORK: ("net/transport/",),
     SampledStage.OTHER: ("core/node/telemetry.py", "core/node/operators.py", "core/node/gossip.py"),

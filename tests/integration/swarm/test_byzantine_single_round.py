@@ -263,7 +263,7 @@ def test_a_halt_keeps_a_leader_whose_proposals_cross_the_next_digests(
     async def propose_late_after_a_halt(cycle: Any, step: int) -> Any:
         prices = cycle._prices
         await asyncio.sleep(0.3)
-        if prices._causes(step) != prices._own_causes(step):
+        if prices._causes(step) != prices._own.causes(step):
             late_steps.append(step)
             await asyncio.sleep(prices.left_s(step) - 0.01)
         return await propose(cycle, step)

@@ -122,9 +122,9 @@ class Liar:
         _wrap(node._leader, "_trade", self._trade)
         _wrap(node._leader, "_wait_for_step", self._survive)
         _wrap(node._leader, "_reconcile", self._survive)
-        _wrap(cycle, "_commit_proposals", self._commit_plan)
-        _wrap(cycle, "_decide", self._decide_batch)
-        _wrap(cycle, "_decide_in_one_round", self._change_batch)
+        _wrap(cycle._coordinator, "commit", self._commit_plan)
+        _wrap(cycle._coordinator, "_decide", self._decide_batch)
+        _wrap(cycle._coordinator, "_decide_in_one_round", self._change_batch)
         _wrap(node._opinions, "_open", self._open_request)
         _wrap(node._agreement, "agree", self._agree)
         _wrap(cycle, "_execute", self._execute)
@@ -192,7 +192,9 @@ class Liar:
         trick = self._strike(Stage.SIGNALS, Action.CHANGE)
         return result if trick is None else self._changed(trick, result)
 
-    async def _commit_plan(self, commit: Callable, step: int, rows: np.ndarray, toggles: Toggles) -> list[Decided]:
+    async def _commit_plan(
+        self, commit: Callable, step: int, rows: np.ndarray, toggles: Toggles, **keywords: Any
+    ) -> list[Decided]:
         plan = self.node._opinions.plan
         with contextlib.ExitStack() as stack:
             if plan is not None and (trick := self._strike(Stage.PLAN, Action.CHANGE)):
@@ -201,7 +203,7 @@ class Liar:
                 stack.enter_context(self._believing(plan))
             if self._strike(Stage.PLAN, Action.REORDER):
                 rows = rows[::-1].copy()
-            return await self._disturb(Stage.PLAN, partial(commit, step, rows, toggles))
+            return await self._disturb(Stage.PLAN, partial(commit, step, rows, toggles, **keywords))
 
     @contextlib.contextmanager
     def _believing(self, plan: StepPlan) -> Iterator[None]:

@@ -19,9 +19,9 @@ LONG_BELOW_98 = "Targets(ones * (close < 98), sizes=0.02, rebalance=False)"
 
 
 def names_another_gateway(node: Node) -> None:
-    cycle = node._leader._cycle
-    build = cycle._build_batch
-    cycle._build_batch = lambda draft, opinions: replace(build(draft, opinions), generation=9)
+    coordinator = node._leader._cycle._coordinator
+    build = coordinator._build_batch
+    coordinator._build_batch = lambda draft, opinions: replace(build(draft, opinions), generation=9)
 
 
 def outwaits_a_short_deadline(node: Node) -> None:
@@ -31,7 +31,7 @@ def outwaits_a_short_deadline(node: Node) -> None:
         await asyncio.sleep(0.6)
         await execute(*arguments, **options)
 
-    node._leader._cycle._new_deadline = lambda: node._prices.now_ms() + 500
+    node._leader._cycle._coordinator._new_deadline = lambda: node._prices.now_ms() + 500
     node._orders.execute = execute_late
 
 

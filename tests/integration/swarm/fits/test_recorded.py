@@ -11,7 +11,7 @@ import pytest
 
 from core.client.flatten import flatten
 from core.model.fit_events import WAITING_FOR_FIT
-from core.node.cycle import CycleRunner
+from core.node.coordination import Coordinator
 from core.node.fits.coordinator import HANDOVER_S
 from core.runtime.session import Session
 from tests.support.agreement.checks import PlanChecks
@@ -222,10 +222,10 @@ def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire_during_the_nex
     steps = EVERY + 1
     expected = backtest_orders(settings, steps, has_stops=False)
     last_step = max(step for step, instrument, *_ in expected if instrument == 0 and step < EVERY)
-    decide = CycleRunner._decide
+    decide = Coordinator._decide
     is_partly_decided = False
 
-    async def decide_slowly(self: CycleRunner, step: int, rows: Any, *arguments: Any, **keywords: Any) -> Any:
+    async def decide_slowly(self: Coordinator, step: int, rows: Any, *arguments: Any, **keywords: Any) -> Any:
         nonlocal is_partly_decided
         if step == last_step and rows["instrument"][0] == decided:
             is_partly_decided = True
@@ -233,7 +233,7 @@ def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire_during_the_nex
         return await decide(self, step, rows, *arguments, **keywords)
 
     async def trade() -> Session:
-        monkeypatch.setattr(CycleRunner, "_decide", decide_slowly)
+        monkeypatch.setattr(Coordinator, "_decide", decide_slowly)
         async with running_swarm(tmp_path, toggles=DEFAULT, cycles=steps, pace="2/s", **settings) as swarm:
             await until(lambda: is_partly_decided, what="a partly decided step")
         virtual_models(monkeypatch, fit_s=lambda node: 12.0)

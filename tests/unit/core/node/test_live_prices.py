@@ -16,7 +16,8 @@ from core.model.instrument_state import Cause
 from core.model.proposals import OPINION_DTYPE, Side, Veto
 from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
-from core.node.live_prices import LivePrices, instruments_out
+from core.node.instruments_out import instruments_out
+from core.node.live_prices import LivePrices
 from core.node.opinions import OpinionKind, Opinions, OtherBarsError, bars_in
 from core.state.entries import DecisionBatch
 from core.state.snapshot import restore_snapshot, take_snapshot
