@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import shutil
 import subprocess
-import sys
 import time
 from pathlib import Path
 
@@ -27,7 +25,6 @@ from core.report.node_book import replay_node
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, gateway_name
 from net.storage.log import LogDamaged
-from tests.support.paths import REPOSITORY
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,
     check_against_exchange,
@@ -39,6 +36,7 @@ from tests.support.processes.joined_hosts import (
     trading_site,
     watching,
 )
+from tests.support.processes.releases import FOUND, FOUNDER_NAMES, checkout, python_of, tradetui_of
 from tests.support.tiers import sized
 from tests.support.waiting import until
 
@@ -50,30 +48,7 @@ from core.runtime.session import create_session
 from core.runtime.settings import load_settings
 create_session(load_settings(**json.loads(sys.argv[1])), pathlib.Path(sys.argv[2]))
 """
-FOUND = """
-import asyncio, json, pathlib
-from core.commands.hosts.founding import init_swarm
-from core.runtime.settings import load_settings
-from tests.support.processes.joined_hosts import FOUNDERS, found_swarm
-settings = json.loads(sys.argv[1])
-operator = init_swarm(load_settings(**settings), pathlib.Path(sys.argv[2]))
-asyncio.run(found_swarm(operator, [*FOUNDERS, "gateway"], venue_keys=settings["venue_keys"]))
-"""
-FOUNDER_NAMES = ("node-0", "node-1", "node-2", "node-3", "gateway", "gateway-1")
 COMMANDS = {"gateway": ("gateway",)} | {f"node-{node}": ("node", "--id", str(node)) for node in range(4)}
-
-
-def checkout(commit: str, variable: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    if named := os.environ.get(variable):
-        return Path(named).resolve()
-    archive = subprocess.run(["git", "-C", REPOSITORY, "archive", commit], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"commit {commit} is not in this checkout; set {variable} to a checkout of it")
-    folder = tmp_path_factory.mktemp("old-release")
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    # Otherwise, the processes that start together would each compile the same modules.
-    subprocess.run(python_of(folder, "import core.node.node, core.gateway.process"), check=True)
-    return folder
 
 
 @pytest.fixture(scope="module")
@@ -96,12 +71,6 @@ def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return checkout("36c91ca0", "RELEASE_0_5", tmp_path_factory)
 
 
-def python_of(release: Path, code: str) -> tuple[str, ...]:
-    """Return the command that runs `code` with the packages of `release`, and this environment's libraries."""
-    check = f"import core; assert core.__file__.startswith({str(release)!r})"
-    return sys.executable, "-c", f"import sys; sys.path.insert(0, {str(release)!r}); {check}\n{code}"
-
-
 def spread(made: Path, name: str) -> Session:
     """Copy the session to a host, with only that host's private key."""
     host = Session(Path(shutil.copytree(made, made.with_name(name))))
@@ -117,7 +86,8 @@ async def upgrade(folder: Path, release: Path, toggles: str) -> None:
         chosen = json.dumps(settings | own | {"toggles": toggles, "pace": "5/s"})
         await asyncio.to_thread(subprocess.run, [*python_of(release, CREATE), chosen, folder / "made"], check=True)
         hosts = {name: spread(folder / "made", name) for name in (*COMMANDS, "operator-0")}
-        operator, old = hosts["operator-0"], python_of(release, "from tui.entry import main; main()")
+        operator = hosts["operator-0"]
+        old = tradetui_of(release)
         for name, words in COMMANDS.items():
             processes.start(name, hosts[name], *words, program=old)
         await orders_arrive(exchange, "from the old release")
@@ -195,7 +165,8 @@ async def upgrade_joined_hosts(
         chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles})
         await asyncio.to_thread(subprocess.run, [*python_of(release, FOUND), chosen, folder / "operator"], check=True)
         hosts = {name: Session(folder / f"founder-{number}") for number, name in enumerate(FOUNDER_NAMES)}
-        operator, old = Session(folder / "operator"), python_of(release, "from tui.entry import main; main()")
+        operator = Session(folder / "operator")
+        old = tradetui_of(release)
         for name, host in hosts.items():
             processes.start(name, host, name.partition("-")[0], program=old)
         await orders_arrive(exchange, "from the old release")

@@ -21,7 +21,7 @@ from core.runtime.hosts.request import JoinRequest, decode_request
 from core.runtime.session import Session, free_udp_ports
 from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded, VenueEvent
-from tests.support.market.in_turn import EXCHANGE_FLAGS, STRATEGY, SYMBOLS, flat_market
+from tests.support.market.in_turn import EXCHANGE_FLAGS, STRATEGY, flat_market
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
 from tests.support.tiers import sized
 from tests.support.waiting import until
@@ -147,10 +147,10 @@ def check_against_exchange(host: Session, node: int, events: list[VenueEvent]) -
     orders = {each.order_id: each for each in events if isinstance(each, OrderAccepted)}
     trades = [each for each in events if isinstance(each, Traded)]
     assert [name for name, n in Counter(each.client_order_id for each in orders.values()).items() if n > 1] == []
-    positions = [0] * len(SYMBOLS)
+    portfolio = replay_node(host, node).state.portfolio
+    positions = [0] * portfolio.instruments
     for trade in trades:
         positions[orders[trade.order_id].instrument] += orders[trade.order_id].side * trade.quantity_lots
-    portfolio = replay_node(host, node).state.portfolio
     assert (portfolio.fills_applied, portfolio.positions.tolist()) == (len(trades), positions)
     return f"{len(orders)} orders, {len(trades)} fills, none doubled or lost"
 
