@@ -6,7 +6,7 @@ import time
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
 from core.model.orders import FINAL, Order
-from core.model.orders.ends import CANCELLED_BY_GATEWAY, CANCELLED_BY_OWNER
+from core.model.orders.ends import CANCELLED_BY_OWNER, Cause, cause_of
 from core.model.records import OrderState
 
 
@@ -64,7 +64,7 @@ def stop_reason(stop: Order, state: OrderState, reason: str) -> str:
     Our request to cancel is remembered even if a lookup shows the order as resting, because the lookup may lag. The
     owner is not blamed for a stop in doubt, which an earlier gateway may have cancelled.
     """
-    if stop.reason.startswith(CANCELLED_BY_GATEWAY) and state is not OrderState.EXPIRED:
+    if cause_of(stop.reason) is Cause.CANCELLED_BY_GATEWAY and state is not OrderState.EXPIRED:
         return stop.reason
     if state is OrderState.CANCELLED and stop.state is OrderState.ACCEPTED:
         return CANCELLED_BY_OWNER

@@ -7,7 +7,7 @@ sale until the next stop rests. A halt that began in such a gap would keep it op
 from __future__ import annotations
 
 from core.model.orders import STOP_PREFIX, ExecutionReport
-from core.model.orders.ends import CANCELLED_BY_GATEWAY, CANCELLED_BY_OWNER
+from core.model.orders.ends import Cause, cause_of
 from core.model.records import OrderState
 from core.state.signed_changes import TradingState
 
@@ -33,9 +33,11 @@ class StopGaps:
         at = report.instrument
         if not report.client_order_id.startswith(STOP_PREFIX):
             self._lots[at] = abs(held_lots)
-        elif report.state is OrderState.ACCEPTED or report.last_quantity or report.reason == CANCELLED_BY_OWNER:
+            return
+        cause = cause_of(report.reason)
+        if report.state is OrderState.ACCEPTED or report.last_quantity or cause is Cause.CANCELLED_BY_OWNER:
             self._lots.pop(at, None)
-        elif report.reason.startswith(CANCELLED_BY_GATEWAY):
+        elif cause is Cause.CANCELLED_BY_GATEWAY:
             self._lots[at] = abs(held_lots)
 
     def may_close(self, instrument: int, lots: int) -> bool:

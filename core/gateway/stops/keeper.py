@@ -18,7 +18,7 @@ from core.gateway.stops.policy import OWNER_PAUSE_S, Situation, StopPolicy, Verd
 from core.gateway.stops.wanted import WantedStops
 from core.gateway.stops.watch import LevelWatch
 from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, Order, OrderRequest
-from core.model.orders.ends import CANCELLED_BY_OWNER, FORGOTTEN, is_withdrawn, was_overtaken_by_stop
+from core.model.orders.ends import FORGOTTEN, Cause, cause_of, is_withdrawn, was_overtaken_by_stop
 from core.model.protection import ROUTINE_CAUSES, StopCause, StopCheck
 from core.model.records import OrderState, Severity, VenueState
 from core.state.signed_changes import TradingState
@@ -217,7 +217,7 @@ class StopKeeper:
         self._counted.discard(request.client_order_id)
         if order.cumulative_quantity:
             return
-        if report.reason == CANCELLED_BY_OWNER:
+        if cause_of(report.reason) is Cause.CANCELLED_BY_OWNER:
             self._policy.cancelled_by_owner(at, time.monotonic())
             self._coins.suspect(at)
             self._warn(at, f"the stop order was cancelled at the exchange; none is placed for {OWNER_PAUSE_S:.0f} s")

@@ -76,17 +76,31 @@ class Cause(Enum):
     """The venue acknowledged the order, but a later lookup did not find it."""
     NEVER_COMMITTED = auto()
     """An earlier release denied the order because the decision for which it was prepared was never committed."""
+    CANCELLED_BY_GATEWAY = auto()
+    CANCELLED_BY_OWNER = auto()
+    """A resting stop order was cancelled, although the gateway had not requested that."""
+
+
+_EXACT_CAUSES: Final = {
+    FORGOTTEN: Cause.FORGOTTEN,
+    NEVER_COMMITTED: Cause.NEVER_COMMITTED,
+    CANCELLED_BY_OWNER: Cause.CANCELLED_BY_OWNER,
+}
 
 
 def cause_of(reason: str) -> Cause | None:
     """Classify the text that says why an order ended. Return None if that reason needs no special handling."""
+    if not reason:
+        return None
     if reason in LATE_VETOES:
         return Cause.LATE_VETO
     if reason.startswith(AS_ORDERED):
         return Cause.KILL_SWITCH
     if reason.startswith(NEVER_REACHED):
         return Cause.NEVER_REACHED
-    return {FORGOTTEN: Cause.FORGOTTEN, NEVER_COMMITTED: Cause.NEVER_COMMITTED}.get(reason)
+    if reason.startswith(CANCELLED_BY_GATEWAY):
+        return Cause.CANCELLED_BY_GATEWAY
+    return _EXACT_CAUSES.get(reason)
 
 
 def is_withdrawn(reason: str) -> bool:
