@@ -416,7 +416,8 @@ def _stray_fills(snapshot: SwarmSnapshot) -> list[Alert]:
         return []
     count = counts[-witnesses.enough]
     what = "1 fill matches" if count == 1 else f"{count:,} fills match"
-    text = f"{what} no decision, so the account may differ from the swarm's positions: run `tradetui verify`"
+    remedy = "`tradetui verify`, then `tradetui resume`"
+    text = f"{what} no decision, so the account may differ from the swarm's positions: {remedy}"
     return [Alert(Severity.ERROR, text, _STRAY_FILLS)]
 
 

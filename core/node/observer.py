@@ -97,6 +97,8 @@ class _LogApplier:
         order, index = self.state.switch_order, entry.entry.index
         applied = self.state.apply(entry, denied)
         self.checkpoints.history.applied(self.state, applied)
+        if self.checkpoints.strays.count and any(_is_resume(part) for _, part in applied.parts):
+            self.checkpoints.strays.acknowledge(index)
         self.checkpoints.strays.add(index, len(applied.strays))
         for follower in self.followers:
             follower.on_entry(entry, applied, recovered)
@@ -297,3 +299,8 @@ class ConsensusObserver:
         """Stop the leader's loop and fail its pending commits, which the next leader takes over."""
         self._pending.fail("another node became leader")
         self._leader.stop()
+
+
+def _is_resume(applied: Applied) -> bool:
+    change = applied.payload
+    return isinstance(change, TradingChange) and change.state is TradingState.ACTIVE and not applied.problem

@@ -9,7 +9,7 @@ from typing import Final
 from net.storage.files import replace_file
 
 _STORED: Final = struct.Struct("<QQ")
-"""The log index of the last stray fill, and the count up to that entry."""
+"""A log index, and the count up to that entry."""
 
 
 class StrayFills:
@@ -32,7 +32,13 @@ class StrayFills:
             self._last_index = index
             self.count += fills
 
+    def acknowledge(self, index: int) -> None:
+        """Forget the fills before log entry `index`, with which an operator resumed trading."""
+        if index > self._last_index:
+            self._last_index = index - 1
+            self.count = 0
+
     def save(self, *, durable: bool) -> None:
         """Store the count, before a checkpoint drops its entries from the log. Raises OSError."""
-        if self.count:
+        if self.count or self._last_index:
             replace_file(self._file, _STORED.pack(self._last_index, self.count), durable=durable)

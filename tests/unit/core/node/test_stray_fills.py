@@ -12,7 +12,10 @@ from core.client.alerts import alerts
 from core.model.records import OrderState
 from core.node.checkpoint import NodeCheckpoint
 from core.node.observer import _LogApplier
-from tests.support.state.generations import Log
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID
+from core.state.entries import encode_trading_change
+from core.state.signed_changes import TradingState, sign_trading
+from tests.support.state.generations import Log, signer
 from tests.support.state.machine import committed
 from tests.support.tui.fixtures import FakeSession
 
@@ -42,3 +45,28 @@ def test_one_node_can_neither_fake_nor_hide_the_alert(by_liar: int, by_others: i
     liar = replace(liar, stray_fills=by_liar, replica=replace(liar.replica, epoch=99, voters=(liar.node,)))
     found = alerts(replace(taken, nodes=(liar, *others)), taken.taken_ns)
     assert [each.text.split()[0] for each in found if each.kind == "fills without a decision"] == expected
+
+
+@pytest.mark.parametrize(
+    ("state", "member", "left"),
+    [
+        (TradingState.ACTIVE, OPERATOR_ID, 0),
+        (TradingState.HALTED, OPERATOR_ID, 1),
+        (TradingState.ACTIVE, GATEWAY_ID, 1),
+    ],
+)
+def test_only_an_operators_resume_clears_the_count(tmp_path: Path, state: TradingState, member: int, left: int) -> None:
+    def run(entries: int) -> int:
+        """Restart, apply the first entries of one log, and return the stored count."""
+        log = Log()
+        log.appoint()
+        checkpoint = NodeCheckpoint(log.state, tmp_path / "proofs", durable=False)
+        applier = _LogApplier(log.state, checkpoint, followers=[], pending=Mock(), leader=Mock(), event=Mock())
+        change = encode_trading_change(sign_trading(state, 1, member, "checked", signer(member)))
+        for number in range(1, entries + 1):
+            payload = change if number == 2 else log.report("tt-unknown", OrderState.FILLED, number, lots=10)
+            applier.committed(committed(log.state.applied_index + 1, payload), denied=False, recovered=True)
+        applier.checkpoint(log.state.applied_index)
+        return NodeCheckpoint(log.state, tmp_path / "proofs", durable=False).strays.count
+
+    assert [run(entries) for entries in (1, 2, 2, 3, 3)] == [1, left, left, left + 1, left + 1]
