@@ -23,12 +23,16 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
     if session.running() is None and not session.is_remote():
         raise SessionError(f"session {session.directory.name} is not running, so it cannot send orders")
     async with linked(session, past_cycles=False) as client:
+        ends_halt = False
         if state is TradingState.ACTIVE:  # A stricter state is sent without waiting.
             await wait_until(lambda: _has_reported(client), CONNECT_TIMEOUT_S)
+            ends_halt = client.snapshot().trading == TradingState.HALTED
         answer = await client.change_trading(
             state, reason or default_reason(), lambda text: console.print(text, highlight=False)
         )
     console.print(f"swarm: {answer.swarm}", highlight=False)
+    if ends_halt and is_obeyed(answer, state):
+        console.print("stops act again; `tradetui status` shows any that cannot", highlight=False)
     if answer.unconfirmed and state is not TradingState.ACTIVE:
         names = " and ".join(answer.unconfirmed)
         if is_obeyed(answer, state):

@@ -110,7 +110,7 @@ async def kill_cancels_stops_on_request_and_resume_places_them_again(swarm: Situ
     swarm.exchange.move(100)
     await asyncio.sleep(0.5)
     await swarm.expect(BOUGHT, CANCELLED)
-    await swarm.command("resume")
+    assert "stops act again" in await swarm.command("resume")
     await swarm.expect(BOUGHT, CANCELLED, RESTS)
 
 
