@@ -122,7 +122,7 @@ class LocalPlace:
                 phase, ready = "starting", False  # the status file is still that of the previous run
             elif not runs and state.run_state not in (RunState.FAILED, RunState.STOPPED):
                 command = f"tradetui start {shlex.quote(str(self.session.directory))}"
-                phase = f"failed: the supervisor is gone, and positions stay open; `{command}` restarts it"
+                phase = f"failed: positions stay open, and the supervisor is gone; `{command}` restarts it"
         events, self._events_offset = self.session.read_events(self._events_offset)
         # The monitor checks this itself, because on a full disk no other process can write an event.
         full, before = full_disk(self.session.directory), self._full_disk

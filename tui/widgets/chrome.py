@@ -11,7 +11,7 @@ from rich.cells import cell_len
 
 from core.analysis.captions import CaptionKind, is_injected
 from core.analysis.tour import refusal as tour_refusal
-from core.client.alerts import STALE_AFTER_S, Alert, has_failed, market_of, next_bar_s
+from core.client.alerts import FAILED, STALE_AFTER_S, Alert, has_failed, market_of, next_bar_s
 from core.client.fits.status import awaited_fit
 from core.client.hangs.words import hang_headline
 from core.client.trading_verdict import Activity, Observed, trading_verdict
@@ -38,6 +38,8 @@ RECENT_CYCLE_NS: Final = 30_000_000_000
 """For at most this long after a live cycle, the headline is about its speed instead of the next bar."""
 SUBJECT_CELLS_MIN: Final = 20
 """The start of an alert says what is wrong, and never gives way to the remedy."""
+FAILURE_CELLS_MIN: Final = 32
+"""The same for a failed swarm, whose alert may begin with what happens to the positions."""
 PLAIN_CAPTIONS: Final = {"modelled liquidity": "simulated order books", "sample headlines": "sample news"}
 
 
@@ -296,7 +298,8 @@ class Banner(Panel):
         room = width - len(tail)
         if alert.short_text and room < cell_len(text):
             text = f" {mark} {alert.short_text}"
-        if alert.remedy and cell_len(remedy) + SUBJECT_CELLS_MIN <= room < cell_len(text):
+        subject_cells = FAILURE_CELLS_MIN if alert.kind == FAILED else SUBJECT_CELLS_MIN
+        if alert.remedy and cell_len(remedy) + subject_cells <= room < cell_len(text):
             tail = remedy + tail
         fitted = fit((Part(text),), width - cell_len(tail))
         return (Part("".join(part.text for part in fitted) + tail, style),)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from core.client.alerts import Alert
+from core.client.place import LocalPlace
 from core.model.conditions import Condition
 from core.model.node_status import StrategyStatus
 from core.model.records import Severity
@@ -85,6 +88,18 @@ def test_banners_keep_their_remedy_at_80_columns(count):
     )
     for subject, remedy in expected[:count]:
         assert text.index(subject) < text.index(remedy)
+
+
+@pytest.mark.parametrize("others", [0, 3])
+def test_the_banner_of_a_crash_says_that_positions_stay_open_whatever_the_path(monkeypatch, others):
+    monkeypatch.setattr("core.client.place.is_alive", lambda *arguments: False)
+    monkeypatch.setattr("core.client.place.full_disk", lambda folder: "")
+    monkeypatch.setattr("core.client.place.SUPERVISOR_START_S", 0.0)
+    for length in (5, 17, 18, 28, 70):
+        session = Mock(directory=Path("s" * length), is_remote=lambda: False, read_events=lambda offset: ([], 0))
+        view = view_with(phase=LocalPlace(session, read_only=True).read_news().phase)
+        alerts = (view.alerts[0], *[Alert(Severity.WARNING, "another")] * others)
+        assert "positions stay open" in narrow_text(Banner(), replace(view, alerts=alerts))
 
 
 def test_what_is_injected_is_called_so_at_80_columns():
