@@ -52,6 +52,8 @@ class Choices:
     """Whether a bar's time marks its `start` or its `end`."""
     as_released: bool = False
     """A copy of `Wanted.as_released`."""
+    bars_need_close: bool = False
+    """A copy of `Wanted.bars_need_close`."""
 
 
 def parse_choices(text: str) -> Choices:
@@ -131,6 +133,8 @@ class Wanted:
     their end."""
     fine_ticks: bool = False
     """Make inferred ticks so small that rounding modelled quotes to them adds no cost."""
+    bars_need_close: bool = False
+    """Read no open, high and low beside a close that is named `Price` or `Last`, as log versions 4 and 5 did."""
 
 
 NOTHING_WANTED: Final = Wanted()

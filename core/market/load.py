@@ -68,6 +68,7 @@ def load_market(
     if wanted.for_trading and not choices.exact:
         choices = parse_choices(f"gaps=absent,{reading}")
     choices = replace(choices, as_released=wanted.as_released or (traded is not None and not wanted.for_trading))
+    choices = replace(choices, bars_need_close=wanted.bars_need_close)
     wanted = replace(wanted, traded=traded, together=wanted.together or choices.exact)
     try:
         data = _load(source, wanted, choices)

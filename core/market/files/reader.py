@@ -34,6 +34,7 @@ from core.market.files.recognise import (
     plain_name,
     recognise,
     unit_ns,
+    with_price_as_close,
 )
 from core.market.files.sheet import Sheet, is_nested, unreadable
 from core.market.files.table import Table, first_true
@@ -164,6 +165,9 @@ class _Reader:
         used = {form.time, form.clock, form.instrument, form.ask, form.quantity, *form.prices, *form.aside}
         others = {at: form.kind is Kind.PANEL and self._is_readable(at) for at in range(len(names)) if at not in used}
         bars, own = self._other_columns(table[price], names, form.prices[0], others, fetch)
+        if not bars:
+            # These columns also stay among the user's own, where strategies of earlier releases read them.
+            bars, _ = self._other_columns(table[price], self._bar_names(), form.prices[0], {}, fetch)
         table.columns.update(bars)
         instrument = None if form.instrument is None else names[form.instrument]
         quantity = None if form.quantity is None else names[form.quantity]
@@ -179,6 +183,12 @@ class _Reader:
             is_mid=form.ask is not None,
             own=own,
         )
+
+    def _bar_names(self) -> Sequence[str]:
+        """Return the column names in which to look for the parts of a bar."""
+        if self._choices.as_released or self._choices.bars_need_close or self._form.kind is not Kind.PANEL:
+            return self._sheet.names
+        return with_price_as_close(self._sheet.names, self._form.prices[0])
 
     def _other_columns(
         self,
@@ -284,7 +294,7 @@ class _Reader:
         if sheet.is_text:
             return
         used = (form.time, form.clock, form.instrument, form.ask, form.quantity, *form.prices, *form.aside)
-        bars = (*bar_columns(sheet.names, form.prices[0]), bar_close(sheet.names, form.prices[0]))
+        bars = (*bar_columns(self._bar_names(), form.prices[0]), bar_close(sheet.names, form.prices[0]))
         places = [place for place in (*used, *bars) if place is not None]
         for place in places:
             if is_nested(sheet.types[place]):

@@ -248,6 +248,14 @@ def bar_close(names: Sequence[str], close: int) -> int | None:
     return close if name in CLOSES else None
 
 
+def with_price_as_close(names: Sequence[str], price: int) -> list[str]:
+    """Return `names` with the column `price` renamed to close, if it is a last price and there is no other close."""
+    renamed = list(names)
+    if plain_name(names[price]) in PRICES and not any(plain_name(name) in (*CLOSES, *ADJUSTED) for name in names):
+        renamed[price] = "close"
+    return renamed
+
+
 def _only_column(names: Sequence[str], spellings: Sequence[str]) -> int | None:
     """Return the column with the first of `spellings` that occurs: beside `volume`, `vol` is the user's own column."""
     plain = list(map(plain_name, names))

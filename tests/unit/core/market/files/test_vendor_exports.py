@@ -10,6 +10,8 @@ import pytest
 
 from core.market.events import MarketData
 from core.market.load import load_market
+from core.model.rules import RULES_OF_STOPS
+from core.runtime.settings import Settings
 
 START = datetime(2024, 1, 15, tzinfo=UTC)
 STEPS = 200
@@ -135,3 +137,13 @@ def test_the_names_of_archives_hold_more_than_the_instrument(tmp_path: Path) -> 
     for name in ("MINE-1m-2025-01.csv", "MINE-trades-2025-01-15.csv"):
         path = write(tmp_path / name, BARS["minute"]["Binance"], timedelta(minutes=1))
         check(load_market(path), timedelta(minutes=1))
+
+
+@pytest.mark.parametrize(("rules", "expected"), [(RULES_OF_STOPS, [9, 12, 8]), (RULES_OF_STOPS - 1, [10, 10, 10])])
+def test_a_close_named_price_keeps_its_bar_in_a_new_session(tmp_path: Path, rules: int, expected: list[int]) -> None:
+    form = ("Date,Price,Open,High,Low,Vol.", "{t:%Y-%m-%d},10,9,12,8,1.2M")
+    path = write(tmp_path / "mine.csv", form, timedelta(days=1))
+    data = load_market(path, wanted=Settings(rules=rules).wanted_units)
+    bar = data.events.bars(0)
+    assert [each[0] * data.spec.tick_sizes[0] for each in (bar.open, bar.high, bar.low)] == pytest.approx(expected)
+    assert "Open" in data.columns
