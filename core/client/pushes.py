@@ -18,6 +18,7 @@ from core.client.hangs.swarm import SwarmHangs
 from core.market.live.quiet_period import LONG_STEP_MS, QUIET
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
+from core.model.fit_events import FitId
 from core.model.messages import (
     GatewayReport,
     NodeReport,
@@ -157,11 +158,11 @@ class SwarmNews:
             self._log_ends.hear(report)
             self._hangs.hear(sender, report, self._heard[sender])
             self.dates.hear(sender, report)
-            self._add_events(sender, report.events)
+            self._add_events(sender, report.events, report.event_fits)
             return report
         elif kind == Telemetry.GATEWAY:
             gateway = gateway_report(body)
-            self._add_events(sender, gateway.events)
+            self._add_events(sender, gateway.events, {})
             self._hear_gateway(sender, gateway)
         return None
 
@@ -207,11 +208,12 @@ class SwarmNews:
             )
             self.add_events([EventRow(first.started_ns, Severity.INFO, "monitor", text)])
 
-    def _add_events(self, sender: int, events: tuple[EventRow, ...]) -> None:
+    def _add_events(self, sender: int, events: tuple[EventRow, ...], fits: dict[int, FitId]) -> None:
         if events:
             known = set(self._events)  # a new subscription repeats the events that were in flight
             attributed = (_attribute_refusal(event, sender) for event in events)
-            self.add_events(event for event in attributed if event not in known and self._fit_events.admit(event))
+            fresh = ((at, event) for at, event in enumerate(attributed) if event not in known)
+            self.add_events(event for at, event in fresh if self._fit_events.admit(fits.get(at)))
             self._heard_event_ns[sender] = events[-1].time_ns
 
     def wanted_of(self, peer: int) -> dict[str, int]:

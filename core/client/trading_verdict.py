@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 
 from core.client.fits.status import awaited_fit, holding_fits
 from core.client.swarm_facts import STALE_AFTER_S, has_failed, has_started, market_of, voters
-from core.model.fit_events import WAITING_FOR_START
 from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.orders import FINAL
 from core.model.orders.ends import Cause, cause_of, was_overtaken_by_stop
@@ -174,7 +173,7 @@ def _cycle_trouble(snapshot: SwarmSnapshot, leader: NodeStatus, observed: Observ
         return Verdict(Activity.ORDERS_BLOCKED, leader.denied_cycles)
     if reason := why_no_signals(leader):
         return Verdict(Activity.STRATEGY_SILENT, reason)
-    if leader.activity.startswith(WAITING_FOR_START):
+    if leader.awaits_start:
         return Verdict(Activity.STRATEGY_SILENT, "the strategy is still starting; only stops and exits act")
     if observed.is_stalled:
         return Verdict(Activity.NO_CYCLES, "no cycle completes")

@@ -16,6 +16,7 @@ import numpy as np
 
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
+from core.model.fit_events import FitId
 from core.model.hangs import Hang
 from core.model.node_status import NodeStatus
 from core.model.order_times import OrderTimes
@@ -222,6 +223,8 @@ class NodeReport:
     """The latest overdue cycles that this node has led."""
     exact_fault: str = ""
     """The injected `Fault`, which may be one of a later release; empty from nodes that send only `fault`."""
+    event_fits: dict[int, FitId] = field(default_factory=dict)
+    """By index into `events`, the successful fit that the event reports."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -328,11 +328,15 @@ class NodeStatus:
     verification: Verification | None = None
     """How the node checks the leader's orders; None from releases before 0.6."""
     stray_fills: int | None = None
-    """Number of the session's fills that matched no open decision; None from releases before 0.6."""
+    """Number of fills since the last `resume` that matched no open decision; None from releases before 0.6."""
     drained: tuple[tuple[str, float], ...] = ()
     """The symbol and the missing amount of each position of which a large part has left the account."""
     fired_stops: tuple[tuple[str, int], ...] = ()
     """The symbol and the `Reason` of each stop that has recently fired within a live bar."""
+    awaits_fit: bool = False
+    """Whether the node leads, and postpones a step until the model is ready."""
+    awaits_start: bool = False
+    """Whether the node leads, and postpones a step until a strategy without a model has started."""
 
     @property
     def duty(self) -> Duty | None:

@@ -6,9 +6,10 @@ import os
 import time
 from collections import Counter, deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from core.market.live.quiet_period import QUIET
+from core.model.fit_events import FitId, FittedText, Waiting
 from core.model.messages import (
     CYCLE_FORMAT,
     NodeReport,
@@ -74,6 +75,8 @@ class NodeTelemetry:
         self._report = report
         self._records: deque[CycleRecord] = deque(maxlen=RECORDS_KEPT)
         self._events: deque[tuple[int, EventRow]] = deque(maxlen=EVENTS_KEPT)
+        self._fits: deque[tuple[EventRow, FitId]] = deque(maxlen=EVENTS_KEPT)
+        """The events that report a successful fit."""
         self._event_number = 0
         self._next_cycle: dict[int, int] = {}
         self._older_readers: set[int] = set()
@@ -129,11 +132,14 @@ class NodeTelemetry:
 
     def event(self, severity: Severity, text: str, source: str | None = None) -> None:
         """Add a line to the event log that monitors show."""
-        text = mask_text(text)
-        journal(severity, text)
+        masked = mask_text(str(text))
+        journal(severity, masked)
         QUIET.rouse()
         self._event_number += 1
-        self._events.append((self._event_number, EventRow(time.time_ns(), severity, source or self._source, text)))
+        row = EventRow(time.time_ns(), severity, source or self._source, masked)
+        self._events.append((self._event_number, row))
+        if isinstance(text, FittedText):
+            self._fits.append((row, text.fit))
 
     def events(self) -> tuple[EventRow, ...]:
         return tuple(event for _, event in self._events)
@@ -161,7 +167,12 @@ class NodeTelemetry:
         """Return a status message with `events`. Subscribers that get the same events at the same time share it."""
         now_s = time.monotonic()
         if self._told is None or self._told[0] != events or now_s - self._told_s > SAME_TIME_S:
-            self._told, self._told_s = (events, report_message(self._report(events))), now_s
+            report = self._report(events)
+            if events and self._fits:
+                fits = dict(self._fits)
+                report = replace(report, event_fits={at: fits[row] for at, row in enumerate(events) if row in fits})
+            self._told = (events, report_message(report))
+            self._told_s = now_s
         return self._told[1]
 
     def _newest_first(self, first: int) -> list[CycleRecord]:
@@ -263,7 +274,7 @@ class NodeReporter:
             if link.peer in self.replica.nodes or is_gateway(link.peer)
         )
         denied_cycles = "" if self.resignation is None else self.resignation.denied_cycles
-        activity = self.leader.activity
+        activity = str(self.leader.activity)
         if self.replica.abstains:
             activity = abstaining(activity)
         return NodeStatus(
@@ -292,6 +303,8 @@ class NodeReporter:
             stray_fills=None if self.strays is None else self.strays.count,
             drained=self._drained(),
             fired_stops=() if self.stop_events is None else self.stop_events.recently_fired(),
+            awaits_fit=self.leader.activity is Waiting.FOR_FIT,
+            awaits_start=self.leader.activity is Waiting.FOR_START,
         )
 
     def _drained(self) -> tuple[tuple[str, float], ...]:

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from core.client.witnesses import Witnesses
-from core.model.fit_events import WAITING_FOR_FIT, fit_duration
+from core.model.fit_events import fit_duration
 from core.model.node_status import FitState, FitStatus
 from core.model.records import SwarmSnapshot
 from core.model.verification import Verification
@@ -70,7 +70,7 @@ def node_fits(snapshot: SwarmSnapshot, *, with_unreachable: bool = False) -> lis
 def awaited_fit(snapshot: SwarmSnapshot) -> NodeFit | None:
     """Return the running fit for which the leader postpones a step; None if it postpones none."""
     leaders = (node for node in snapshot.nodes if node.node == snapshot.leader and node.reachable)
-    if not any(leader.activity.startswith(WAITING_FOR_FIT) for leader in leaders):
+    if not any(leader.awaits_fit for leader in leaders):
         return None
     return next((fit for fit in node_fits(snapshot) if fit.status.state is FitState.FITTING), None)
 

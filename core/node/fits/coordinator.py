@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final
 
 from core.market.live.quiet_period import QUIET
-from core.model.fit_events import WAITING_FOR_FIT, WAITING_FOR_START, fit_duration
+from core.model.fit_events import Waiting, fit_duration
 from core.model.node_status import FitState
 from core.model.records import Severity
 from core.model.verification import Verification
@@ -214,7 +214,7 @@ class FitCoordinator(LogFollower):
         """Return the leader's activity while it postpones a due step, and otherwise ""."""
         if not self.is_waiting():
             return ""
-        return WAITING_FOR_FIT if self._trader.models else WAITING_FOR_START
+        return Waiting.FOR_FIT if self._trader.models else Waiting.FOR_START
 
     async def next_live_step(self) -> int:
         """Wait for a step like `Prices.next_step`, and then for as long as it is postponed."""

@@ -10,7 +10,6 @@ import pytest
 
 from core.client.alerts import alerts
 from core.commands.hosts.status import read_status
-from core.model.fit_events import reported_fit
 from core.model.signals.reasons import Idle
 from tests.support.strategy_models import virtual_models
 from tests.support.virtual.account import virtual_account, write_prices
@@ -61,6 +60,6 @@ def test_a_late_fit_is_explained_until_it_ends(tmp_path: Path, monkeypatch: pyte
             await swarm.cycles(3)
             assert kinds() == []
             assert await account.balance("AAA") > 0
-            assert sum(reported_fit(event.text) is not None for event in swarm.snapshot().events) == 1
+            assert sum(event.text.startswith("fitted in") for event in swarm.snapshot().events) == 1
 
     asyncio.run(watch())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from core.model.fit_events import WAITING_FOR_FIT
+from core.model.fit_events import Waiting
 from core.model.node_status import FitState, FitStatus, StrategyStatus
 from core.model.records import SwarmSnapshot
 from core.model.verification import Verification
@@ -27,8 +27,8 @@ def fitted_swarm(
         strategy = StrategyStatus(
             "Forecast", "digest", steps=9, silent=0, fault="", printed_lines=0, fit=fit if leads else followers or fit
         )
-        activity = WAITING_FOR_FIT if leads and waits else node.activity
-        nodes.append(replace(node, strategies=(strategy,), activity=activity, verification=Verification.PLANS))
+        status = replace(node, activity=Waiting.FOR_FIT.value, awaits_fit=True) if leads and waits else node
+        nodes.append(replace(status, strategies=(strategy,), verification=Verification.PLANS))
     taken_ns = snapshot.taken_ns + (60 * 10**9 if waits else 0)
     return replace(
         snapshot, nodes=tuple(nodes), taken_ns=taken_ns, cycles=snapshot.cycles[:cycles], cycles_total=cycles

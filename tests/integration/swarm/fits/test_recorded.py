@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from core.client.flatten import flatten
-from core.model.fit_events import WAITING_FOR_FIT
 from core.node.coordination import Coordinator
 from core.node.fits.coordinator import HANDOVER_S
 from core.runtime.session import Session
@@ -41,8 +40,8 @@ def written(folder: Path, ending: str = "") -> dict[str, Any]:
 
 async def until_fit(swarm: RunningSwarm, after_cycle: int) -> None:
     def is_waiting() -> bool:
-        activities = [node.activity for node in swarm.snapshot().nodes if node.reachable]
-        return swarm.last_cycle >= after_cycle and WAITING_FOR_FIT in activities
+        waits = any(node.awaits_fit for node in swarm.snapshot().nodes if node.reachable)
+        return swarm.last_cycle >= after_cycle and waits
 
     await until(is_waiting, what="the wait for a fit")
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from core.client.flatten import flatten
-from core.model.fit_events import WAITING_FOR_START
+from core.model.fit_events import Waiting
 from core.node.fits.coordinator import HANDOVER_S
 from core.node.parts.strategy_start import STILL_STARTING
 from core.state.signed_changes import TradingState
@@ -97,7 +97,7 @@ def test_only_the_strategys_orders_wait_for_a_quorum_of_starts(
             await rig.swarm.client.change_trading(TradingState.ACTIVE, "a test")
             assert [each.instrument for each in rig.orders()] == [FALLS, DIPS, STAYS]
             assert rig.nodes[leader]._state.cycles_done == cycles + 1
-            assert rig.nodes[leader]._fits.waiting_activity() == WAITING_FOR_START
+            assert rig.nodes[leader]._fits.waiting_activity() is Waiting.FOR_START
             slow.clear()
             await until_traded(rig, RISES)
             await until(lambda: not any(node._fits._is_on for node in rig.nodes.values()), 10, "the last report")

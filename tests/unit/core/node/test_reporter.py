@@ -6,6 +6,7 @@ from unittest.mock import MagicMock
 
 import numpy as np
 
+from core.model.fit_events import Waiting
 from core.node.telemetry import NodeReporter
 from net.messages import Mode
 from tests.support.state.machine import make_state
@@ -66,3 +67,14 @@ def test_three_of_five_raft_nodes_are_not_ready():
     parts["replica"].status.return_value = SimpleNamespace(voters=(0, 1, 2, 3, 4), mode=Mode.RAFT)
     parts["endpoint"].connected = lambda node: node < 3
     assert "3 of 5 voters are reachable, and 4 are needed" in NodeReporter(**parts | {"node": 0}).why_not_ready()
+
+
+def test_a_leader_reports_what_it_waits_for():
+    parts = {field.name: MagicMock() for field in fields(NodeReporter)}
+    parts["trader"].refused_exits.alert = parts["resignation"].denied_cycles = ""
+    reporter = NodeReporter(**parts | {"state": make_state()})
+    cases = {Waiting.FOR_FIT: (True, False), Waiting.FOR_START: (False, True), "leading": (False, False)}
+    for activity, expected in cases.items():
+        parts["leader"].activity = activity
+        status = reporter._status()
+        assert (status.awaits_fit, status.awaits_start) == expected

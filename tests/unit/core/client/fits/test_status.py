@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from core.client.alerts import alerts
-from core.client.fits.events import FitEvents
 from core.client.fits.status import fit_summary
 from core.client.positions.protection import stops_off
+from core.client.pushes import SwarmNews
 from core.client.trading_verdict import Activity, trading_verdict
-from core.model.fit_events import WAITING_FOR_START, fitted_text
+from core.model.fit_events import fitted_text
+from core.model.messages import Telemetry, node_report
 from core.model.node_status import FitStatus, MarketStatus
-from core.model.records import EventRow, Severity, StopState, SwarmSnapshot
+from core.model.records import Severity, StopState, SwarmSnapshot
+from core.node.telemetry import NodeTelemetry
 from core.recorder.notify.watch import IDLE_LOOKS, STANDS_LOOKS, AlertWatch
+from tests.support.sessions.node_reports import report
 from tests.support.tui.fits import FAILED, LATE, ON_TIME, READY, fitted_swarm
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode, trading_word
@@ -60,7 +64,7 @@ def test_stops_stay_on(fit: FitStatus, waits: bool, activity: Activity) -> None:
 
 def test_a_swarm_whose_strategy_is_starting_does_not_count_as_trading() -> None:
     snapshot = fitted_swarm(ON_TIME)
-    nodes = tuple(replace(node, strategies=(), activity=WAITING_FOR_START) for node in snapshot.nodes)
+    nodes = tuple(replace(node, strategies=(), awaits_start=True) for node in snapshot.nodes)
     verdict = trading_verdict(replace(snapshot, nodes=nodes))
     assert verdict.activity is Activity.STRATEGY_SILENT
     assert "still starting" in verdict.reason
@@ -93,6 +97,11 @@ def test_a_fit_is_shown_once_whatever_it_took_on_each_node() -> None:
     fits = [(-1_200, 0.02), (-1_200, 1_234.5), (300, 0.02)]
     texts = [fitted_text("Forecast", bars=5_000, last_bar_ns=at * 10**9, duration_s=took_s) for at, took_s in fits]
     assert texts[2].endswith("on the 5,000 bars up to 1970-01-01 00:05:00 UTC")
-    events = FitEvents()
-    admitted = [events.admit(EventRow(0, Severity.INFO, "node", text)) for text in (*texts, "other", "other")]
-    assert admitted == [True, False, True, True, True]
+    news = SwarmNews()
+    for node, text in enumerate(texts):
+        status = node_report(report(node))
+        telemetry = NodeTelemetry(f"node {node}", Mock(), lambda events, status=status: replace(status, events=events))
+        telemetry.event(Severity.INFO, "other")
+        telemetry.event(Severity.INFO, text)
+        news.hear(node, Telemetry.STATUS, telemetry._status_with(telemetry.events()).body)
+    assert [event.text for event in news.snapshot().events] == ["other", texts[0], "other", "other", texts[2]]
