@@ -76,7 +76,7 @@ def row_of_any_pairs(
     higher_is_better: bool = False,
 ) -> Row:
     """Return the row of `row_of_pairs`, but without an interval if there are too few pairs for one."""
-    if len(ours) >= ROUNDS_MIN:
+    if len(ours) >= ROUNDS_MIN or not theirs:
         return row_of_pairs(name, unit, ours, against, theirs, higher_is_better=higher_is_better)
     ratio = statistics.median(_ratios(ours, theirs, higher_is_better))
     return Row(name, unit, statistics.median(ours), against, statistics.median(theirs), ratio)

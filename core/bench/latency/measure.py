@@ -13,7 +13,8 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from importlib.util import find_spec
@@ -76,19 +77,30 @@ class Client:
     """The installation whose monitor is attached to the client's session, if any."""
 
 
-def swarm_client(installation: Installation, *, monitor: bool = False) -> Client:
-    """Return the client that runs a swarm of four nodes with all toggles on."""
+def swarm_client(
+    installation: Installation,
+    *,
+    monitor: bool = False,
+    strategy: str = "rotation.py",
+    symbols: int | None = None,
+    settings: Mapping[str, object] | None = None,
+) -> Client:
+    """Return the client that runs a swarm of four nodes, by default on all symbols and with all toggles on.
+
+    `strategy` is a file in this folder, and `settings` are further flags of `tradetui run`.
+    """
 
     def command(block: Block) -> list[str]:
         flags = {
             "cycles": 1_000_000,
             "session": block.folder / "session",
             "toggles": "optimised",
-            "strategy": _HERE / "rotation.py",
-            "market": f"binance:{','.join(block.symbols)}",
+            "strategy": _HERE / strategy,
+            "market": f"binance:{','.join(block.symbols[:symbols])}",
             "market-address": f"http://{block.address}",
             "venue-address": f"ws://{block.orders_address or block.address}",
             "venue-keys": block.keys_file,
+            **(settings or {}),
         }
         return installation.command("tui.entry", "run", *(f"--{name}={value}" for name, value in flags.items()))
 
@@ -124,7 +136,7 @@ def _arrivals_ns(venue: Venue) -> list[int]:
     return [began_ns + to_unix_ns for _, began_ns, _ in venue.api.times.after(TRADER, 0)]
 
 
-async def _sleep_until_middle_of(bar: int) -> None:
+async def sleep_until_middle_of(bar: int) -> None:
     await asyncio.sleep(bar + 0.5 - time.time())
 
 
@@ -133,47 +145,67 @@ def client_environment() -> dict[str, str]:
     return {k: v for k, v in os.environ.items() if k not in KEY_VARIABLES and not k.lower().endswith("_proxy")}
 
 
-async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> None:
-    """Run `client` at a new exchange for `bars` bars, and keep its latencies. Raises SessionError if it fails."""
-    with scratch() as folder:
+@asynccontextmanager
+async def running_client(client: Client, folder: Path, open_venue: OpenVenue) -> AsyncIterator[tuple[Venue, int]]:
+    """Run `client` at a new exchange, and yield the exchange and the bar of the first order.
+
+    Raises SessionError if the client sends no order, or exits by itself.
+    """
+    async with AsyncExitStack() as stack:
         venue = open_venue(folder / "exchange", client.ed25519)
         address = host_port(venue.settings.host, await venue.start())
+        stack.push_async_callback(venue.stop)
         orders = await asyncio.get_running_loop().create_server(venue.server.accept, venue.settings.host, 0)
-        try:
-            second = host_port(venue.settings.host, orders.sockets[0].getsockname()[1])
-            block = Block(address, venue.exchange.scale.instruments, venue.settings.keys_file, folder, second)
-            with (folder / "output").open("wb") as output:
-                process = await asyncio.create_subprocess_exec(
-                    *client.command(block),
-                    stdin=asyncio.subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=output,
-                    env=client_environment(),
-                )
-            try:
-                screen = Screen(Session(folder / "session"), installation=client.monitor) if client.monitor else None
-                latencies_ms = await _watch(venue, process, bars, screen)
-                exited = process.returncode is not None
-            finally:
-                await _stop(process)
-        finally:
-            orders.close()
-            await venue.stop()
-        if exited or not latencies_ms:
-            last = (folder / "output").read_text(encoding="utf-8", errors="replace").strip()[-600:]
-            what = "exited too early" if exited else "sent no orders"
-            raise SessionError(f"the client {client.name} {what}; the end of its output: {last or '(none)'}")
-    client.blocks_ms.append(latencies_ms)
+        stack.callback(orders.close)
+        second = host_port(venue.settings.host, orders.sockets[0].getsockname()[1])
+        block = Block(address, venue.exchange.scale.instruments, venue.settings.keys_file, folder, second)
+        with (folder / "output").open("wb") as output:
+            process = await asyncio.create_subprocess_exec(
+                *client.command(block),
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                env=client_environment(),
+            )
+        stack.push_async_callback(_stop, process)
+        first_bar = await _until_first_order(venue, process)
+        if first_bar is not None:
+            yield venue, first_bar
+        exited = process.returncode is not None
+    if exited or first_bar is None:
+        raise _client_error(client, folder, "exited too early" if exited else "sent no orders")
 
 
-async def _watch(venue: Venue, process: asyncio.subprocess.Process, bars: int, screen: Screen | None) -> list[float]:
+def _client_error(client: Client, folder: Path, what: str) -> SessionError:
+    last = (folder / "output").read_text(encoding="utf-8", errors="replace").strip()[-600:]
+    return SessionError(f"the client {client.name} {what}; the end of its output: {last or '(none)'}")
+
+
+async def _until_first_order(venue: Venue, process: asyncio.subprocess.Process) -> int | None:
+    """Return the bar in which the first order arrives, or None if the client exits or takes too long."""
     deadline_s = time.monotonic() + FIRST_ORDER_TIMEOUT_S
     while not (arrivals_ns := _arrivals_ns(venue)):
         if process.returncode is not None or time.monotonic() > deadline_s:
-            return []
-        await _sleep_until_middle_of(int(time.time() + 0.6))
-    if screen is None:
-        return await _time_bars(venue, min(arrivals_ns) // BAR_NS + WARM_UP_BARS, bars)
+            return None
+        await sleep_until_middle_of(int(time.time() + 0.6))
+    return min(arrivals_ns) // BAR_NS
+
+
+async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> None:
+    """Run `client` at a new exchange for `bars` bars, and keep its latencies. Raises SessionError if it fails."""
+    with scratch() as folder:
+        async with running_client(client, folder, open_venue) as (venue, first_bar):
+            if client.monitor is None:
+                latencies_ms = await _time_bars(venue, first_bar + WARM_UP_BARS, bars)
+            else:
+                screen = Screen(Session(folder / "session"), installation=client.monitor)
+                latencies_ms = await _time_bars_with_monitor(venue, bars, screen)
+        if not latencies_ms:
+            raise _client_error(client, folder, "sent no orders")
+    client.blocks_ms.append(latencies_ms)
+
+
+async def _time_bars_with_monitor(venue: Venue, bars: int, screen: Screen) -> list[float]:
     screen.start()
     try:
         await _until_drawn(screen, MONITOR_FRAMES_MIN)
@@ -197,7 +229,7 @@ async def _until_drawn(screen: Screen, frames: int) -> None:
 async def _time_bars(venue: Venue, first: int, bars: int) -> list[float]:
     for extra_bars in range(EXTRA_BARS_MAX + 1):
         block = range(first, first + bars + extra_bars)
-        await _sleep_until_middle_of(block[-1])
+        await sleep_until_middle_of(block[-1])
         if latencies_ms := first_orders_ms(_arrivals_ns(venue), block):
             return latencies_ms
     return []

@@ -28,6 +28,7 @@ from core.bench.published.toggles import KEYS, bench_toggles
 from core.bench.rows import ROUNDS_MIN, Row
 from core.bench.speed.calls import bench_calls
 from core.bench.speed.delays import mode_rows
+from core.bench.speed.live_delays import FULL, SHORT, TOGGLES, live_rows
 from core.runtime.session import SessionError, machine
 from net.bounded import LimitError, parse_json, read_bytes
 from net.storage.files import sync_file
@@ -108,11 +109,13 @@ def parts_of(short: bool, open_venue: OpenVenue) -> dict[str, Part]:
         )
 
     latency = partial(bench_latency, quiet, open_venue, ROUNDS_MIN, 4 if short else 20, None, "", None)
+    live = partial(live_rows, quiet, plan=SHORT if short else FULL, open_venue=open_venue)
     libraries = PATTERNS[:-1] if short else PATTERNS
     return {
         **{task.name: Part(partial(run_task, task), task.settings) for task in tasks_of(short)},
         **{f"pattern libraries, {count:,}": Part(partial(library_rows, count)) for count in libraries},
         **{f"message delays, {mode}": Part(partial(mode_rows, mode, short)) for mode in ("raft", "auto", "bft")},
+        **{f"live delays, {mode}": Part(partial(live, mode)) for mode in TOGGLES},
         "order latency": Part(latency),
         "consensus beside others": Part(consensus),
         **{f"toggle {key} under its condition": Part(partial(bench_toggles, quiet, [key], short)) for key in KEYS},

@@ -75,14 +75,27 @@ _SWARM_FIGURES = {
     "cpu_ms": "CPU time of all processes",
     "cycles_per_cpu_s": "throughput per CPU time",
     "delays": "whole cycle",
-    r"delays\.low": "whole cycle, low end of the 95 % interval",
-    r"delays\.high": "whole cycle, high end of the 95 % interval",
+    r"delays\.(low|high)": "whole cycle, {} end of the 95 % interval",
     "fill_delays": "time to the fill",
+    r"fill_delays\.(low|high)": "time to the fill, {} end of the 95 % interval",
     "fill_ms": "time to the fill",
     "orders": "orders",
     "fills": "orders with a fill",
     "leader_changes": "leader changes",
+    "one_round": "steps that took one round",
+    "bars": "measured bars",
 }
+
+
+def _mode_titles(prefix: str, market: str = "") -> dict[str, str]:
+    """Return the titles of each consensus mode's rows whose names start with the pattern `prefix`."""
+    return {
+        rf"{prefix}\.{mode}{link}\.{figure}": f"{name}{market}: {title}{condition}"
+        for mode, name in _MODES.items()
+        for link, condition in (("", ""), (r"\.link(\d+)ms", ", link delay {} ms"))
+        for figure, title in _SWARM_FIGURES.items()
+    }
+
 
 SECTIONS = (
     Section(
@@ -125,12 +138,15 @@ SECTIONS = (
         "off. [Message delays](measurements.md#counting-message-delays) are the slope of a time between 20 ms and "
         "60 ms of link delay. The time to the fill runs from the cycle's start to the trade at the venue. These swarms "
         "do not alternate: each runs once, alone, and the intervals cover only the variation between blocks of cycles.",
-        {
-            rf"mode\.{mode}{link}\.{figure}": f"{name}: {title}{condition}"
-            for mode, name in _MODES.items()
-            for link, condition in (("", ""), (r"\.link(\d+)ms", ", link delay {} ms"))
-            for figure, title in _SWARM_FIGURES.items()
-        },
+        _mode_titles("mode"),
+    ),
+    Section(
+        "From a live bar to the fill",
+        "A strategy trades four symbols at every one-second bar of a local exchange. The time to the fill runs from "
+        "the bar's close to the trade in the exchange's journal. "
+        "[Message delays](measurements.md#message-delays-on-a-live-market) are its slope between the two link delays. "
+        "In the short form, the intervals cover only the variation within one pair of swarms.",
+        _mode_titles("live"),
     ),
     Section(
         "Against another installation",
@@ -144,9 +160,11 @@ SECTIONS = (
                 for swarm, condition in _SWARMS.items()
                 for figure, title in _SWARM_FIGURES.items()
             },
+            **_mode_titles(r"against\.live", " on live bars"),
             r"against\.latency\.p(\d+)": "from a closed bar to the order, p{}",
             r"against\.latency\.bars": "bars with an order",
             r"against\.start\.monitor\.drawn_cycle": "the monitor, until it draws the first cycle",
+            r"against\.start\.backtest\.result": "`tradetui backtest`, until it has printed its result",
             r"against\.start\.backtest\.command": "all of `tradetui backtest`",
             r"against\.start\.(\w+)\.first_cycle": "{} start, until the end of the first cycle",
             r"against\.start\.(\w+)\.command": "{} start, all of `tradetui run --cycles 1`",

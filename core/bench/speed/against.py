@@ -23,6 +23,7 @@ from core.bench.rows import Row, row_of_any_pairs
 from core.bench.speed.alone import measure_in_turns, speed_rows
 from core.bench.speed.cycles import Settings, compare_swarms, sized
 from core.bench.speed.delays import installation_rows
+from core.bench.speed.live_delays import TOGGLES, LivePlan, live_rows
 from core.bench.speed.simultaneous import efficiency_rows
 from core.bench.speed.start import measure_backtest, measure_monitor_start, measure_start
 from core.runtime.session import SessionError
@@ -35,13 +36,15 @@ SWARMS: Final[dict[str, tuple[str, int, dict[str, str]]]] = {
     "links": ("link4ms", 20, {"link": "delay=4ms"}),
 }
 """Row name, instruments and special settings of each case with alternating blocks."""
-BYZANTINE: Final = ALL_ON | {"toggles": "b,s,o,x,p,c"}
+BYZANTINE: Final = ALL_ON | {"toggles": TOGGLES["bft"]}
 ALONE: Final[dict[str, tuple[str, Settings, range]]] = {
     "alone": ("alone", ALL_ON, range(50, 350)),
     "bft": ("bft.nodes4", BYZANTINE, range(40, 200)),
     "bft10": ("bft.nodes10", BYZANTINE | {"nodes": 10}, range(40, 100)),
 }
 """Row name, settings and measured cycles of each case in which one swarm runs at a time, without injected delay."""
+LIVE: Final = {"live": "auto", "bft-live": "bft"}
+"""Consensus mode of each case that counts message delays on a live market."""
 LATENCY_BARS: Final = 10
 
 
@@ -146,6 +149,9 @@ async def bench_against(
             yield [replace(row, name=f"against.simultaneous.{row.name}") for row in rows]
         elif case == "bft-links":
             yield await installation_rows(run, prefix="against.bft", other=other, settings=BYZANTINE, pairs=pairs)
+        elif case in LIVE:
+            async for found in live_rows(run, LIVE[case], plan=LivePlan(pairs), open_venue=open_venue, other=other):
+                yield found
         elif case == "latency":
             yield await latency_rows(other, open_venue, pairs)
         else:

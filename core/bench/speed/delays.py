@@ -41,29 +41,37 @@ def _slope(near_ms: float, far_ms: float) -> float:
     return (far_ms - near_ms) / (FAR_MS - NEAR_MS)
 
 
-def _over_links(settings: Settings, delay_ms: int) -> Settings:
+def over_links(settings: Settings, delay_ms: int) -> Settings:
     return {**settings, "link": f"delay={delay_ms}ms"}
 
 
+def slope_rows(name: str, ours: Sequence[float], *, against: str | None, theirs: Sequence[float]) -> list[Row]:
+    """Return the median slope, and the ends of its interval if there are enough slopes. `theirs` may be empty."""
+
+    def figures(slopes: Sequence[float]) -> dict[str, float]:
+        found = {name: median(slopes)}
+        if len(slopes) >= ROUNDS_MIN:
+            found[f"{name}.low"], found[f"{name}.high"] = median_interval(slopes)
+        return found
+
+    baseline = figures(theirs) if theirs else {}
+    return [
+        Row(key, "message delays", value, against=against, theirs=baseline.get(key))
+        for key, value in figures(ours).items()
+    ]
+
+
 def delay_rows(prefix: str, ours: LinkSpeeds, against: str, theirs: LinkSpeeds) -> list[Row]:
-    """Return the delays per cycle, the ends of their interval if there are enough values, and the delays to a fill."""
-
-    def row(name: str, our_delays: float, their_delays: float) -> Row:
-        return Row(f"{prefix}.{name}", "message delays", our_delays, against, their_delays)
-
-    rows = [row("delays", median(ours.cycle_delays()), median(theirs.cycle_delays()))]
-    if len(ours.near) >= ROUNDS_MIN:
-        our_low, our_high = median_interval(ours.cycle_delays())
-        their_low, their_high = median_interval(theirs.cycle_delays())
-        rows.append(row("delays.low", our_low, their_low))
-        rows.append(row("delays.high", our_high, their_high))
-    rows.append(row("fill_delays", median(ours.fill_delays()), median(theirs.fill_delays())))
-    return rows
+    """Return the delays per cycle and the delays to a fill."""
+    return [
+        *slope_rows(f"{prefix}.delays", ours.cycle_delays(), against=against, theirs=theirs.cycle_delays()),
+        *slope_rows(f"{prefix}.fill_delays", ours.fill_delays(), against=against, theirs=theirs.fill_delays()),
+    ]
 
 
 async def installation_rows(run: Run, prefix: str, other: Installation, settings: Settings, pairs: int) -> list[Row]:
     """Compare this installation with `other` on `pairs` pairs of swarms for each link delay. Raises SessionError."""
-    sides = [(each, _over_links(settings, ms)) for ms in (NEAR_MS, FAR_MS) for each in (Installation(), other)]
+    sides = [(each, over_links(settings, ms)) for ms in (NEAR_MS, FAR_MS) for each in (Installation(), other)]
     our_near, their_near, our_far, their_far = await measure_in_turns(run, sides, MEASURED_CYCLES, pairs)
     return [
         *delay_rows(prefix, LinkSpeeds(our_near, our_far), other.name, LinkSpeeds(their_near, their_far)),
@@ -80,8 +88,8 @@ async def mode_rows(mode: str, short: bool) -> Rows:
 
     async def measure(toggles: str) -> LinkSpeeds:
         settings = {"toggles": toggles}
-        near = await measure_alone(Installation(), _over_links(settings, NEAR_MS), blocks)
-        far = await measure_alone(Installation(), _over_links(settings, FAR_MS), blocks)
+        near = await measure_alone(Installation(), over_links(settings, NEAR_MS), blocks)
+        far = await measure_alone(Installation(), over_links(settings, FAR_MS), blocks)
         return LinkSpeeds(near, far)
 
     on = await measure(f"optimised,m={mode}")

@@ -1,4 +1,4 @@
-"""Takes the time to the fill from the embedded venue's journal, which earlier releases write in the same way.
+"""Takes the time to the fill from a local venue's journal, which earlier releases write in the same way.
 
 `CycleRecord.order_times` would not do: release 0.4 lacks it, and it includes the way back to the gateway.
 """
@@ -18,11 +18,20 @@ TRUNCATION_MS: Final = 0.5
 def times_to_fill_ms(records: Sequence[CycleRecord], events: Iterable[VenueEvent]) -> list[float]:
     """Return the time from its cycle's start to its last trade, for each order of `records` that traded."""
     start_ms_by_step = {record.step: record.started_ns / 1e6 for record in records}
-    start_ms_by_order: dict[int, float] = {}
+    return [
+        time_ms - start_ms_by_step[order.step]
+        for order, time_ms in fill_times_ms(events)
+        if order.step in start_ms_by_step
+    ]
+
+
+def fill_times_ms(events: Iterable[VenueEvent]) -> list[tuple[OrderAccepted, float]]:
+    """Return each order that traded, with the Unix time of its last trade."""
+    orders: dict[int, OrderAccepted] = {}
     times_ms: dict[int, float] = {}
     for event in events:
-        if isinstance(event, OrderAccepted) and event.step in start_ms_by_step:
-            start_ms_by_order[event.order_id] = start_ms_by_step[event.step]
-        elif isinstance(event, Traded) and event.order_id in start_ms_by_order:
-            times_ms[event.order_id] = event.time_ms + TRUNCATION_MS - start_ms_by_order[event.order_id]
-    return list(times_ms.values())
+        if isinstance(event, OrderAccepted):
+            orders[event.order_id] = event
+        elif isinstance(event, Traded) and event.order_id in orders:
+            times_ms[event.order_id] = event.time_ms + TRUNCATION_MS
+    return [(orders[order_id], time_ms) for order_id, time_ms in times_ms.items()]

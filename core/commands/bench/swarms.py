@@ -16,7 +16,20 @@ if TYPE_CHECKING:
     from core.venue.process import Venue
 
 DEFAULT_CASES: Final = ("20", "500", "pruned", "links", "warm")
-CASES: Final = (*DEFAULT_CASES, "cold", "cpu", "alone", "bft", "bft10", "bft-links", "latency", "monitor", "backtest")
+CASES: Final = (
+    *DEFAULT_CASES,
+    "cold",
+    "cpu",
+    "alone",
+    "bft",
+    "bft10",
+    "bft-links",
+    "live",
+    "bft-live",
+    "latency",
+    "monitor",
+    "backtest",
+)
 BLOCK_S_MAX: Final = 10
 """Upper limit of `--seconds`, because a client keeps the records of only a limited number of cycles."""
 BARS_MAX: Final = 300
@@ -134,7 +147,8 @@ def add_against_bench(subjects: Commands) -> None:
         "the same time; start-up with the compiled kernels cached (`warm`) or not (`cold`); "
         "the cycle rate and the time to the fill of "
         "one swarm at a time, with all optimisations (`alone`), or in Byzantine mode with four nodes (`bft`), with ten "
-        "(`bft10`), or over 20 ms and 60 ms links (`bft-links`); the `latency` from a bar's close to the order; the "
+        "(`bft10`), or over 20 ms and 60 ms links (`bft-links`); the message delays from a live bar to the fill, in "
+        "auto mode (`live`) or Byzantine mode (`bft-live`); the `latency` from a bar's close to the order; the "
         "`monitor` until it draws a cycle; the `backtest` command",
     )
     add_number(against, "--rounds N", 12, "number of blocks of cycles for each installation", low=ROUNDS_MIN)

@@ -13,6 +13,7 @@ from core.bench.latency.measure import measure_block, script_client, swarm_clien
 from core.bench.speed.against import ALL_ON, BYZANTINE
 from core.bench.speed.alone import measure_alone
 from core.bench.speed.calls import count_calls
+from core.bench.speed.live_steps import measure_steps
 from core.bench.speed.simultaneous import measure_pair
 from core.bench.speed.start import measure_backtest, measure_monitor_start
 from core.commands.bench.swarms import open_latency_exchange
@@ -54,6 +55,14 @@ def test_the_time_to_the_fill_includes_every_injected_delay() -> None:
     assert speed.fill_ms >= 4 * 20, "a proposal, two votes, and the way to the gateway"
 
 
+def test_live_steps_without_optimistic_execution_show_two_rounds_and_their_delays() -> None:
+    settings = {"toggles": "optimised,-o", "link": "delay=20ms"}
+    steps = asyncio.run(measure_steps(Installation(), settings, bars=4, open_venue=open_latency_exchange))
+    assert [step.took_one_round for step in steps] == [False] * 4
+    fastest_ms = min(fill_ms for step in steps for fill_ms in step.fills_ms)
+    assert fastest_ms >= 5 * 20, "two round trips, and the way to the gateway"
+
+
 def test_a_swarm_that_keeps_trading_reports_its_cycles_per_cpu_second() -> None:
     (found,) = asyncio.run(measure_pair([Installation()], ALL_ON, range(8, 28))).values()
     assert found.cycles_per_cpu_s > 0
@@ -65,4 +74,5 @@ def test_the_monitor_is_timed_until_it_draws_a_cycle() -> None:
 
 
 def test_the_backtest_command_runs_the_strategy_of_the_benchmark() -> None:
-    assert measure_backtest(Installation())["command"] > 0
+    times_s = measure_backtest(Installation())
+    assert 0 < times_s["result"] < times_s["command"]

@@ -18,9 +18,10 @@ from core.bench.latency.measure import Client
 from core.bench.overhead.monitor import Screen
 from core.bench.published.page import sections_of
 from core.bench.rows import Row
-from core.bench.speed import against, alone, delays, simultaneous
+from core.bench.speed import against, alone, delays, live_delays, simultaneous
 from core.bench.speed.alone import Speed, speed_of
 from core.bench.speed.cycles import Settings, SteppedSwarm
+from core.bench.speed.live_steps import LiveStep
 from core.bench.speed.simultaneous import Efficiency
 from core.commands.bench.swarms import CASES
 from core.model.toggles import parse_toggles
@@ -106,6 +107,11 @@ def synthetic(monkeypatch: pytest.MonkeyPatch) -> None:
     async def measure_block(client: Client, bars: int, open_venue: object) -> None:
         client.blocks_ms.append([30.0 if client.name == "old" else 20.0])
 
+    async def measure_steps(installation: Installation, settings: Settings, bars: int, **_: object) -> list[LiveStep]:
+        (speed,) = await measure_alone(installation, settings, [range(bars)])
+        missed = LiveStep([], took_one_round=False)
+        return [missed, *[LiveStep([speed.fill_ms] * 4, took_one_round=True)] * (bars - 1)]
+
     def seconds(installation: Installation) -> float:
         return 2.0 if installation.python else 1.0
 
@@ -114,6 +120,7 @@ def synthetic(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(alone, "measure_alone", measure_alone)
     monkeypatch.setattr(delays, "measure_alone", measure_alone)
+    monkeypatch.setattr(live_delays, "measure_steps", measure_steps)
     monkeypatch.setattr(simultaneous, "measure_pair", measure_pair)
     monkeypatch.setattr(against, "measure_block", measure_block)
     monkeypatch.setattr(against, "measure_monitor_start", measure_monitor_start)
@@ -164,3 +171,25 @@ def test_the_page_has_the_delays_and_the_time_to_the_fill_of_each_mode(mode: str
     (section,) = sections_of(asyncio.run(collect(delays.mode_rows(mode, short=True), [])), {})
     assert f"| {title}: whole cycle | message delays | 3 | optimistic execution off | 6 |" in section
     assert f"| {title}: time to the fill, link delay 20 ms | ms | 100 | optimistic execution off | 160 |" in section
+
+
+@pytest.mark.usefixtures("synthetic")
+@pytest.mark.parametrize(("plan", "orders", "share"), [(live_delays.FULL, 3.8, 95), (live_delays.SHORT, 3.778, 94.44)])
+def test_the_page_has_the_live_delays_and_counts_missed_steps(
+    plan: live_delays.LivePlan, orders: float, share: float
+) -> None:
+    rows = live_delays.live_rows(Run(Console(quiet=True)), "bft", plan=plan, open_venue=Mock())
+    (section,) = sections_of(asyncio.run(collect(rows, [])), {})
+    assert "| Byzantine: time to the fill | message delays | 4 |" in section
+    assert "| Byzantine: time to the fill, high end of the 95 % interval | message delays | 4 |" in section
+    assert "| Byzantine: time to the fill, link delay 70 ms | ms | 300 |" in section
+    assert f"| Byzantine: orders with a fill | orders per bar | {orders} |" in section
+    assert f"| Byzantine: steps that took one round | % | {share} |" in section
+
+
+@pytest.mark.usefixtures("synthetic")
+def test_a_live_block_without_a_fill_is_an_error() -> None:
+    plan = live_delays.LivePlan(swarms=1, blocks_per_swarm=2, bars_per_block=1)
+    rows = live_delays.live_rows(Run(Console(quiet=True)), "auto", plan=plan, open_venue=Mock())
+    with pytest.raises(SessionError, match="no order filled"):
+        asyncio.run(collect(rows, []))
