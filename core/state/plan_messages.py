@@ -114,6 +114,8 @@ class Objection(IntEnum):
     """It has another plan, but the nodes do not all have the same prices yet."""
     UNCHECKED = 3
     """It cannot plan that step from that log entry, or the batch is no part of the leader's plan."""
+    NO_STRATEGY = 4
+    """Its strategy did not start, so it cannot tell whether the leader may leave out the plan."""
 
 
 class Refusal(msgspec.Struct, frozen=True, array_like=True):

@@ -66,6 +66,8 @@ class PlanCheck:
         """The latest verdict that a repeated check would not change, after its term and plan."""
         self._leaders_with_other_prices: set[int] = set()
         """The leaders under which the nodes' prices have all differed, since this node last found a shared plan."""
+        self._leaders_without_plan: set[int] = set()
+        """The leaders that have proposed a step without a plan, while this node had no strategy."""
         self._checking = asyncio.Lock()
         self._opposed_place: tuple[int, int] | None = None
         """The epoch and term in which this node last reported a leader's plan."""
@@ -110,7 +112,7 @@ class PlanCheck:
     ) -> Verdict | Refusal:
         """Check a request whose step's bars and log entry this node has. `plan` comes from `plan_behind`."""
         if claim is None and not (self._trader.is_loaded or self._trader.is_starting):
-            return Verdict.SIGN  # Only the strategy's code says whether its plans can be compared.
+            return self._check_without_strategy(sender, request.step)
         bars = bars_in(request)
         if claim is None or bars is None:
             return Refusal(Objection.UNCHECKED)
@@ -123,6 +125,18 @@ class PlanCheck:
         if plan.contains(proposals, bars_of(proposals, bars), claim):
             return Verdict.SIGN
         return Verdict.WAIT if claim.plan is None else Refusal(Objection.UNCHECKED)
+
+    def _check_without_strategy(self, leader: int, step: int) -> Verdict | Refusal:
+        """Check a request that has no plan. Only the strategy's code, which this node lacks, says if it needs one."""
+        if self._state.toggles.consensus is not Consensus.BFT:
+            return Verdict.SIGN
+        if not self._state.is_decided(step):  # A decided step may date from rules without plans.
+            self._leaders_without_plan.add(leader)
+        voters = self._state.membership.voters
+        # Of f + 1 leaders, one was honest, so no node checks more than the limits of this strategy's orders.
+        if len(self._leaders_without_plan.intersection(voters)) >= veto_quorum(len(voters)):
+            return Verdict.SIGN
+        return Refusal(Objection.NO_STRATEGY)
 
     async def _check_plan(self, leader: int, plan: StepPlan) -> Verdict | Refusal:
         async with self._checking:
@@ -176,6 +190,9 @@ class PlanCheck:
                     return self._refuse_prices(plan, message)
                 self._oppose(leader, plan.step, self._describe(plan, own))
                 return Refusal(Objection.OTHER_PLAN)
+            case Outcome.DIVERGENT if own.has_failed:
+                # This node's failure explains the difference, which is thus no sign that honest results diverge.
+                return Refusal(Objection.UNCHECKED)
             case Outcome.PRICES_DIFFER:
                 # One leader can time its request to a late bar. Of f + 1, one was honest, so the difference lasts.
                 self._leaders_with_other_prices.add(leader)

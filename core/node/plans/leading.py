@@ -154,17 +154,29 @@ class LeaderPlans:
             self._standing.note(Verification.OUTVOTED, step)
             self._resign(step, opponents)
             self._pause_s = PAUSE_MAX_S
+        elif not self.is_on:
+            self._resign_if_unconfirmed(error)
         await asyncio.sleep(self._pause_s)
         self._pause_s = min(2 * self._pause_s, PAUSE_MAX_S)
         raise RefusedError(f"{error} for step {step}")
+
+    def _resign_if_unconfirmed(self, error: PlanRefusedError) -> None:
+        """Let the next leader confirm to the nodes without a strategy that its plans are not compared."""
+        peers = sorted(peer for peer, each in error.refusals.items() if each.objection is Objection.NO_STRATEGY)
+        if peers:
+            names = ", ".join(f"node {peer}" for peer in peers)
+            self._hand_over(peers, f"the strategy did not start on {names}, so this node's orders lack a quorum")
 
     def _resign(self, step: int, opponents: list[int]) -> None:
         if self._state.toggles.consensus is Consensus.BFT:
             return  # The opponents have given up the view.
         names = ", ".join(map(str, opponents))
         text = f"nodes {names} agree on another plan for step {step}; check this node's strategy and its files"
-        self._event(Severity.WARNING, f"resigning as leader: {text}")
-        successor = opponents[self._resignations % len(opponents)]  # A transfer of leadership can fail.
+        self._hand_over(opponents, text)
+
+    def _hand_over(self, candidates: list[int], reason: str) -> None:
+        self._event(Severity.WARNING, f"resigning as leader: {reason}")
+        successor = candidates[self._resignations % len(candidates)]  # A transfer of leadership can fail.
         self._resignations += 1
         # These errors mean that a handover or a change of epoch is in progress.
         with contextlib.suppress(RuntimeError, ValueError):
