@@ -126,3 +126,22 @@ def first_reached(side: int, entry: float, best: float, distances: Distances, cl
             best = close
             levels = levels_of(side, entry, best, distances)
     return 0
+
+
+def prices_until_touch(
+    side: int, entry: float, best: float, *, distances: Distances, bars: Iterable[tuple[int, int]]
+) -> list[int]:
+    """Return the closes before the first bar that touches a stop, and then that stop's level; empty without a touch.
+
+    `bars` has each bar's close and its worst price for the position, or 0 if that is unknown. `best` is the
+    position's best close before them.
+    """
+    closes: list[int] = []
+    for close, worst in bars:
+        levels = levels_of(side, entry, best, distances)
+        if worst and levels.stop_ticks and side * (worst - levels.stop_ticks) <= 0:
+            return [*closes, levels.stop_ticks]
+        closes.append(close)
+        if side * (close - best) > 0:
+            best = close
+    return []

@@ -76,7 +76,9 @@ def triggered_stops(books: Books, said: Said, signals: list[float], distances: S
         # A stop may have been reached at a missed close from which the price has since recovered.
         missed = books.missed.get(at, ()) if books.missed else ()
         best = tracks.best_close(at, side) or entry
-        stops[at] = first_reached(side, entry, best, own, closes=(*missed, books.closes[at]))
+        if missed and tracks.distances[at].within_bar:  # That stop would have sold before the strategy could move it.
+            stops[at] = first_reached(side, entry, best, tracks.distances[at], closes=missed)
+        stops[at] = stops[at] or first_reached(side, entry, best, own, closes=(*missed, books.closes[at]))
     return stops
 
 

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import BEHIND_MS, source_for
-from core.model.stops import levels_of
+from core.model.stops import first_reached, prices_until_touch
 from core.runtime.session.takeover import Position
 from core.strategy.step.missed_bars import FetchedCloses, fetch_closes
 
@@ -98,15 +98,11 @@ class Downtime:
         tick = Decimal(str(self._market.traded.tick_sizes[at]))
         entry = float(position.entry_price / tick)
         best = float(position.high / tick)
-        stop = 0
-        for step, close in sorted(closes.items()):
-            levels = levels_of(side=1, entry=entry, best=best, distances=position.distances)
-            # An order that still rests proves that the venue did not trade at its trigger.
-            is_touched = self._resting.get(at, 0) < lows.get(step, 0) <= (levels.stop_ticks or 0)
-            stop = levels.stop_reason if is_touched else levels.reached_by(close)
-            if stop:
-                break
-            best = max(best, close)
+        # An order that still rests proves that the venue did not trade at its trigger.
+        lows = {step: low for step, low in lows.items() if low > self._resting.get(at, 0)}
+        bars = [(close, lows.get(step, 0)) for step, close in sorted(closes.items())]
+        touched = prices_until_touch(1, entry, best, distances=position.distances, bars=bars)
+        stop = first_reached(1, entry, best, position.distances, closes=touched or [close for close, _ in bars])
         if closes:
             high = max(position.high, max(closes.values()) * tick)
             low = min(position.low, min(closes.values()) * tick)

@@ -1,11 +1,14 @@
-"""Finds the closes that passed while a position was held but no step was decided, as during a restart."""
+"""Finds the closes that passed while a position was held but no step was decided, as during a restart.
+
+If a bar touched a stop that acts within the bar while nobody watched, the stop's level counts as one more missed close.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -14,6 +17,7 @@ from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.source import MarketSource, SourceError
 from core.model.records import Severity
+from core.model.stops import prices_until_touch
 from core.state.machine import SwarmState
 from core.strategy.step.basis import Basis
 
@@ -44,6 +48,7 @@ class FetchedCloses:
     """Why the older closes are missing; empty if every request succeeded."""
     lows: dict[int, int] = field(default_factory=dict)
     """The lows of the same bars."""
+    highs: dict[int, int] = field(default_factory=dict)
 
 
 async def fetch_closes(
@@ -63,7 +68,8 @@ async def fetch_closes(
                 while left:
                     async with turns:
                         bars = await _fetch_page(source, market, at=at, steps=left[-PAGE_BARS:])
-                    for step, (_, _, low, close, _) in bars.items():
+                    for step, (_, high, low, close, _) in bars.items():
+                        found[at].highs[step] = high
                         found[at].lows[step] = low
                         found[at].closes[step] = close
                     left = left[:-PAGE_BARS]
@@ -91,6 +97,12 @@ async def _fetch_page(source: MarketSource, market: LiveMarket, *, at: int, step
     return bars
 
 
+class _Prices(NamedTuple):
+    high: int
+    low: int
+    close: int
+
+
 class MissedBars:
     """Supplies a node with missed closes: recent ones from the node's feed, older ones from the exchange."""
 
@@ -107,8 +119,11 @@ class MissedBars:
         self._bars = bars
         self._state = state
         self._event = event
-        self._fetched: dict[int, dict[int, int]] = {}
-        """Closes by instrument and step."""
+        self._fetched: dict[int, dict[int, _Prices]] = {}
+        """Bars by instrument and step."""
+        self._watched_from: int | None = None
+        """The first bar that began after this node's first plan. The swarm may have been down during earlier ones."""
+        self._has_unwatched_bars = True
         self._asked_until: dict[int, int] = {}
         """By instrument, the step before which no close is requested again."""
 
@@ -122,14 +137,16 @@ class MissedBars:
     async def fetch(self, step: int) -> None:
         """Fetch the missed closes that are too old for the feed. `closes` reports those that could not be fetched."""
         gaps = self._gaps(step)
-        self._fetched = {at: closes for at, closes in self._fetched.items() if at in gaps}
+        self._fetched = {at: bars for at, bars in self._fetched.items() if at in gaps}
         unasked = {at: range(max(first, self._asked_until.get(at, first)), step) for at, first in gaps.items()}
         old = {at: steps for at, steps in unasked.items() if len(steps) > RECENT_STEPS}
         if not old:
             return
         for at, fetched in (await fetch_closes(self._source, self._market, old)).items():
-            closes = self._fetched.get(at, {}) | fetched.closes
-            self._fetched[at] = {missed: close for missed, close in closes.items() if missed >= step - FETCHED_MAX}
+            bars = self._fetched.get(at, {})
+            for missed, close in fetched.closes.items():
+                bars[missed] = _Prices(fetched.highs[missed], fetched.lows[missed], close)
+            self._fetched[at] = {missed: bar for missed, bar in bars.items() if missed >= step - FETCHED_MAX}
             if fetched.problem:
                 symbol = self._market.traded.symbols[at]
                 self._event(Severity.WARNING, f"cannot fetch the missed bars of {symbol}: {fetched.problem}")
@@ -140,18 +157,52 @@ class MissedBars:
 
         A follower passes the leader's `basis`, and leaves the warning about unavailable bars to the leader.
         """
-        found, bars = {}, self._bars
+        found = {}
         for at, first in self._gaps(step, basis).items():
             if not traded(at):
                 continue
-            known = dict(self._fetched.get(at, {}))
-            for missed in range(max(first, step - ROWS_KEPT, -bars.first), step):
-                if (bar := bars.bar(bars.first + missed, at)) is not None:
-                    known[missed] = bar[3]
-            if closes := [close for missed, close in sorted(known.items()) if first <= missed < step]:
+            if closes := [bar.close for bar in self._known(at, range(first, step)).values()]:
                 found[at] = closes
             lacking = step - first - len(closes)
             if lacking and basis is None:
                 text = f"{self._market.traded.symbols[at]}: {lacking:,} of the {step - first:,} bars since its last"
                 self._event(Severity.WARNING, f"{text} decision are not available, so its stops ignore those bars")
+        if self._has_unwatched_bars:
+            found |= self._touches(step, traded, basis or Basis.of(self._state))
+        return found
+
+    def _known(self, at: int, steps: range) -> dict[int, _Prices]:
+        """Return an instrument's available bars by step, oldest first."""
+        bars = self._bars
+        known = dict(self._fetched.get(at, {}))
+        for step in range(max(steps.start, steps.stop - ROWS_KEPT, -bars.first), steps.stop):
+            if (bar := bars.bar(bars.first + step, at)) is not None:
+                known[step] = _Prices(*bar[1:4])
+        return {step: prices for step, prices in sorted(known.items()) if step in steps}
+
+    def _touches(self, step: int, traded: Callable[[int], bool], basis: Basis) -> dict[int, list[int]]:
+        """Return `prices_until_touch` for each position whose stop an unwatched bar, up to `step`, has touched."""
+        if self._watched_from is None:
+            self._watched_from = step + 2
+        tracks = basis.tracks.before(step)
+        found = {}
+        self._has_unwatched_bars = step < self._watched_from
+        for at, lots in enumerate(basis.positions.tolist()):
+            side = 1 if lots > 0 else -1
+            first = tracks.steps[at] + 1
+            # The extreme of the bar in which a position was opened or taken over may precede the position.
+            unwatched = range(max(1, first if tracks.sides[at] == side else first + 1), self._watched_from)
+            if not (lots and unwatched and tracks.distances[at].within_bar):
+                continue
+            self._has_unwatched_bars = True
+            if not traded(at):
+                continue
+            bars = []
+            for number, bar in self._known(at, range(first, step + 1)).items():
+                worst = bar.low if side > 0 else bar.high
+                bars.append((bar.close, worst if number in unwatched else 0))
+            entry = basis.entry_prices[at]
+            best = tracks.best_close(at, side) or entry
+            if prices := prices_until_touch(side, entry, best, distances=tracks.distances[at], bars=bars):
+                found[at] = prices
         return found

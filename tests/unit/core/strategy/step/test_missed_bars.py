@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 
 from core.market.live.source import Page, SourceError
 from core.model.proposals import Reason, Side, bar_rows
+from core.model.stops import Distances
 from core.state.machine import SwarmState
 from core.strategy.step.missed_bars import MissedBars
 from tests.support.market.bad_day import BadDayExchange, true_bar
@@ -58,6 +60,33 @@ def test_the_log_keeps_the_extremes_of_missed_closes() -> None:
     decide(state, 9, (120, 95, 130, 90))
     tracks = state.tracks.before(10)
     assert (tracks.highs, tracks.lows) == ([120, 0], [95, 0])
+
+
+@pytest.mark.parametrize(
+    ("lots", "is_new", "wide_bar", "expected"),
+    [
+        (10, False, 1, [95]),
+        (-10, False, 2, [100, 105]),
+        (10, True, 1, [100, 100, 100]),
+        (10, True, 3, [100, 100, 95]),
+        (10, False, 4, [100, 100, 100]),
+    ],
+    ids=["long", "short", "bar of the entry", "open at the start", "watched"],
+)
+def test_a_touch_in_an_unwatched_bar_counts_as_a_missed_close(
+    lots: int, is_new: bool, wide_bar: int, expected: list[int]
+) -> None:
+    state = make_state(replace(SPEC, step_ms=1_000))
+    if is_new:
+        decide(state, 0)
+    state.portfolio.transfer(0, lots, 0, 100)
+    if not is_new:
+        decide(state, 0)
+    state.tracks.set_distances(0, Distances(stop_loss=0.05, within_bar=True))
+    bars = Mock(first=0, bar=lambda row, at: (100, 110, 90, 100, 1) if row == wide_bar else (100, 100, 100, 100, 1))
+    missed = MissedBars(Mock(), Mock(), bars, state, Mock())
+    missed.closes(2, lambda _: True)
+    assert missed.closes(4, lambda _: True) == {0: expected}
 
 
 def test_a_gap_beyond_the_feed_is_fetched_and_missing_bars_are_reported() -> None:
