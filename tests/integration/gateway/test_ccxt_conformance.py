@@ -93,6 +93,22 @@ def test_the_stream_reports_each_fill_of_a_resting_order_with_a_commission_in_ea
 
 
 @every_exchange
+def test_an_order_with_several_pages_of_trades_is_booked(name: str) -> None:
+    async def scenario(desk: Desk) -> None:
+        exchange = desk.exchange
+        exchange.trades_page = 20
+        order = await desk.place(-1)
+        fill(desk, order, *["0.0002"] * 50)
+        update = await desk.connector.query(desk.order.request)
+        assert len(update.trades) == 50
+        await desk.gateway.reconciler.run(frozenset)
+        assert await desk.ended() == FILLED
+        exchange.trades_page = None  # The final check reads the account's whole history.
+
+    trade_at(name, scenario)
+
+
+@every_exchange
 def test_every_final_status_ends_an_order_in_the_stream_in_a_query_and_in_the_response(name: str) -> None:
     async def scenario(desk: Desk) -> None:
         exchange = desk.exchange

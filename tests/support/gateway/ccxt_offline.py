@@ -34,6 +34,7 @@ from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
 from tests.support.gateway.ccxt_forms import EXCHANGES
 from tests.support.gateway.ccxt_forms.form import Fill, Form, Holding, Order, Row, Selection
+from tests.support.gateway.ccxt_pages import page_of
 from tests.support.paths import REPOSITORY
 
 SCALE = MarketScale.of(["BTCUSDT"], "0.01", "0.00001", "USDT")
@@ -58,7 +59,10 @@ class Offline:
     def __init__(self, name: str, there: str) -> None:
         """`there` is the client order id, in the exchange's form, of the test's first order."""
         self.form = form_of(name)
+        self._api = SAME_API.get(name, name)
         self.there = there
+        self.trades_page: int | None = None
+        """The most trades in one response; None for all."""
         self.orders: list[Order] = []
         self.fills: list[Fill] = []
         self.totals = {"USDT": Decimal(1_000), "BTC": Decimal(1), "ETH": Decimal(5)}
@@ -159,11 +163,15 @@ class Offline:
             path = path.replace(order.client_id, "{id}").replace(form.order_id(order), "{id}")
             if order.is_open and ("cancel" in path.lower() or method == "DELETE"):
                 self.set_status(order, form.ends[0])
+        fills = [fill for order in orders for fill in reversed(order.fills)]
+        page = page_of(fills, fields, exchange=self._api, size=self.trades_page) if self.trades_page else fills
+        has_more = bool(page) and page[-1] is not fills[-1]
         found = Selection(
             fields=fields,
             open=[form.order(order) for order in orders if order.is_open],
             ended=[form.order(order) for order in orders if not order.is_open],
-            trades=[form.trade(fill) for order in orders for fill in reversed(order.fills)],
+            trades=[form.trade(fill) for fill in page],
+            cursor=str(fills.index(page[-1]) + 1) if has_more else "",
             holdings=[Holding(asset, total, self._locked(asset)) for asset, total in self.totals.items()],
         )
         return form.respond(path, found)

@@ -33,6 +33,7 @@ from core.gateway.adapters.ccxt.markets import CcxtMarkets
 from core.gateway.adapters.ccxt.messages import CcxtMessages
 from core.gateway.adapters.ccxt.nonces import NonceOrder
 from core.gateway.adapters.ccxt.order_ids import WAYS, Ways, id_there
+from core.gateway.adapters.ccxt.order_trades import fetch_order_trades
 from core.gateway.adapters.ccxt.refusals import code_of
 from core.gateway.adapters.ccxt.stops import ORDER_LIMITS, CcxtStops
 from core.gateway.adapters.ccxt.stream import SeenOrders, deliver_orders, is_delivering, wait_until_subscribed
@@ -408,14 +409,8 @@ class CcxtConnector:
 
     async def _with_trades(self, exchange: Any, order: Row, name: str) -> VenueUpdate:
         """Fetch the trades of a ccxt order, and parse both."""
-        symbol = order["symbol"]
-        rows: Sequence[Mapping[str, Any]] = ()
-        if Decimal(order.get("filled") or 0):
-            if exchange.has.get("fetchOrderTrades") is True:  # ccxt's emulation of it needs data that we do not have
-                rows = await exchange.fetch_order_trades(order["id"], symbol)
-            else:
-                rows = await exchange.fetch_my_trades(symbol, order.get("timestamp"), self._trades_page)
-        trades = [{**self._dialect.trade(row), "side": order["side"]} for row in self._dialect.trades_of(order, rows)]
+        rows = await fetch_order_trades(exchange, order, name=self._venue.exchange, page_size=self._trades_page)
+        trades = [{**self._dialect.trade(row), "side": order["side"]} for row in rows]
         return self._update(order, name, trades)
 
     async def _find(self, exchange: Any, symbol: str, there: str) -> Mapping[str, Any] | None:

@@ -58,7 +58,7 @@ class Bybit(Form):
             case "/v5/order/history":
                 return {"list": found.ended}
             case "/v5/execution/list":
-                return {"list": found.trades}
+                return {"list": found.trades, "nextPageCursor": found.cursor}
             case "/v5/account/wallet-balance":
                 coins = [
                     {"coin": held.asset, "walletBalance": held.total, "locked": held.locked, "availableToWithdraw": ""}

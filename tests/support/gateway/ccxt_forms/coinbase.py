@@ -59,7 +59,7 @@ class Coinbase(Form):
             case "/api/v3/brokerage/orders/historical/batch":
                 return {"orders": found.open + found.ended}
             case "/api/v3/brokerage/orders/historical/fills":
-                return {"fills": found.trades, "cursor": ""}
+                return {"fills": found.trades, "cursor": found.cursor}
             case "/api/v3/brokerage/accounts":
                 accounts = [
                     {

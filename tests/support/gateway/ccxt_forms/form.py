@@ -86,6 +86,8 @@ class Selection:
     ended: list[Row]
     trades: list[Row]
     holdings: list[Holding]
+    cursor: str = ""
+    """What selects the next page of trades; empty if there is none."""
 
     @property
     def order(self) -> Row:

@@ -35,6 +35,7 @@ class Okx(Form):
     def trade(self, fill: Fill) -> Row:
         return {
             "tradeId": str(fill.number),
+            "billId": str(10 * fill.number),
             "ordId": self.order_id(fill.order),
             "instId": self.market_id(fill.order.base),
             "side": fill.order.side,
