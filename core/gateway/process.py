@@ -49,7 +49,7 @@ from core.runtime.endpoints import listen_address, refusal, transport_settings
 from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import load_identity
 from core.runtime.hosts.service import MemberService
-from core.runtime.left_stops import record_left_stops, record_unprotected
+from core.runtime.left_stops import record_flat, record_left_stops, record_unprotected
 from core.runtime.process_care import essential
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
@@ -267,6 +267,8 @@ class GatewayProcess:
                 spec = self._parts.spec
                 held = spec.quantity(self._parts.guard.portfolio.positions).tolist()
                 record_unprotected(self._session, dict(zip(spec.symbols, held, strict=True)), self._feed.check_stops())
+                if not any(held) and not self._failover.active.gateway.open_orders():
+                    record_flat(self._session)
         await self._timekeeping.aclose()
         if self._paper_rules is not None:
             await self._paper_rules.close()

@@ -39,7 +39,7 @@ from core.recorder.notify.files import describe_undelivered
 from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import FullDisk
 from core.runtime.exit_problems import read_exit_problems
-from core.runtime.left_stops import read_left_stops
+from core.runtime.left_stops import read_left_open, read_left_stops
 from core.runtime.output_file import write_json
 from core.runtime.plain_text import age, duration, plain
 from core.runtime.session import Session, SessionError, machine
@@ -285,7 +285,10 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
         await started.stop()
         for line in read_exit_problems(session, stopping_ns):
             remarks(console).print(line, style="yellow", highlight=False, markup=False)
-        for line in (*read_left_stops(session, int(began_s * 1e9)), *describe_undelivered(session)):
+        # A position on a recording is at no risk once the run has ended.
+        read_left = read_left_open if settings.market else read_left_stops
+        left = read_left(session, int(began_s * 1e9)) or []
+        for line in (*left, *describe_undelivered(session)):
             remarks(console).print(line, highlight=False, markup=False)
     result = result_of(measured, settings)
     console.print(summary_line(result))

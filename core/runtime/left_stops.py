@@ -18,6 +18,7 @@ from core.runtime.session import Session
 
 SOURCE: Final = "stops"
 UNPROTECTED_SOURCE: Final = "positions"
+_FLAT: Final = "no position is open"
 
 
 def describe_left_stops(checks: Mapping[str, StopCheck], *, is_connected: bool) -> list[str]:
@@ -49,14 +50,25 @@ def record_unprotected(session: Session, held: Mapping[str, float], checks: Mapp
         session.add_event(Severity.INFO, UNPROTECTED_SOURCE, line)
 
 
+def record_flat(session: Session) -> None:
+    session.add_event(Severity.INFO, UNPROTECTED_SOURCE, _FLAT)
+
+
+def read_left_open(session: Session, since_ns: int) -> list[str] | None:
+    """Return the lines about all stops and positions that were left at the venue; None if no gateway knew them."""
+    lines = read_left_stops(session, since_ns) or _read_unprotected(session, since_ns)
+    return lines if lines or _recorded(session, UNPROTECTED_SOURCE, since_ns) else None
+
+
 def read_left_stops(session: Session, since_ns: int) -> list[str]:
     """Return the lines that a gateway has recorded since the Unix time `since_ns`; none if it checked no stop."""
     lines = _recorded(session, SOURCE, since_ns)
-    return with_other_positions([*lines, *read_unprotected(session, since_ns)]) if lines else []
+    return with_other_positions([*lines, *_read_unprotected(session, since_ns)]) if lines else []
 
 
-def read_unprotected(session: Session, since_ns: int) -> list[str]:
-    return _recorded(session, UNPROTECTED_SOURCE, since_ns)
+def _read_unprotected(session: Session, since_ns: int) -> list[str]:
+    latest = _recorded(session, UNPROTECTED_SOURCE, since_ns)[-1:]
+    return [] if latest == [_FLAT] else latest
 
 
 def _recorded(session: Session, source: str, since_ns: int) -> list[str]:

@@ -14,8 +14,7 @@ from core.runtime.exit_problems import read_exit_problems
 from core.runtime.left_stops import (
     describe_left_stops,
     describe_unprotected,
-    read_left_stops,
-    read_unprotected,
+    read_left_open,
     with_other_positions,
 )
 from core.runtime.plain_text import plain
@@ -53,8 +52,8 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     if stranded_swarm(session) is not None or not session.is_remote():
         was_running = await stop_swarm(session)
         if was_running and stored_account(session, {}) is not None:
-            lines = read_left_stops(session, began_ns) or read_unprotected(session, began_ns)
-            _print_warnings(lines or [_NO_STOP_LISTED], console)
+            lines = read_left_open(session, began_ns)
+            _print_warnings([_NO_STOP_LISTED] if lines is None else lines, console)
         if was_running:
             _print_warnings(read_exit_problems(session, began_ns), console)
             print_undelivered(session, console)
