@@ -29,7 +29,10 @@ class {name}(Strategy):
     # history = 500  # if `signals` needs more bars than the default: 252, or fewer from a short file
 
     def start(self, market: Market) -> None:
-        """Called once, with all prices before the first step. Fit a model here, or delete this method."""
+        """Called once, with all prices before the first step. Delete this method if you do not need it.
+
+        To fit a model here, set `fit_history` to its number of bars: only then is the fit seeded and verified.
+        """
 
     def signals(self, market: Market) -> Targets:
         """Return a signal from -1 (short) to +1 (long) for each instrument; 0 holds nothing.
