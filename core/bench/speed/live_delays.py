@@ -11,7 +11,7 @@ from typing import Final
 from core.bench.harness import Rows, Run, alternate
 from core.bench.installation import Installation
 from core.bench.latency.measure import OpenVenue
-from core.bench.rows import ROUNDS_MIN, Row, row_of_any_pairs
+from core.bench.rows import Row, row_of_any_pairs
 from core.bench.speed.delays import over_links, slope_rows
 from core.bench.speed.live_steps import LiveStep, measure_steps
 from core.runtime.session import SessionError
@@ -35,7 +35,8 @@ class LivePlan:
 
 
 SHORT: Final = LivePlan(swarms=1, blocks_per_swarm=9, bars_per_block=2)
-FULL: Final = LivePlan(swarms=ROUNDS_MIN, bars_per_block=20)
+FULL: Final = LivePlan(swarms=9, bars_per_block=20)
+"""With nine pairs, the interval omits the lowest and the highest slope."""
 
 
 @dataclass(frozen=True, slots=True)
