@@ -17,8 +17,9 @@ from net.timers import REST_TICK_S
 
 PUSH_INTERVAL_S = 0.1
 """Push interval of the leader, which reports the cycles."""
-BESIDE_INTERVAL_S = 0.4
-"""Minimum push interval of all other members; each push costs CPU time at both ends."""
+BESIDE_INTERVAL_S = 0.5
+"""Minimum push interval of all other members; each push costs CPU time at both ends.
+It divides the recorder's interval, so the recorder and a monitor share a report."""
 BYTES_A_TICK = 32_768
 """Each multiple of this many bytes in a pushed update adds one tick of 0.1 s to the interval between updates."""
 LARGEST_INTERVAL_S = 0.8

@@ -146,7 +146,7 @@ class WallClock:
 
 def test_who_leads_is_heard_more_often_than_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = WallClock(monkeypatch)
-    for leads, a_second in ((True, 10), (False, 2.5)):
+    for leads, a_second in ((True, 10), (False, 2)):
         told = [operator for operator, _ in asyncio.run(clock.pushes(202, leads=leads))]
         assert told.count(OPERATOR) == pytest.approx(20 * a_second, abs=a_second)
         assert told.count(OPERATOR + 1) == pytest.approx(20, abs=1), "who asks for less gets that of both"
@@ -156,7 +156,7 @@ def test_the_larger_a_push_the_fewer_there_are(monkeypatch: pytest.MonkeyPatch) 
     clock = WallClock(monkeypatch)
     for push_bytes, leads, a_second in (
         (60_000, True, 5),
-        (60_000, False, 2.5),
+        (60_000, False, 2),
         (10**7, True, 1.25),
         (10**7, False, 1.25),
     ):
@@ -172,7 +172,7 @@ def test_every_process_pushes_at_the_same_tenths_of_a_second(monkeypatch: pytest
         assert len(told) > 10
         assert {operator for operator, at_s in told[:2] if at_s < began_s + 0.16} == {OPERATOR, OPERATOR + 1}, "at once"
         for operator, at_s in told[2:]:
-            step_s = 0.4 if operator == OPERATOR else 1.0
+            step_s = 0.5 if operator == OPERATOR else 1.0
             assert abs(at_s - round(at_s / step_s) * step_s) < 0.006
 
 
