@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from core.model.proposals import Reason
 
 EXITS_KEPT: Final = 30
-_LAYOUT: Final = struct.Struct("<IHBqddddII")
+EXIT_LAYOUT: Final = struct.Struct("<IHBqddddII")
+"""The fields of an `ExitRow`, in order."""
 _REASON_WORDS: Final[dict[int, str]] = {
     **{reason: reason.name.lower().replace("_", " ") for reason in Reason},
     **dict.fromkeys((Reason.NONE, Reason.OWN), "signal"),
@@ -43,12 +43,8 @@ def reason_word(reason: int) -> str:
     return _REASON_WORDS.get(reason, "unknown")
 
 
-def pack_exits(rows: Iterable[ExitRow]) -> bytes:
-    return b"".join(_LAYOUT.pack(*row) for row in rows)
-
-
 def unpack_exits(packed: bytes | None) -> list[ExitRow] | None:
-    """Undo `pack_exits`. Return None if the bytes are missing or malformed."""
-    if packed is None or len(packed) % _LAYOUT.size:
+    """Decode consecutive rows of `EXIT_LAYOUT`. Return None if the bytes are missing or malformed."""
+    if packed is None or len(packed) % EXIT_LAYOUT.size:
         return None
-    return list(map(ExitRow._make, _LAYOUT.iter_unpack(packed)))
+    return list(map(ExitRow._make, EXIT_LAYOUT.iter_unpack(packed)))

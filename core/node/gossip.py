@@ -12,6 +12,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from enum import IntEnum
+from functools import lru_cache
 from random import Random
 from typing import Any, Final, NamedTuple
 
@@ -179,13 +180,8 @@ class NodeGossip:
         for entry in self._gossip.entries():
             if entry.origin == self._node or entry.key != Topic.LIVENESS:
                 continue
-            try:
-                step, applied, hashes, last = msgpack.unpackb(entry.value, use_list=False)
-                rows = tuple((index, told) for index, told in hashes if type(index) is int and type(told) is bytes)
-            except (ValueError, TypeError, msgpack.UnpackException):
-                continue
-            if type(step) is int and type(applied) is int:
-                found[entry.origin] = Liveness(step, applied, rows, _rules_in(last))
+            if (liveness := _decode_liveness(entry.value)) is not None:
+                found[entry.origin] = liveness
         return found
 
     def publish_gateway_link(self, is_up: bool) -> None:
@@ -219,6 +215,19 @@ class NodeGossip:
             lessons = _MEMORY.unpack(memory)[0] if memory is not None and len(memory) == _MEMORY.size else 0
             rows.append(PeerNews(origin, now - heard if heard is not None else 0.0, said.step, said.applied, lessons))
         return tuple(rows)
+
+
+@lru_cache(maxsize=32)  # Every status report reads each peer's latest value.
+def _decode_liveness(value: bytes) -> Liveness | None:
+    """Decode a liveness report. Return None if it is malformed."""
+    try:
+        step, applied, hashes, last = msgpack.unpackb(value, use_list=False)
+        rows = tuple((index, told) for index, told in hashes if type(index) is int and type(told) is bytes)
+    except (ValueError, TypeError, msgpack.UnpackException):
+        return None
+    if type(step) is not int or type(applied) is not int:
+        return None
+    return Liveness(step, applied, rows, _rules_in(last))
 
 
 def _rules_in(last: Any) -> int:

@@ -156,7 +156,8 @@ class Prices:
 
     def is_too_far(self, step: int) -> bool:
         """Return whether `step` lies too far ahead to judge proposals for it."""
-        return step > int(self._state.decided_step.max()) + STEPS_AHEAD_MAX
+        newest_step: int = max(self._state.decided_step.tolist())
+        return step > newest_step + STEPS_AHEAD_MAX
 
     def bars_at_hand(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
         """Return this node's versions of the bars in an opinion request, or None if they are not available at once."""
@@ -194,7 +195,8 @@ class RecordedPrices(Prices):
         return self._trader.closing_bars(proposals) if is_logged else None
 
     def bars_at_hand(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
-        return None if (asked["step"] != step).any() else self._trader.closing_bars(asked)
+        has_other_steps = set(asked["step"].tolist()) - {step}
+        return None if has_other_steps else self._trader.closing_bars(asked)
 
 
 class PricesWithGaps(RecordedPrices):

@@ -8,13 +8,13 @@ it, and a block that was abandoned with its view cannot obstruct the next leader
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum, auto
 
 from core.model.proposals import unpack_proposals
 from core.state.entries import Applied, DecisionBatch, PayloadError, decode
 from core.state.machine import SwarmState
 from net.consensus.payload_batch import contents_of
+from net.frozen import dataclass
 from net.messages import ENDS_EPOCH, Entry, EntryKind
 
 

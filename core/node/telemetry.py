@@ -7,6 +7,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from core.market.live.quiet_period import QUIET
 from core.model.fit_events import FitId, FittedText, Waiting
@@ -184,7 +185,7 @@ class NodeTelemetry:
         return found
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class NodeReporter:
     """Builds the status report for monitors from the node's components."""
 
@@ -215,7 +216,7 @@ class NodeReporter:
         quantum = spec.quantum
         valuation = self._valuation()
         condition = self.state.injected.condition
-        captions = self.kernels.captions + self.trader.captions + self.leader.captions + self.settings.captions()
+        captions = self.kernels.captions + self.trader.captions + self.leader.captions + self._settings_captions
         return NodeReport(
             status=self._status(),
             toggles=self.state.toggles,
@@ -242,6 +243,11 @@ class NodeReporter:
             condition=condition,
             hangs=self.leader.hangs.latest(self.node, setup=(self.state.toggles, condition)),
         )
+
+    @cached_property
+    def _settings_captions(self) -> tuple[str, ...]:
+        """The settings never change, and describing them resolves the strategies' paths on disk."""
+        return self.settings.captions()
 
     def why_not_ready(self) -> str:
         """Return why this node takes no part in consensus; empty if it does."""

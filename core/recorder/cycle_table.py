@@ -66,7 +66,8 @@ def columns_of(cycles: Sequence[CycleRecord], tree: SpanTree) -> dict[str, Any]:
     for name in (*SCALARS, *NULLABLE) if tree.is_swarm else (*_PROGRAM_SCALARS, *_PROGRAM_NULLABLE):
         kind = np.float64 if column_type(name) == "DOUBLE" else np.int64
         table[name] = np.array([getattr(record, name) for record in cycles], kind)  # None: NaN, stored as NULL
-    table["toggles"] = np.array([json.dumps(record.toggles.as_dict()) for record in cycles], object)
+    texts = {toggles: json.dumps(toggles.as_dict()) for toggles in {record.toggles for record in cycles}}
+    table["toggles"] = np.array([texts[record.toggles] for record in cycles], object)
     if tree.is_swarm:
         own = [json.dumps([astuple(span) for span in each.own_spans]) if each.own_spans else "" for each in cycles]
         table["own_spans"] = np.array(own, object)

@@ -341,7 +341,7 @@ class Planner:
             codes = self.vetoes(own.tolist(), books, limits, history, *times_ns)
             self._checked = books, limits, own, np.array(codes, np.uint8)
         _, _, proposals, vetoes = self._checked
-        if (proposals[orders["instrument"]] == orders).all():
+        if proposals.take(orders["instrument"]).tolist() == orders.tolist():
             return vetoes.take(orders["instrument"])
         return np.array(self.vetoes(orders.tolist(), books, limits, history, *times_ns), np.uint8)
 

@@ -11,7 +11,7 @@ from core.market.events import MarketData
 from core.market.feed import Feed, Step
 from core.model.instrument_state import InstrumentState
 from core.model.orders.rules import OrderGrid
-from core.model.proposals import bar_rows
+from core.model.proposals import BAR_DTYPE
 from core.model.records import Severity
 from core.strategy.agents import situation_vectors
 from core.strategy.ensemble import Ensemble
@@ -97,8 +97,14 @@ class StepFeed:
 
     def closing_bars(self, rows: NDArray[np.void]) -> NDArray[np.void]:
         row = self.data.layout.row_of(int(rows["step"][0]))
-        closes = self.data.events.closes(row, row + 1)[0][rows["instrument"]]
-        return bar_rows(rows["step"], rows["instrument"], np.outer(closes, (1, 1, 1, 1, 0)))
+        instruments = rows["instrument"]
+        closes = self.data.events.closes(row, row + 1)[0].take(instruments)
+        bars = np.zeros(len(rows), BAR_DTYPE)
+        bars["step"] = rows["step"]
+        bars["instrument"] = instruments
+        for price in ("open", "high", "low", "close"):
+            bars[price] = closes
+        return bars
 
     def grids(self, step: int, grids: Sequence[OrderGrid], states: Sequence[str]) -> Sequence[OrderGrid]:
         """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or

@@ -37,11 +37,12 @@ class RecentBases(LogFollower):
         self._kept = deque([_Kept(Basis.of(state))], maxlen=KEPT_INDICES)
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
-        if recovered or not self._is_needed():
+        is_needed = self._is_needed()
+        if recovered or not is_needed:
             self._kept.clear()  # After a restart, it is unknown how long ago an entry was superseded.
         elif self._kept:
             self._kept[-1].superseded_ms = self._prices.now_ms()
-        if self._is_needed():
+        if is_needed:
             self._kept.append(_Kept(Basis.of(self._state)))
 
     def on_restore(self) -> None:
@@ -62,6 +63,7 @@ class RecentBases(LogFollower):
             is_due = was_current and self._prices.now_ms() <= self._prices.closing_ms(step + 1) + LATE_MS
         else:
             is_due = step == min(basis.decided_steps) + 1
-        steps = zip(basis.decided_steps, self._state.decided_step.tolist(), strict=True)
-        lacks_decision = any(then < now < step for then, now in steps)
+        decided_steps = self._state.decided_step.tolist()
+        steps = zip(basis.decided_steps, decided_steps, strict=True)
+        lacks_decision = decided_steps != basis.decided_steps and any(then < now < step for then, now in steps)
         return basis if is_due and not lacks_decision else None

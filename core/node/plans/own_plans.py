@@ -6,7 +6,7 @@ import asyncio
 import zlib
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 import numpy as np
@@ -26,6 +26,7 @@ from core.strategy.computation import Computation, StepInputs
 from core.strategy.step.missed_bars import extremes_of
 from core.strategy.step.orders import Plan
 from core.strategy.trader import Trader
+from net.frozen import dataclass
 
 PLANS_KEPT: Final = 4
 """A node plans a step again when a late bar or a fill arrives, which the leader may or may not have seen."""

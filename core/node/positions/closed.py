@@ -6,15 +6,15 @@ Applying an entry only queues references. The rows are built when a status repor
 from __future__ import annotations
 
 import zlib
-from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import lru_cache, partial
 from typing import Final
 
 import msgspec
 
 from core.market.events import MarketData
-from core.model.closed_trades import EXITS_KEPT, ExitRow, pack_exits
+from core.model.closed_trades import EXIT_LAYOUT, EXITS_KEPT
 from core.model.market_time import close_time_ns
 from core.state.entries import Applied, OpenDecision
 from core.state.machine import SwarmState
@@ -50,7 +50,8 @@ class ExitSums(msgspec.Struct):
 
 class ClosedTrades:
     def __init__(self, data: MarketData, state: SwarmState, saved: Iterable[ExitSums] = ()) -> None:
-        self._data = data
+        self._close_time_ns = lru_cache(maxsize=EXITS_KEPT)(partial(close_time_ns, data))
+        self._quantum = state.spec.quantum
         self._state = state
         self._exits = {each.order: each for each in saved}
         self._queued: list[ClosedTrade] = []
@@ -88,42 +89,52 @@ class ClosedTrades:
         """Return `ResultsRow.trades`, newest first."""
         if self._packed is None:
             exits = reversed(self.latest())
-            self._rows = {each.order: self._rows.get(each.order) or pack_exits([self._row(each)]) for each in exits}
+            self._rows = {each.order: self._rows.get(each.order) or self._pack(each) for each in exits}
             self._packed = b"".join(self._rows.values())
         return self._packed
 
     def _process_queue(self) -> None:
-        by_order = defaultdict[str, list[ClosedTrade]](list)
+        closing = [trade.closing_order for trade in self._queued]
+        kept = list(dict.fromkeys((*self._exits, *closing)))[-EXITS_KEPT:]
+        self._exits |= _empty_sums([self._causes[order] for order in kept if order not in self._exits])
+        self._exits = {order: self._exits[order] for order in kept}
         for trade in self._queued:
-            by_order[trade.closing_order].append(trade)
             self._rows.pop(trade.closing_order, None)
-        kept = list(dict.fromkeys((*self._exits, *by_order)))[-EXITS_KEPT:]
-        self._exits = {order: self._exits.get(order) or _empty_sums(self._causes[order]) for order in kept}
-        for order, sums in self._exits.items():
-            for trade in by_order.get(order, ()):
+            if sums := self._exits.get(trade.closing_order):
                 sums.add(trade)
         self._queued.clear()
         self._causes.clear()
 
-    def _row(self, sums: ExitSums) -> ExitRow:
+    def _pack(self, sums: ExitSums) -> bytes:
+        """Pack the fields of an `ExitRow`."""
         spec = self._state.spec
         tick_size = spec.tick_sizes[sums.instrument]
-        return ExitRow(
-            key=zlib.crc32(sums.order.encode()),
-            instrument=sums.instrument,
-            reason=sums.reason,
-            market_ns=close_time_ns(self._data, sums.step),
-            quantity=sums.lots * spec.lot_sizes[sums.instrument],
-            entry_price=sums.entry_value / abs(sums.lots) * tick_size,
-            exit_price=sums.exit_value / abs(sums.lots) * tick_size,
-            profit=sums.profit * spec.quantum,
-            trades=sums.trades,
-            won=sums.won,
+        return EXIT_LAYOUT.pack(
+            zlib.crc32(sums.order.encode()),
+            sums.instrument,
+            sums.reason,
+            self._close_time_ns(sums.step),
+            sums.lots * spec.lot_sizes[sums.instrument],
+            sums.entry_value / abs(sums.lots) * tick_size,
+            sums.exit_value / abs(sums.lots) * tick_size,
+            sums.profit * self._quantum,
+            sums.trades,
+            sums.won,
         )
 
 
-def _empty_sums(cause: OpenDecision | ExitSums) -> ExitSums:
-    if isinstance(cause, ExitSums):
-        return cause
-    reason = cause.batch().proposals["reason"].item(cause.position)
-    return ExitSums(order=cause.client_order_id, instrument=cause.instrument, reason=reason, step=cause.step)
+def _empty_sums(causes: Iterable[OpenDecision | ExitSums]) -> dict[str, ExitSums]:
+    """Return empty sums by client order id. The orders of one batch share its decoding."""
+    reasons: dict[tuple[int, int], list[int]] = {}
+    sums = {}
+    for cause in causes:
+        if isinstance(cause, ExitSums):
+            sums[cause.order] = cause
+            continue
+        batch_key = (cause.committed.entry.index, cause.part)
+        if batch_key not in reasons:
+            reasons[batch_key] = cause.batch().proposals["reason"].tolist()
+        reason = reasons[batch_key][cause.position]
+        order = cause.client_order_id
+        sums[order] = ExitSums(order, instrument=cause.instrument, reason=reason, step=cause.step)
+    return sums

@@ -17,11 +17,8 @@ from core.model.records import ExitPrices, PositionRow, StopState
 from core.model.rules import RULES_OF_STRATEGY_STATE
 from core.state.machine import SwarmState
 
-
-class Close(NamedTuple):
-    ticks: int
-    time_ns: int
-    """Unix time of the close; 0 if `ticks` only stands in for an unknown price."""
+Close = tuple[int, int]
+"""A price in ticks, and the Unix time of that close in ns. The time is 0 if the price stands in for an unknown one."""
 
 
 class Valuation(NamedTuple):
@@ -49,20 +46,21 @@ class PositionRows:
         quantum = spec.quantum
         portfolio = state.portfolio
         closes = self._closes()
-        marks = [close.ticks for close in closes]
+        marks = [ticks for ticks, _ in closes]
         entries = portfolio.average_prices()
         unrealised = portfolio.unrealised_profits(marks)
         rows = []
         for at, (symbol, lots) in enumerate(zip(spec.symbols, portfolio.positions.tolist(), strict=True)):
             stop, exits = self._stop(at, lots)
+            mark, mark_ns = closes[at]
             row = PositionRow(
                 instrument=symbol,
                 quantity=float(lots) * spec.lot_sizes[at],
                 average_price=entries[at] * spec.tick_sizes[at],
-                mark_price=float(marks[at]) * spec.tick_sizes[at],
+                mark_price=float(mark) * spec.tick_sizes[at],
                 realised=portfolio.realised[at] * quantum,
                 unrealised=unrealised[at] * quantum,
-                mark_ns=closes[at].time_ns,
+                mark_ns=mark_ns,
                 opened_ns=self._opened_ns(at, lots) if lots and stop is not StopState.DUST else 0,
                 stop=stop,
                 exits=exits,
@@ -76,11 +74,11 @@ class PositionRows:
         marks = (state.marks if decided is None else decided).tolist()
         if not state.spec.is_live:
             time_ns = 0 if decided is None else self._time_ns(int(state.decided_step.max()))
-            return [Close(mark, time_ns) for mark in marks]
+            return [(mark, time_ns) for mark in marks]
         # The tracks skip the steps at which an instrument had no bar.
         steps = state.tracks.latest.steps if state.rules >= RULES_OF_STRATEGY_STATE else state.decided_step.tolist()
         return [
-            Close(marks[at], self._time_ns(step)) if step >= 0 else self._close_before_start(at)
+            (marks[at], self._time_ns(step)) if step >= 0 else self._close_before_start(at)
             for at, step in enumerate(steps)
         ]
 
@@ -88,7 +86,7 @@ class PositionRows:
         cost = round(self._state.portfolio.average_price(at))
         # A deposit is booked at one tick until its first bar, so its whole value would appear as profit.
         close = None if cost == 1 or self._data is None else self._history_closes[at]
-        return close or Close(cost, 0)
+        return close or (cost, 0)
 
     @cached_property
     def _history_closes(self) -> list[Close | None]:
@@ -100,7 +98,7 @@ class PositionRows:
         for at, is_known in enumerate(bars.known(0, bars.first).T):
             row = bars.first - 1 - int(is_known[::-1].argmax())
             bar = bars.bar(row, at)
-            found.append(None if bar is None else Close(bar[3], self._data.time_ns(row)))
+            found.append(None if bar is None else (bar[3], self._data.time_ns(row)))
         return found
 
     def _close_time_ns(self, step: int) -> int:
@@ -132,16 +130,17 @@ class PositionRows:
         if levels is None:
             return StopState.DUST, None
         exits = None
-        if levels.stop_ticks or levels.take_profit_ticks:
+        stop_ticks = levels.stop_ticks
+        if stop_ticks or levels.take_profit_ticks:
             exits = ExitPrices(
-                stop=self._price(at, levels.stop_ticks),
+                stop=self._price(at, stop_ticks),
                 is_trailing=levels.stop_reason == Reason.TRAILING_STOP,
                 take_profit=self._price(at, levels.take_profit_ticks),
                 within_bar=tracks.distances[at].within_bar,
             )
         if tracks.stops[at]:
             return StopState.TRIGGERED, exits
-        return StopState.SET if levels.stop_ticks else StopState.NONE, exits
+        return StopState.SET if stop_ticks else StopState.NONE, exits
 
     def _price(self, at: int, ticks: int | None) -> float | None:
         return ticks * self._state.spec.tick_sizes[at] if ticks else None
