@@ -110,7 +110,7 @@ class Broker:
             levels.append((levels[-1][0] if levels else price_ticks, left + least))
         fills = []
         for price, offered in levels:
-            if not left or (limit and side * (price - limit) > 0):
+            if limit and side * (price - limit) > 0:
                 break
             if lots := min(left, offered // least * least):
                 left -= lots
@@ -118,4 +118,6 @@ class Broker:
                 self._account.book_trade(instrument, side * lots, price, fee)
                 self._trades += 1
                 fills.append(Fill(str(self._orders), self._trades, instrument, side, lots, price, fee, step))
+            if not left:  # Leave before the next level is modelled.
+                break
         return fills

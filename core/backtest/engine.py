@@ -255,7 +255,7 @@ class _Run:
         plan = planner.plan(books, said, limits, recent, last_of_lap=row == self._period.stop - 1)
         if plan.orders:
             times_ns = data.ts_ns.item(row), data.ts_ns.item(row - 1)
-            self._open_day(times_ns[0])
+            self._open_day(row)
             vetoes = planner.vetoes(plan.orders, books, limits, recent, *times_ns)
             if any(vetoes):
                 plan = planner.free_exits(plan, books, limits, recent, times_ns)
@@ -284,11 +284,15 @@ class _Run:
                 self._levels.withhold(books.step, [at for at in instruments if not plan.sides[at]], said.limit_prices)
         return plan, tracks
 
-    def _open_day(self, time_ns: int) -> None:
+    def _open_day(self, row: int) -> None:
         """Record the day's opening equity. Call it before each trade, so that the account is as it was at 0:00."""
+        times_ns = self._data.ts_ns
+        time_ns = times_ns.item(row)
         if self._planner.risk.begins_day(time_ns, 0):
             midnight_ns = (time_ns - 1) // _DAY_NS * _DAY_NS
-            opening = max(int(self._data.ts_ns.searchsorted(midnight_ns, "right")), self._period.first)
+            opening = row
+            if times_ns.item(row - 1) > midnight_ns:
+                opening = max(int(times_ns.searchsorted(midnight_ns, "right")), self._period.first)
             closes = self._data.events.closes(opening - 1, opening)[0]
             self._planner.risk.open_day(time_ns, 0, self._ledger.portfolio.equity(closes))
 
@@ -297,7 +301,7 @@ class _Run:
         triggered = self._stops.trigger(held, at_open=at_open)
         if not triggered:
             return held
-        self._open_day(self._data.ts_ns.item(held.row))
+        self._open_day(held.row)
         tracks = held.tracks
         for order, reason, price_ticks in triggered:
             fills = self._broker.fill(order, price_ticks)

@@ -15,7 +15,7 @@ from core.market.events import MarketData
 from core.market.spec import scaled
 from core.model.records import OrderState
 from core.report.profit import EquityCurve
-from core.state.portfolio import ClosedTrade, Fill, Portfolio
+from core.state.portfolio import Fill, Portfolio
 
 _CLOSES_AT_ONCE: Final = 1 << 18
 """Maximum number of closes valued in one go, which bounds the temporary memory."""
@@ -31,8 +31,8 @@ class Ledger:
         self.portfolio = portfolio
         self.round_trips = self.winning_round_trips = 0
         """Number of positions that were closed or reversed, and how many of them made a profit after fees."""
-        self._profits = [0] * portfolio.instruments
-        """Profit realised so far by each open position, in quanta (the smallest unit of money)."""
+        self._realised_before = portfolio.realised.copy()
+        """Each instrument's realised profit before its open position, in quanta (the smallest unit of money)."""
         self.stop_prices: dict[int, int] = {}
         """The price in ticks at which each stop order was triggered, by the order's index."""
         self._turnover = 0
@@ -73,20 +73,20 @@ class Ledger:
     def book(self, order: Order, reason: int, fill_step: int, state: OrderState, fills: Sequence[Fill]) -> None:
         """Record an order that has ended, and apply its fills."""
         lots = value = fee = 0
-        closed: list[ClosedTrade] = []
         at = order.instrument
         held = self.portfolio.positions.item(at)
         for fill in fills:
-            self.portfolio.book(fill, closed)
-            lots, value, fee = lots + fill.quantity, value + fill.quantity * fill.price, fee + fill.fee
+            self.portfolio.settle(fill)
+            lots += fill.quantity
+            value += fill.quantity * fill.price
+            fee += fill.fee
         self._turnover += value
-        for trade in closed:
-            self._profits[at] += trade.profit
         if 0 < -order.side * held <= lots:
             self.round_trips += 1
-            self.winning_round_trips += self._profits[at] > 0
-            self._profits[at] = 0
-        self._orders.extend((*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee))
+            realised = self.portfolio.realised[at]
+            self.winning_round_trips += realised > self._realised_before[at]
+            self._realised_before[at] = realised
+        self._orders.fromlist([*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee])
 
     def book_stop(
         self, order: Order, reason: int, price_ticks: int, *, state: OrderState, fills: Sequence[Fill]

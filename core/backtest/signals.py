@@ -67,6 +67,7 @@ class Signals:
             self.simple = only
             only.set_switches(self._toggles)
         self._fingerprint = object()
+        self._quantum = data.spec.quantum
         self._times = data.ts_ns.view("datetime64[ns]")
         self._lots: list[int] = []
         """The positions that `_shared` holds."""
@@ -176,8 +177,8 @@ class Signals:
         row, due, shared = held.row, None, self._shared
         if held.lots != self._lots:
             self._lots = held.lots
-            shared["positions"] = _locked(data.spec.quantity(np.array(held.lots)))
-        shared["cash"] = held.cash * data.spec.quantum
+            shared["positions"] = _locked(data.spec.quantity(np.array(held.lots, np.int64)))
+        shared["cash"] = held.cash * self._quantum
         began_ns = clock_ns()
         while True:
             # Copying the attributes that stay the same is several times faster than the constructor.

@@ -213,7 +213,7 @@ class Portfolio:
         return trade_id <= self._floor[instrument] or trade_id in self._seen[instrument]
 
     def _apply_one(self, fill: Fill, closed: list[ClosedTrade] | None) -> None:
-        i, side, quantity, price, fee = fill.instrument, fill.side, fill.quantity, fill.price, fill.fee
+        quantity = fill.quantity
         reservation = self._reservations.get(fill.client_order_id)
         if reservation is not None:
             used = quantity if quantity < reservation.quantity else reservation.quantity
@@ -222,19 +222,36 @@ class Portfolio:
             reservation.quantity -= used
             if reservation.quantity == 0:
                 del self._reservations[fill.client_order_id]
-        self.cash -= side * quantity * price + fee
+        self.settle(fill, closed)
+        text = (
+            f"{fill.client_order_id}|{fill.trade_id}|{fill.instrument}|{fill.side}|{quantity}|{fill.price}|{fill.fee}"
+            f"|{fill.step}"
+        )
+        self._chain = hashlib.sha256(self._chain + text.encode()).digest()
+
+    def settle(self, fill: Fill, closed: list[ClosedTrade] | None = None) -> None:
+        """Update the cash, the position and the profit for one fill.
+
+        This is all that a backtest needs. A replicated portfolio must use `book`, which also ignores duplicates,
+        releases the order's reservation, and adds the fill to `state_hash`.
+        """
+        quantity = fill.quantity
+        fee = fill.fee
+        change = fill.side * quantity
+        self.cash -= change * fill.price + fee
         self.fees_paid += fee
         self.fills_applied += 1
-        held: int = self.positions.item(i)
-        self.positions[i] = held + side * quantity
-        closing = min(quantity, abs(held)) if held * side < 0 else 0
-        closing_fee = fee * closing // quantity
-        if closing:
-            self._close(fill, closing, closing_fee, closed)
-        if quantity > closing:
-            self._open(fill, quantity - closing, fee - closing_fee)
-        text = f"{fill.client_order_id}|{fill.trade_id}|{i}|{side}|{quantity}|{price}|{fee}|{fill.step}"
-        self._chain = hashlib.sha256(self._chain + text.encode()).digest()
+        held: int = self.positions.item(fill.instrument)
+        self.positions[fill.instrument] = held + change
+        closable = -fill.side * held
+        if closable <= 0:
+            self._open(fill, quantity, fee)
+        elif closable >= quantity:
+            self._close(fill, quantity, fee, closed)
+        else:
+            closing_fee = fee * closable // quantity
+            self._close(fill, closable, closing_fee, closed)
+            self._open(fill, quantity - closable, fee - closing_fee)
 
     def _open(self, fill: Fill, quantity: int, fee: int) -> None:
         lots = self._lots[fill.instrument]
@@ -258,7 +275,7 @@ class Portfolio:
         side = -fill.side
         while quantity:
             lot = lots[0]
-            part = min(quantity, lot.quantity)
+            part = quantity if quantity < lot.quantity else lot.quantity
             # A merged lot has no single price. The part takes its share rounded down; the lot keeps the remainder.
             value, entry_fee = lot.value * part // lot.quantity, lot.fee * part // lot.quantity
             exit_fee = fee * part // quantity

@@ -170,8 +170,10 @@ class Account:
         """
         buys, sells = self._open_lots[BUY], self._open_lots[SELL]
         if marks is not self._marks:
-            self._marks, self._summed = marks, (self.base.copy(), list(map(abs, self.base)))
-            self._worth, self._gross = (sum(map(mul, lots, marks)) for lots in self._summed)
+            self._marks = marks
+            self._summed = self.base.copy(), list(map(abs, self.base))
+            self._worth = sum(map(mul, self.base, marks))
+            self._gross = sum(map(mul, self._summed[1], marks))
             self._changed = {order.instrument for order in self.open_orders.values()}
         held, worst = self._summed
         for instrument in self._changed:
