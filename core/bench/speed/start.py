@@ -12,10 +12,11 @@ import time
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from subprocess import PIPE
 from typing import Final
 
 from core.bench.harness import Rows, alternate, scratch
-from core.bench.installation import Installation
+from core.bench.installation import TIMEOUT_S, Installation
 from core.bench.overhead.monitor import Screen
 from core.bench.rows import Figure
 from core.bench.swarm import START_TIMEOUT_S
@@ -65,10 +66,35 @@ async def measure_monitor_start(installation: Installation) -> dict[str, float]:
 
 
 def measure_backtest(installation: Installation) -> dict[str, float]:
-    """Time `tradetui backtest` on the bundled market, until it exits (`command`). Raises SessionError."""
-    began_s = time.perf_counter()
-    installation.run("tui.entry", "backtest", f"--strategy={BACKTEST_STRATEGY}")
-    return {"command": time.perf_counter() - began_s}
+    """Time `tradetui backtest` on the bundled market. Raises SessionError.
+
+    Return the seconds until it has printed its result (`result`), and until it has also shut down (`command`).
+    """
+    command = installation.command("tui.entry", "backtest", f"--strategy={BACKTEST_STRATEGY}")
+    return asyncio.run(_time_output(command))
+
+
+async def _time_output(command: list[str]) -> dict[str, float]:
+    """Return the seconds until the last write of `command` to its standard output, and until its exit."""
+    began_s = printed_s = time.perf_counter()
+    process = await asyncio.create_subprocess_exec(*command, stdout=PIPE, stderr=PIPE)
+    assert process.stdout is not None
+    assert process.stderr is not None
+    errors = asyncio.create_task(process.stderr.read())
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            async for _ in process.stdout:
+                printed_s = time.perf_counter()
+            code = await process.wait()
+    except TimeoutError:
+        process.kill()
+        await process.wait()
+        raise SessionError(f"`{' '.join(command)}` did not finish within {TIMEOUT_S} s") from None
+    ended_s = time.perf_counter()
+    error_text = (await errors).decode(errors="replace")
+    if code:
+        raise SessionError(f"`{' '.join(command)}` exited with code {code}: {error_text[-400:]}")
+    return {"result": printed_s - began_s, "command": ended_s - began_s}
 
 
 def _loading_s(kernels: Path) -> float:
