@@ -5,6 +5,7 @@ processes that are forked from it.
 from __future__ import annotations
 
 import contextlib
+import functools
 import gc
 import os
 import signal
@@ -48,8 +49,9 @@ def _may_fork() -> bool:
     return can_fork() and not os.environ.keys() & set(KEY_VARIABLES)
 
 
+@functools.cache
 def preload() -> None:
-    """Import the code and load the kernels that forked processes run. This needs no session."""
+    """Import the code and load the kernels that forked processes run, once. This needs no session."""
     if not _may_fork():
         return
     from cryptography.hazmat.backends import default_backend

@@ -25,6 +25,7 @@ from core.launch.hangs import CHECK_INTERVAL_S, HEARTBEAT, HangWatch, allowance_
 from core.launch.host import host_processes
 from core.model.phase import COMPILING, RunState
 from core.model.records import Fault, Severity
+from core.model.rules import RULES_OF_GENERATIONS
 from core.runtime.disk_trouble import explained, is_full, names_full_disk
 from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
@@ -187,12 +188,15 @@ class Supervisor:
         try:
             times = [("", self._started_ns / 1e9), ("imports", time.time())]
             for group in ("venue", "gateway", "nodes"):
-                members = [child for child in self._children if child.name.startswith(group.removesuffix("s"))]
+                members = self._group(group)
                 if self._stopping.is_set():
                     break
                 self._say(f"starting {group}")
                 # A node dials those with higher numbers, and waits 0.2 s for each that is not listening yet.
-                self._watch(members[::-1] if group == "nodes" else members)
+                due = members[::-1] if group == "nodes" else members
+                if group == "venue" and not self._gateway_needs_venue():
+                    due = members + self._group("gateway")
+                self._watch([child for child in due if child.name not in self._watchers])
                 await self._until_stopped(self._all_ready(members))
                 times.append((group, time.time()))
             if not self._stopping.is_set():
@@ -223,6 +227,16 @@ class Supervisor:
             await self._stop_children()
             if self._forking is not None:
                 self._forking.end()
+
+    def _group(self, group: str) -> list[Child]:
+        return [child for child in self._children if child.name.startswith(group.removesuffix("s"))]
+
+    def _gateway_needs_venue(self) -> bool:
+        """Return whether a gateway may connect to the venue before this host's nodes have started and appointed it.
+
+        On a live market it reads the venue's clock, older logs have no appointment, and other hosts' nodes may be up.
+        """
+        return bool(self._settings.market) or self._settings.rules < RULES_OF_GENERATIONS or self._is_spread
 
     async def _rotate_logs(self) -> None:
         while True:

@@ -72,6 +72,33 @@ def test_a_slow_process_is_waited_for_as_long_as_it_works(tmp_path: Path, monkey
     assert any(re.fullmatch(times, event.text) for event in session.read_events()[0])
 
 
+@pytest.mark.parametrize(
+    ("changed", "is_spread", "expected"),
+    [
+        ({}, False, {"venue", "gateway"}),
+        ({"market": "binance:BTCUSDT"}, False, {"venue"}),
+        ({"rules": 2}, False, {"venue"}),
+        ({}, True, {"venue"}),
+    ],
+)
+def test_the_gateway_starts_with_the_venue_unless_it_could_connect_too_early(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, changed: dict[str, object], is_spread: bool, expected: set[str]
+) -> None:
+    _, supervisor = supervised(tmp_path, monkeypatch, "exec cat")
+    supervisor._ready = False
+    supervisor._settings = supervisor._settings.model_copy(update=changed)
+    supervisor._is_spread = is_spread
+
+    async def work() -> None:
+        running = asyncio.create_task(supervisor.run())
+        await until(lambda: all(child.process for child in supervisor._children if child.name in expected))
+        supervisor.stop()
+        await running
+
+    asyncio.run(work())
+    assert set(supervisor._watchers) == expected
+
+
 def test_a_process_that_cannot_run_ends_the_start_with_its_cause(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
