@@ -109,7 +109,9 @@ class PanelScreen(Screen[None]):
     def on_mount(self) -> None:
         self.set_class(not self.is_swarm, "-program")
         self._panels = list(self.query(Panel))
-        for panel in self.query_one("#body").query(Panel):
+        self._body = self.query_one("#body")
+        self._startup = self.query_one(StartupPanel)
+        for panel in self._body.query(Panel):
             panel.can_focus = True
         self._status, self._keys = self.query_one(StatusLine), self.query_one(KeyBar)
 
@@ -212,10 +214,20 @@ class PanelScreen(Screen[None]):
         if self.focused is None:  # initially, or after a layout change hid the focused panel
             first = min(self._in_reach(), key=lambda panel: not isinstance(panel, TablePanel), default=None)
             self.set_focus(first, scroll_visible=False)
-        self.set_class(not live.started, "-starting")
+        if self._body.display != live.started:
+            self._show_body(live.started)
         self._status.mode = self._keys.mode = mode
         if mode.own_keys is not self._keys.own_keys:
             for panel in self._panels:
                 panel.own_keys = mode.own_keys
         for panel in self._panels:
             panel.draw(live if isinstance(panel, LIVE_WHILE_FROZEN) else shown)
+
+    def _show_body(self, is_started: bool) -> None:
+        """Show either the panels or the start-up panel. A CSS class would make Textual style every widget again."""
+        self._body.display = is_started
+        self._startup.display = not is_started
+        if is_started and self.is_current and fast_path("textual"):
+            # The panels then learn their sizes before the next frame, which would otherwise show them empty.
+            with self.app.batch_update():
+                self._refresh_layout()
