@@ -10,10 +10,13 @@ from numpy.typing import NDArray
 from core.market.events import MarketData
 from core.market.live.live_bars import LiveBars
 from core.model.price_chart import STEPS_MAX, PriceChart
+from core.node.followers import LogFollower
+from core.state.entries import Applied
 from core.state.machine import SwarmState
+from net.messages import Committed
 
 
-class ChartHistory:
+class ChartHistory(LogFollower):
     """Records the equity as the log is applied, and serves charts from memory. Never reveals future steps."""
 
     def __init__(
@@ -30,6 +33,9 @@ class ChartHistory:
         self._step = step
         self._steps = np.full(STEPS_MAX, -1, np.int64)
         self._equity = np.zeros(STEPS_MAX)
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        self.applied()
 
     def applied(self) -> None:
         """Record the equity at the last decided step. Call it after each applied entry."""

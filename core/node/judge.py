@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections import defaultdict
 from collections.abc import Callable, Coroutine, Hashable
@@ -136,6 +137,10 @@ class Judge:
     ) -> None:
         """Judge a request if its proposals are part of this node's own plan, and otherwise refuse it."""
         arrived_ns = time.monotonic_ns()
+        if self.early_round is not None and not self.early_round.is_byzantine:
+            # Let Raft acknowledge the live entry that came with the request. The leader then applies the entry while
+            # this node judges. A Byzantine vote needs the judgement first.
+            await asyncio.sleep(0)
         asked = bars_in(request)
         if asked is None or not await self.progress.reached(index, ASK_AGAIN_S) or not plans.follows(sender):
             return

@@ -14,6 +14,7 @@ from core.node.agreement import PendingCommits
 from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.decisions import DeniedDecisions
+from core.node.displays import Displays
 from core.node.execution import OrderFlow
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
@@ -45,7 +46,6 @@ class _Trading(LogFollower):
 
     trader: Trader
     gossip: NodeGossip
-    chart: ChartHistory
     prices: Prices
     leader: LeaderLoop
     denials: Counter[int]
@@ -53,7 +53,6 @@ class _Trading(LogFollower):
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         self.gossip.applied()
-        self.chart.applied()
         self.leader.wake()
         for at, (_, part) in enumerate(applied.parts):
             if not recovered:
@@ -153,7 +152,8 @@ class _LogApplier:
 class ConsensusObserver:
     """Receives the replica's events (`net.consensus.replica.shell.Observer`) and passes them to the node's components.
 
-    To let another component follow the log, add a `LogFollower` to `followers`.
+    To let another component follow the log, add a `LogFollower` to `followers`, or to `displays.followers` if it only
+    serves a screen.
     """
 
     def __init__(
@@ -199,9 +199,11 @@ class ConsensusObserver:
         """How often each `Veto` denied a decision."""
         self.denied = DeniedDecisions(state.spec)
         self._updates = GatewayUpdates(node, state, replica, endpoint, certify, gateways)
-        trading = _Trading(trader, gossip, chart, prices or Prices(state), leader, self.denials, self.denied)
-        # The order matters: the chart in `trading` reads the closes that `results` has just recorded.
-        self.followers: list[LogFollower] = [*filter(None, (gateways, results)), trading, self._updates]
+        trading = _Trading(trader, gossip, prices or Prices(state), leader, self.denials, self.denied)
+        # The order matters: the chart reads the closes that `results` has just recorded.
+        shown: list[LogFollower] = [chart] if results is None else [results, chart]
+        self.displays = Displays(shown, leads_live=lambda: state.spec.is_live and leader.leads)
+        self.followers: list[LogFollower] = [*filter(None, (gateways, self.displays)), trading, self._updates]
         self._log = _LogApplier(state, checkpoint, self.followers, pending, leader, event)
 
     apply_toggles = delegated("_updates", GatewayUpdates.apply_toggles)
@@ -209,6 +211,7 @@ class ConsensusObserver:
     tell_operators_words = delegated("_updates", GatewayUpdates.tell_changes)
 
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
+        self.displays.catch_up()
         self._log.committed(entry, denied, recovered)
         if not recovered:
             self.progress.advanced()
@@ -221,6 +224,7 @@ class ConsensusObserver:
     def restore(self, index: int, state: bytes) -> None:
         """Restore the state from a snapshot, and fail all pending waits, since the snapshot may cover their entries."""
         self.on_members()
+        self.displays.catch_up()
         self._log.restore(index, state)
         self.progress.advanced()
         self.stop_leading()

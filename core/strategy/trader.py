@@ -231,6 +231,10 @@ class Trader:
         return self._said is not None and self._ensemble.is_own and len(self._said.weights) > 1
 
     @property
+    def _uses_memory(self) -> bool:
+        return not self._ensemble.is_own or self.weighs_by_memory or self._settings.memory_veto
+
+    @property
     def needs_books(self) -> bool:
         """Whether a strategy reads order books.
         Each node sees different order books, so followers then check proposals only against the limits."""
@@ -380,10 +384,12 @@ class Trader:
         start_ns = perf_counter_ns()
         self._lessons.absorb()
         part_ns = tracer.timed("reasoningbank_learning", start_ns)
-        indices, similarity = self._bank.vector_search(situations, NEIGHBOURS_REMEMBERED)
-        part_ns = tracer.timed("reasoningbank_vector_search", part_ns)
-        self._trajectories = self._bank.trajectory_lookup(indices, similarity)
-        tracer.timed("reasoningbank_trajectory_lookup", part_ns)
+        self._trajectories = None
+        if self._uses_memory or not self._is_live:  # Live orders do not wait for a search that is only measured.
+            indices, similarity = self._bank.vector_search(situations, NEIGHBOURS_REMEMBERED)
+            part_ns = tracer.timed("reasoningbank_vector_search", part_ns)
+            self._trajectories = self._bank.trajectory_lookup(indices, similarity)
+            tracer.timed("reasoningbank_trajectory_lookup", part_ns)
         tracer.timed("reasoningbank_query", start_ns)
 
     async def consult(self, tracer: CycleTracer, *, held: bool = False) -> None:
@@ -475,15 +481,18 @@ class Trader:
 
     def vote(self, tracer: CycleTracer) -> None:
         """Combine the agents' votes into one signal per instrument, weighting each agent by its past trades."""
-        assert self._trajectories is not None
+        if self._trajectories is None and self._uses_memory:  # Only this step's result has shown several agents.
+            self.query_memory(tracer)
         start_ns = perf_counter_ns()
         said = self._view(leads=True)
         logic_ns = perf_counter_ns()
         if self._ensemble.is_own:
-            memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
+            found = self._trajectories if self.weighs_by_memory else None
+            memory = None if found is None else verdict(found)[:, : len(said.weights)]
             self._update_planner(self._step_inputs())
             self._wishes = self._planner.wishes(self._opening_books(), said, self._steps.prices().closes, memory)
         else:
+            assert self._trajectories is not None
             self._combined = combine(said.votes, verdict(self._trajectories), self._decision)
         tracer.timed("strategy_decision_logic", logic_ns, 0)
         _time_strategy(tracer, start_ns)

@@ -162,6 +162,8 @@ class BarCheck:
         return int(self._state.decided_step.min()) == step - 1
 
     async def _wait(self, is_done: Callable[[], bool], timeout_s: float) -> None:
+        if is_done():  # The digests have usually arrived, and the orders need not wait for a timer to be set.
+            return
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while not is_done():

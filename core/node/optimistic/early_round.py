@@ -18,7 +18,7 @@ from core.state.machine import SwarmState
 from net.messages import Mode
 
 DELAY_MIN_S: Final = 0.001
-"""Over faster links, the wait for the digests is too short to be worth further messages, or a view."""
+"""Over faster links, an early round's further messages take longer than the wait for the digests."""
 WARY_STEPS: Final = 100
 """For this many steps after an early round has failed, its leader waits for the digests."""
 
@@ -36,16 +36,16 @@ class EarlyRound:
         return self._state.rules >= RULES_OF_PLANS and (self._agreement.network_delay_s or 0.0) >= DELAY_MIN_S
 
     @property
-    def _is_byzantine(self) -> bool:
+    def is_byzantine(self) -> bool:
         return self._agreement.epoch.mode is Mode.BFT
 
     @property
     def followers_need_digests(self) -> bool:
-        return self._is_on and not self._is_byzantine
+        return self._is_on and not self.is_byzantine
 
     @property
     def can_propose(self) -> bool:
-        return self._is_byzantine or self._agreement.can_reserve
+        return self.is_byzantine or self._agreement.can_reserve
 
     def begin_step(self, step: int, *, is_one_batch: bool) -> bool:
         """Note that this leader is about to propose `step`, and return whether it should do so without the digests."""
@@ -54,7 +54,7 @@ class EarlyRound:
         is_expected = self.reserved.bar_check.begin_step(step, self._agreement.network_delay_s or 0.0)
         if not is_expected or step <= self._wary_until_step or not self._is_uneventful(step):
             return False
-        return self._is_byzantine or (is_one_batch and self._agreement.can_reserve)
+        return self.is_byzantine or (is_one_batch and self._agreement.can_reserve)
 
     def _is_uneventful(self, step: int) -> bool:
         """Return whether the bars of `step` were on time, and none suggests a halt or its end.
@@ -72,7 +72,7 @@ class EarlyRound:
     async def agree(self, step: int, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
         """Commit `payloads`, the last of which is a batch with unconfirmed bars. `can_propose` must hold."""
         try:
-            if not self._is_byzantine:
+            if not self.is_byzantine:
                 return await self.reserved.agree(step, payloads, prepare)
             # After a switch of the mode, Raft would commit the resubmitted batch without any check.
             self._agreement.confine_to_epoch(payloads[-1])

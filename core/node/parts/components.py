@@ -218,7 +218,8 @@ class NodeObserver(ConsensusObserver):
     ) -> None:
         super().__init__(**observer_arguments)
         self.on_members = members.follow_log
-        self.followers += [bases, resignation, watch, gate, boundary, rounds, signals]
+        self.followers += [bases, resignation, watch, gate, boundary, rounds]
+        self.displays.followers.append(signals)
 
 
 class NodePages(ControlPages):

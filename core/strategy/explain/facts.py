@@ -55,7 +55,6 @@ class ExplainingTrader(Trader):
             assert self._sizing is not None
             intent = (self._combined, self._sizing)
             books = books_at(self.step, self._planned.closes, self._state.portfolio, with_history=False)
-        uses_memory = not self._ensemble.is_own or self.weighs_by_memory or self._settings.memory_veto
         return StepFacts(
             plan=self._planned,
             books=books,
@@ -68,5 +67,5 @@ class ExplainingTrader(Trader):
             intent=intent,
             neighbours=self._matcher.latest if self._matcher else None,
             sentiment=self._sentiment.latest,
-            trajectories=self._trajectories if uses_memory else None,
+            trajectories=self._trajectories if self._uses_memory else None,
         )
