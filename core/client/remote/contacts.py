@@ -26,6 +26,7 @@ class _Greeting(msgspec.Struct):
     nonce: bytes
     host: str
     recorders: list[int]
+    rules_known: int = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +44,8 @@ class Contact:
     """Ids of the recorders that are connected to this node."""
     problem: str = ""
     """Why the member cannot be sent requests; empty if it can."""
+    rules_known: int = 1
+    """The newest version of the rules that the member is known to support. Releases before 0.6 report none."""
 
     @classmethod
     def of(cls, link: SwarmLink, entry: RosterEntry, *, responds: bool) -> Contact:
@@ -81,6 +84,10 @@ async def contact_members(link: SwarmLink) -> list[Contact]:
     return [*contacts, *await asyncio.gather(*(_greet(recorders[name]) for name in sorted(recorders)))]
 
 
+async def contact_gateways(link: SwarmLink) -> list[Contact]:
+    return await asyncio.gather(*(_dial(link, entry) for entry in link.members() if entry.role == "gateway"))
+
+
 async def _dial(link: SwarmLink, entry: RosterEntry) -> Contact:
     return await _greet(Contact.of(link, entry, responds=await link.reach(entry.id)))
 
@@ -93,4 +100,11 @@ async def _greet(contact: Contact) -> Contact:
     except (SessionError, msgspec.ValidationError):
         return replace(contact, problem=EARLIER_RELEASE)
     host, version = (shorten(without_controls(text), 64) for text in (contact.host or told.host, told.version))
-    return replace(contact, host=host, version=version, nonce=told.nonce, recorders=tuple(told.recorders))
+    return replace(
+        contact,
+        host=host,
+        version=version,
+        nonce=told.nonce,
+        recorders=tuple(told.recorders),
+        rules_known=told.rules_known,
+    )

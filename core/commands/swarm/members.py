@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table
 
 from core.client.client import SwarmClient, attached, change_members, running_epoch
+from core.client.remote.contacts import contact_gateways
 from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
 from core.runtime.session import NODES_MAX, Session, SessionError
@@ -136,7 +137,7 @@ async def _started_by_hand(client: SwarmClient, nodes: list[int]) -> list[int]:
 async def begin_rules(session: Session, console: Console) -> None:
     """Upgrade the swarm to the newest log version that this release supports, starting a new epoch.
 
-    Raises SessionError if a voter has not reported support for that version.
+    Raises SessionError if a voter or a connected gateway has not reported support for that version.
     """
     async with attached(session, TIMEOUT_S) as client:
         rules = (await running_epoch(client)).rules
@@ -146,8 +147,28 @@ async def begin_rules(session: Session, console: Console) -> None:
                 highlight=False,
             )
             return
+        await _check_gateways(client, console)
         await change_members(client, lambda members: members, NEWEST_RULES)
         console.print(f"the swarm was upgraded from rules version {rules} to {NEWEST_RULES}", highlight=False)
+
+
+async def _check_gateways(client: SwarmClient, console: Console) -> None:
+    """Refuse an upgrade after which a gateway would deny every order. The leader checks only the voters."""
+    for gateway in await contact_gateways(client):
+        if gateway.rules_known >= NEWEST_RULES:
+            continue
+        if client.is_linked(gateway.entry.id):
+            raise SessionError(
+                f"cannot upgrade the rules: {gateway.entry.name} did not report support for version {NEWEST_RULES}, so "
+                "it would send no orders, not even exits; install this release on its host, and restart it"
+            )
+        console.print(
+            f"{gateway.entry.name} did not respond, so its release is unknown; an earlier release sends no orders "
+            "under the new rules",
+            style="yellow",
+            highlight=False,
+            markup=False,
+        )
 
 
 async def _until(condition: Callable[[], bool], what: str) -> None:

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from core.model.messages import Control, application, unpack
+from core.model.rules import NEWEST_RULES
 from core.runtime.hosts.records import Part, Snapshot
 from net.bounded import KIB
 from net.identity import MONITOR_ROLES, RosterEntry, member_id, verify_signature
@@ -179,7 +180,7 @@ class MemberService:
     async def _reply(self, asker: int, kind: int, values: dict[str, Any]) -> dict[str, Any]:
         if kind == Control.MEMBER:
             reply = {"version": own_version(), "nonce": self._nonce, "host": socket.gethostname()}
-            return reply | {"recorders": sorted(self._recorders)}
+            return reply | {"recorders": sorted(self._recorders), "rules_known": NEWEST_RULES}
         if kind == Control.STOP:
             return self._obey_stop(asker, values["signature"])
         if kind == Control.FILES:
