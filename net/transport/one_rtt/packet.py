@@ -30,6 +30,8 @@ ACK_FRAME: Final = struct.Struct(">BQHBH")
 """An ACK frame: type, largest acknowledged, delay, count of further ranges (0), range length (RFC 9000 §19.3)."""
 STREAM_HEAD: Final = struct.Struct(">BQQH")
 """A STREAM frame's header: type, stream id, offset, length (RFC 9000 §19.8)."""
+DATAGRAM_HEAD: Final = struct.Struct(">BH")
+"""The type and the length of a DATAGRAM frame (RFC 9221 §4)."""
 EIGHT_BYTES: Final = 0xC000_0000_0000_0000
 TWO_BYTES: Final = 0x4000
 """The length prefix of a two-byte variable-length integer; `EIGHT_BYTES` is that for eight (RFC 9000 §16)."""
@@ -40,6 +42,7 @@ OFFSET_BIT: Final = 0x04
 """Bit in a STREAM frame's type that marks an offset field (RFC 9000 §19.8)."""
 STREAM_TYPE: Final = QuicFrameType.STREAM_BASE | OFFSET_BIT | LENGTH_BIT
 ACK_TYPE: Final = int(QuicFrameType.ACK)
+DATAGRAM_TYPE: Final = int(QuicFrameType.DATAGRAM_WITH_LENGTH)
 ONE_WAY_BIT: Final = 0x02
 """Bit in a stream id that marks a unidirectional stream (RFC 9000 §2.1)."""
 

@@ -1,9 +1,9 @@
 """Builds a connection's steady-state packets without aioquic's general code.
 
-This is the counterpart of `net/transport/one_rtt/reading.py`. If only stream data and a single-range acknowledgement
-are pending, and they fit one packet, that packet is written directly. All other cases (lost bytes in several ranges, a
-limit to raise, a full congestion window, pacing, a path to validate) are passed to aioquic before any state has
-changed.
+This is the counterpart of `net/transport/one_rtt/reading.py`. If only stream data, DATAGRAM frames and a single-range
+acknowledgement are pending, and they fit one packet, that packet is written directly. All other cases (lost bytes in
+several ranges, a limit to raise, a full congestion window, pacing, a path to validate) are passed to aioquic before any
+state has changed.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from aioquic.quic.stream import QuicStream, QuicStreamSender
 from net.transport.one_rtt.packet import (
     ACK_FRAME,
     ACK_TYPE,
+    DATAGRAM_HEAD,
+    DATAGRAM_TYPE,
     EIGHT_BYTES,
     FIN_BIT,
     FIXED_BIT,
@@ -165,11 +167,10 @@ class SteadyConnection(ReadingConnection):
         )
 
     def _is_steady(self, steady: OneRtt) -> bool:
-        """Return whether the next packet needs no frames other than an acknowledgement and stream data."""
+        """Return whether the next packet needs no frames other than ACK, STREAM and DATAGRAM."""
         if (
             not self._reads_plainly(steady)
             or self._handshake_done_pending
-            or self._datagrams_pending
             or self._ping_pending
             or self._probe_pending
             or self._retire_connection_ids
@@ -210,7 +211,7 @@ class SteadyConnection(ReadingConnection):
             return None
         space = steady.space
         waiting: list[tuple[QuicStream, range]] = []
-        finished, stream_bytes, new_bytes = False, 0, 0
+        finished, frame_bytes, new_bytes = False, 0, 0
         for stream in written if self._plain and not self._ends_streams else self._streams_queue:
             sender = stream.sender
             if sender.is_finished and stream.receiver.is_finished:
@@ -226,16 +227,21 @@ class SteadyConnection(ReadingConnection):
                     return None
                 if sender._pending_eof and stop != sender._buffer_fin:
                     return None  # the FIN was lost separately from these bytes and needs its own frame
-                stream_bytes += STREAM_HEAD.size + stop - start
+                frame_bytes += STREAM_HEAD.size + stop - start
                 if stop > sender.highest_offset:
                     new_bytes += stop - sender.highest_offset
                 waiting.append((stream, ranges[0]))
-        acknowledges = space.ack_at is not None and (space.ack_at <= now or bool(waiting))
+        for data in self._datagrams_pending:
+            if len(data) > TWO_BYTES_MAX:
+                return None
+            frame_bytes += DATAGRAM_HEAD.size + len(data)
+        has_data = frame_bytes > 0
+        acknowledges = space.ack_at is not None and (space.ack_at <= now or has_data)
         if finished:
             self._discard_finished()
         if not self._plain:
             self._plain = self._limits_are_told()
-        if not waiting and not acknowledges:
+        if not has_data and not acknowledges:
             # A raised limit is sent with the pending acknowledgement; without one, aioquic must send it now.
             if space.ack_at is None and not self._plain:
                 return None
@@ -243,17 +249,17 @@ class SteadyConnection(ReadingConnection):
             return b""
         if not self._plain or (acknowledges and len(steady.acknowledges) != 1):
             return None
-        if waiting and not self._may_send(stream_bytes, new_bytes, now):
+        if has_data and not self._may_send(frame_bytes, new_bytes, now):
             return None
         self._pacing_at = None
         return self._write_short(steady, waiting, acknowledges, now)
 
-    def _may_send(self, stream_bytes: int, new_bytes: int, now: float) -> bool:
+    def _may_send(self, frame_bytes: int, new_bytes: int, now: float) -> bool:
         """Return whether the packet size, congestion window, peer's credit and pacer all allow sending this data."""
         loss = self._loss
         room = min(self._max_datagram_size, loss._cc.congestion_window - loss._cc.bytes_in_flight)
         room -= 1 + len(self._peer_cid.cid) + PACKET_NUMBER_BYTES + TAG_BYTES + ACK_FRAME.size
-        if stream_bytes > room or self._remote_max_data_used + new_bytes > self._remote_max_data:
+        if frame_bytes > room or self._remote_max_data_used + new_bytes > self._remote_max_data:
             return False
         # The pacer always allows a burst of two datagrams.
         return loss._cc.bytes_in_flight < self._max_datagram_size or loss._pacer.next_send_time(now=now) is None
@@ -271,7 +277,7 @@ class SteadyConnection(ReadingConnection):
         self, steady: OneRtt, waiting: list[tuple[QuicStream, range]], acknowledges: bool, now: float
     ) -> bytes:
         space = steady.space
-        eliciting = bool(waiting)
+        eliciting = bool(waiting or self._datagrams_pending)
         parts: list[_Bytes] = []
         if acknowledges:
             received = steady.acknowledges[0]
@@ -284,6 +290,9 @@ class SteadyConnection(ReadingConnection):
                 ACK_FRAME.pack(ACK_TYPE, EIGHT_BYTES | received.stop - 1, TWO_BYTES | delay, 0, TWO_BYTES | reach)
             )
             space.ack_at = None
+        while self._datagrams_pending:
+            data = self._datagrams_pending.popleft()
+            parts += DATAGRAM_HEAD.pack(DATAGRAM_TYPE, TWO_BYTES | len(data)), data
         delivery = []
         for stream, pending in waiting:
             delivery.append(self._take_pending(stream, pending, parts))

@@ -261,6 +261,22 @@ def test_all_that_is_said_arrives_whole_and_once_over_any_link(
         assert network.end(side)._cryptos[ONE_RTT].recv.key_phase == 1
 
 
+@pytest.mark.parametrize("frames", [[b""], [b"one", bytes(700)]], ids=["empty", "two"])
+def test_aioquic_reads_the_datagram_frames_of_the_fast_path(frames: list[bytes]) -> None:
+    network = Network((SHORT, GENERAL), 1)
+    network.run(1.0)
+    sender = network.end(0)
+    built_before = sender.packets_built_short
+    for frame in frames:
+        sender.send_datagram_frame(frame)
+    network.transmit(0)
+    assert sender.packets_built_short == built_before + 1
+    assert sender._loss.bytes_in_flight > 0
+    network.settle()
+    assert network.datagrams[1] == frames
+    assert state_of(sender) == (0, 0, 0, 0, None)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kinds", KINDS, ids=["both short", "dialler short", "acceptor short"])
 def test_no_key_protects_more_packets_than_it_may(
