@@ -123,6 +123,8 @@ class MissedBars:
         """Bars by instrument and step."""
         self._watched_from: int | None = None
         """The first bar that began after this node's first plan. The swarm may have been down during earlier ones."""
+        self._first_entry_prices: list[float] = []
+        """The average entry prices at this node's first plan; 0 without a position."""
         self._has_unwatched_bars = True
         self._asked_until: dict[int, int] = {}
         """By instrument, the step before which no close is requested again."""
@@ -184,10 +186,14 @@ class MissedBars:
         """Return `prices_until_touch` for each position whose stop an unwatched bar, up to `step`, has touched."""
         if self._watched_from is None:
             self._watched_from = step + 2
+            self._first_entry_prices = basis.entry_prices
         tracks = basis.tracks.before(step)
+        held_lots = basis.positions.tolist()
+        # A touch for dust would sell nothing, but set this node's plan apart from those of nodes that kept running.
+        remainders = tracks.remainders(held_lots, tracks.closes, basis.grids)
         found = {}
         self._has_unwatched_bars = step < self._watched_from
-        for at, lots in enumerate(basis.positions.tolist()):
+        for at, lots in enumerate(held_lots):
             side = 1 if lots > 0 else -1
             first = tracks.steps[at] + 1
             # The extreme of the bar in which a position was opened or taken over may precede the position.
@@ -195,14 +201,23 @@ class MissedBars:
             if not (lots and unwatched and tracks.distances[at].within_bar):
                 continue
             self._has_unwatched_bars = True
-            if not traded(at):
+            if at in remainders or not traded(at):
                 continue
             bars = []
             for number, bar in self._known(at, range(first, step + 1)).items():
                 worst = bar.low if side > 0 else bar.high
                 bars.append((bar.close, worst if number in unwatched else 0))
-            entry = basis.entry_prices[at]
+            entry = self._loosest_entry_price(at, side, basis)
             best = tracks.best_close(at, side) or entry
             if prices := prices_until_touch(side, entry, best, distances=tracks.distances[at], bars=bars):
                 found[at] = prices
         return found
+
+    def _loosest_entry_price(self, at: int, side: int, basis: Basis) -> float:
+        """Return the entry price that gives the looser stop: the current price, or the price at the first plan.
+
+        A resumed session may add to a position in the middle of a bar, whose extreme may precede the tighter level.
+        """
+        current = basis.entry_prices[at]
+        first = self._first_entry_prices[at] or current
+        return min(first, current) if side > 0 else max(first, current)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.agreement.rig import PATIENCE_S, steady, trading
+from tests.support.agreement.rig import HEALTHY_BARS, PATIENCE_S, steady, trading
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
@@ -37,5 +37,28 @@ def test_a_dip_during_a_reboot_sells_once(
             await asyncio.sleep(0.5)
             await rig.trade_bars()
             assert [order.side for order in rig.all_orders()] == [1, -1], rig.summary()
+
+    asyncio.run(main())
+
+
+def test_a_dip_before_a_late_purchase_does_not_touch_the_raised_level(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    adding = "Targets(ones, sizes=np.where(close > 103, 0.2, 0.02), stop_loss=0.05, within_bar=True)"
+    closes = {"AAA": lambda bar: steady(bar) if bar < HEALTHY_BARS else 104}
+
+    async def main() -> None:
+        async with trading(tmp_path, monkeypatch, closes, adding) as rig:
+            held_before = await rig.held()
+            await rig.account.crash(rig.swarm)
+            missed_step = await rig.close_bar()
+            for price in (97, 104):  # The level is 95 now, and above 98 after the purchase at 104.
+                await asyncio.sleep(1)
+                rig.account.venue.control.inject(f"price AAAUSDT {price}")
+            rig.follow(await rig.account.resume(rig.swarm.session))
+            await until(lambda: rig.is_settled(missed_step), PATIENCE_S, rig.summary)
+            await asyncio.sleep(0.5)
+            await rig.trade_bars()
+            assert await rig.held() > held_before, rig.summary()
 
     asyncio.run(main())

@@ -11,9 +11,11 @@ import numpy as np
 import pytest
 
 from core.market.live.source import Page, SourceError
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import Reason, Side, bar_rows
 from core.model.stops import Distances
 from core.state.machine import SwarmState
+from core.strategy.step.basis import Basis
 from core.strategy.step.missed_bars import MissedBars
 from tests.support.market.bad_day import BadDayExchange, true_bar
 from tests.support.simulation.virtual_network import run_virtually
@@ -87,6 +89,16 @@ def test_a_touch_in_an_unwatched_bar_counts_as_a_missed_close(
     missed = MissedBars(Mock(), Mock(), bars, state, Mock())
     missed.closes(2, lambda _: True)
     assert missed.closes(4, lambda _: True) == {0: expected}
+
+
+def test_a_restarted_node_finds_no_touch_for_the_dust_of_a_sold_position() -> None:
+    state = holding_the_first()
+    state.tracks.set_distances(0, Distances(stop_loss=0.05, within_bar=True))
+    bars = Mock(first=0, bar=lambda row, at: (100, 100, 90, 100, 1))
+    missed = MissedBars(Mock(), Mock(), bars, state, Mock())
+    assert missed.closes(1, lambda _: True) == {0: [95]}
+    with_dust = replace(Basis.of(state), grids=[OrderGrid(order_lots=1_000)] * 2)
+    assert missed.closes(1, lambda _: True, with_dust) == {}
 
 
 def test_a_gap_beyond_the_feed_is_fetched_and_missing_bars_are_reported() -> None:
