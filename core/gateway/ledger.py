@@ -68,6 +68,8 @@ class OrderLedger:
         self.on_late_fill: Callable[[Order, int], None] | None = None
         """Receives an order that had ended, and the lots of a fill that came later. The log ignores such fills, so if
         this is set, they are reported with 0 lots and followed by a transfer."""
+        self.on_unbooked_fill: Callable[[Order], None] = lambda order: None
+        """Receives an open order with a fill that cannot be booked, because another order has a trade with its id."""
         self.on_unpriced_fee: Callable[[str], None] = lambda asset: None
         """Receives the asset of a commission whose value is estimated, unless the previous estimate had that asset."""
         self._unpriced_asset = ""
@@ -304,6 +306,8 @@ class OrderLedger:
         if owner is None or owner == name:
             return False
         self._on_taken(order, trade, owner)
+        if order.state not in FINAL:
+            self.on_unbooked_fill(order)
         return True
 
     @staticmethod

@@ -17,6 +17,7 @@ from core.gateway.kill_switch import KillSwitch
 from core.gateway.parts import GatewayParts
 from core.model.messages import OrderKind
 from core.model.node_status import mode_name
+from core.model.orders import Order
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.runtime.disk_trouble import is_full
@@ -175,8 +176,16 @@ class Failover:
             self._on_venue_state(active.gateway.state, "")
             await active.gateway.start(wait=False)
 
+    def _halt_for_unbooked_fill(self, order: Order) -> None:
+        """Halt, because the nodes would repeat the order. Exits would repeat too, and sell coins that are not ours."""
+        symbol = self._parts.spec.symbols[order.request.instrument]
+        reason = f"the venue reused a trade id, so a fill of {symbol} is not booked; check the account"
+        # A halt changes the ledger, which is in the middle of an update.
+        asyncio.get_running_loop().call_soon(self._switch.pull, reason)
+
     def _begin(self, journal: OrderJournal, handover: Handover | None) -> ActiveGateway:
         active = ActiveGateway(self._parts, self.connector, journal, handover, self._on_venue_state)
+        active.gateway.ledger.on_unbooked_fill = self._halt_for_unbooked_fill
         active.load_books()
         self._switch.attach(active.gateway, handover)
         self.active = active

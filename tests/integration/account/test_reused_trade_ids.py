@@ -1,0 +1,34 @@
+"""An exchange that has been reset numbers its trades from the start again."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from core.state.signed_changes import TradingState
+from tests.support.agreement.rig import HEALTHY_BARS, steady, trading
+
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+
+HOLD = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05)"
+
+
+def test_a_sale_that_cannot_be_booked_is_not_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    closes = {"AAA": lambda bar: steady(bar) if bar < HEALTHY_BARS else 94}
+    own_coins = ("--balance", "AAA=500")
+
+    async def main() -> None:
+        async with trading(tmp_path, monkeypatch, closes, HOLD, exchange=own_coins, existing_holdings="keep") as rig:
+            exchange = rig.account.venue.exchange
+            used_id = exchange._next_trade_id - 1
+            monkeypatch.setattr(exchange, "_number", lambda *_: used_id)
+            await rig.close_bar()
+            await asyncio.sleep(4)
+            assert [order.side for order in rig.all_orders()] == [1, -1], rig.summary()
+            snapshot = rig.swarm.snapshot()
+            assert snapshot.trading == TradingState.HALTED
+            assert "a fill of AAAUSDT is not booked" in snapshot.trading_reason
+
+    asyncio.run(main())
