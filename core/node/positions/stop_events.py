@@ -51,6 +51,10 @@ class StopEvents(LogFollower):
             return
         fired = {each.instrument: each.reason for _, part in applied.parts for each in part.firings}
         if self._state.spec.is_live:
+            # A step finds the touches that nobody watched. Its close may be far from the level by then.
+            for at, reason in enumerate(tracks.stops):
+                if reason and not before[at] and tracks.distances[at].within_bar:
+                    fired[at] = reason
             self._fired |= {at: (reason, time.monotonic()) for at, reason in fired.items()}
         if not self._leads():
             return

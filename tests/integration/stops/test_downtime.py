@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from core.client.alerts import fired_stops
 from tests.support.agreement.rig import HEALTHY_BARS, PATIENCE_S, steady, trading
 from tests.support.waiting import until
 
@@ -34,7 +35,9 @@ def test_a_dip_during_a_reboot_sells_once(
             if not missed_closes:
                 await rig.close_bar()
             await until(lambda: not any(rig.accounts()[-1].positions_e8), PATIENCE_S, rig.summary)
+            await until(lambda: fired_stops(rig.swarm.snapshot()), 5, "the alert")
             await asyncio.sleep(0.5)
+            assert not any("reached its stop loss at" in text for text in rig.swarm.events())
             await rig.trade_bars()
             assert [order.side for order in rig.all_orders()] == [1, -1], rig.summary()
 
