@@ -415,7 +415,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     app.guide.is_wanted, app.guide.is_new_session = opening.is_tour, opening.is_new
     if opening.takeover_warnings:
         text = "\n\n".join(opening.takeover_warnings)
-        app.notify(text, title="takeover (kept in the events)", severity="warning", timeout=10, markup=False)
+        app.notify(text, title="at the start (kept in the events)", severity="warning", timeout=10, markup=False)
     if opening.mismatch:
         app.call_later(app.push_screen, OtherSwarmDialog(opening.mismatch))
     if opening.was_unattended:
