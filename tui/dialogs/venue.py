@@ -19,7 +19,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Static
 
 from core.model.loop import Loop
-from core.model.records import SwarmSnapshot
+from core.model.outside_venue import may_trade_outside
 from core.model.toggles import Consensus, Toggles, differences, listed
 from core.runtime.masking import mask_url
 from core.runtime.plain_text import plain
@@ -34,11 +34,6 @@ _CONSENSUS_RISKS: Final = {
     Consensus.RAFT: " Raft trusts every node.",
     Consensus.AUTO: " Only critical decisions then get a Byzantine vote.",
 }
-
-
-def may_trade_outside(snapshot: SwarmSnapshot) -> bool:
-    """Return whether orders may go to an outside venue. Of several hosts, only a gateway's is sure to know."""
-    return bool(snapshot.settings.get("venue_address") or snapshot.hosts)
 
 
 def must_ask(monitor: MonitorBase) -> bool:

@@ -11,6 +11,7 @@ from core.analysis.advice import unmet_condition
 from core.analysis.fills import fill_times_ms
 from core.analysis.prediction.cycle_model import KERNEL_SAVING, after_key, fit_model
 from core.analysis.statistics import SpanTable
+from core.model.outside_venue import may_trade_outside
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, FIELD_OF_KEY, DtwKernel, Toggles, pressed
 
@@ -110,6 +111,8 @@ def estimate_gains(
         if not is_off(model.toggles, key):
             continue
         if unmet_condition(key, replace(snapshot, toggles=pressed(model.toggles, key), cycles=trading)):
+            continue
+        if key == "m" and may_trade_outside(snapshot):  # Raft would let one faulty node trade the account.
             continue
         if key == "c" and is_lockstep:  # the wait would move to the next cycle, and come before its orders
             continue

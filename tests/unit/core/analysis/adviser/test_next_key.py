@@ -65,6 +65,12 @@ def test_no_key_is_suggested_that_could_not_pay():
     assert keys_for(snapshot, settings={"pattern_count": 40_000}) == ["d"]
 
 
+def test_leaving_byzantine_mode_is_not_advised_at_an_outside_venue():
+    snapshot = snapshot_of("b,s,p@NONE")
+    assert "m" in keys_for(snapshot)
+    assert "m" not in keys_for(snapshot, settings={"venue_address": "ws://127.0.0.1:9000"})
+
+
 def test_following_the_advice_switches_each_toggle_once_and_ends():
     toggles = BASELINE
     followed = []
