@@ -49,19 +49,17 @@ class StopEvents(LogFollower):
         self._stops = tracks.stops
         if recovered or (tracks.stops == before and not self._state.stops.fired):
             return
+        new = {at: reason for at, reason in enumerate(tracks.stops) if reason and not before[at]}
         fired = {each.instrument: each.reason for _, part in applied.parts for each in part.firings}
         if self._state.spec.is_live:
             # A step finds the touches that nobody watched. Its close may be far from the level by then.
-            for at, reason in enumerate(tracks.stops):
-                if reason and not before[at] and tracks.distances[at].within_bar:
-                    fired[at] = reason
+            fired |= {at: reason for at, reason in new.items() if tracks.distances[at].within_bar}
             self._fired |= {at: (reason, time.monotonic()) for at, reason in fired.items()}
         if not self._leads():
             return
         was_empty = not self._triggered
-        for at, reason in enumerate(tracks.stops):
-            if reason and not before[at]:
-                self._triggered.append((at, reason, None if at in fired else tracks.closes[at]))
+        for at, reason in new.items():
+            self._triggered.append((at, reason, None if at in fired else tracks.closes[at]))
         if was_empty and self._triggered:
             self._spawn(self._report_later())
 
