@@ -480,7 +480,8 @@ class LivePrices(Prices):
 
         `proposed` is the leader's cause. Its NO_BAR is accepted if the leader did not have to wait for the bar.
         """
-        own, punctuality = self._own.cause(step, instrument), self._feed.punctuality
+        own = self._own.cause(step, instrument)
+        punctuality = self._feed.punctuality
         if own == proposed:
             return own
         if self.bar_check.has_confirmed(step, instrument, proposed):

@@ -211,7 +211,9 @@ class SteadyConnection(ReadingConnection):
             return None
         space = steady.space
         waiting: list[tuple[QuicStream, range]] = []
-        finished, frame_bytes, new_bytes = False, 0, 0
+        finished = False
+        frame_bytes = 0
+        new_bytes = 0
         for stream in written if self._plain and not self._ends_streams else self._streams_queue:
             sender = stream.sender
             if sender.is_finished and stream.receiver.is_finished:
