@@ -453,6 +453,7 @@ class Node(FormerNodeMethods):
             event=self._event,
         )
         self._reporter = NodeReporter(
+            settings_captions=self._settings.captions(),
             node=self._node,
             settings=self._settings,
             state=self._state,

@@ -7,7 +7,6 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import cached_property
 
 from core.market.live.quiet_period import QUIET
 from core.model.fit_events import FitId, FittedText, Waiting
@@ -185,7 +184,7 @@ class NodeTelemetry:
         return found
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NodeReporter:
     """Builds the status report for monitors from the node's components."""
 
@@ -210,13 +209,16 @@ class NodeReporter:
     standing: Standing | None = None
     strays: StrayFills | None = None
     stop_events: StopEvents | None = None
+    settings_captions: tuple[str, ...] | None = None
+    """The result of `settings.captions()`, which would otherwise resolve paths on disk for every report."""
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
         spec, portfolio = self.state.spec, self.state.portfolio
         quantum = spec.quantum
         valuation = self._valuation()
         condition = self.state.injected.condition
-        captions = self.kernels.captions + self.trader.captions + self.leader.captions + self._settings_captions
+        fixed = self.settings.captions() if self.settings_captions is None else self.settings_captions
+        captions = self.kernels.captions + self.trader.captions + self.leader.captions + fixed
         return NodeReport(
             status=self._status(),
             toggles=self.state.toggles,
@@ -243,11 +245,6 @@ class NodeReporter:
             condition=condition,
             hangs=self.leader.hangs.latest(self.node, setup=(self.state.toggles, condition)),
         )
-
-    @cached_property
-    def _settings_captions(self) -> tuple[str, ...]:
-        """The settings never change, and describing them resolves the strategies' paths on disk."""
-        return self.settings.captions()
 
     def why_not_ready(self) -> str:
         """Return why this node takes no part in consensus; empty if it does."""

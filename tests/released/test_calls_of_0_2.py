@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from core.node.telemetry import NodeReporter
 from core.report.evidence import Evidence
 from core.report.report import Report
 from core.state.machine import SwarmState
@@ -50,3 +51,7 @@ def test_arguments_reach_their_fields(
 def test_the_name_of_a_screen_selects_its_help() -> None:
     screen = HelpScreen("orders", {})
     assert (screen._mode, screen._groups, screen.name) == ("orders", {}, None)
+
+
+def test_the_parts_of_a_reporter_can_be_looked_up_on_its_class() -> None:
+    assert {"accusations", "claims", "denials", "endpoint"} <= set(dir(NodeReporter))
