@@ -6,6 +6,7 @@ import inspect
 import sys
 import time
 from collections.abc import Callable, Iterator
+from functools import cache
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
@@ -59,7 +60,7 @@ _STAND_INS = {getattr(time, name): _stand_in(name) for name in _VIRTUAL}
 
 def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     patch.setitem(globals(), "_machine", machine)
-    modules = [module for name, module in sys.modules.items() if name.startswith(_PACKAGES)]
+    modules = [module for name, module in sys.modules.items() if name.startswith(_PACKAGES) and _keeps_clock(module)]
     for module in (time, aiohttp.connector, *modules):
         for name, value in list(vars(module).items()):
             if _is_clock(value):
@@ -74,6 +75,16 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
 
 def _is_clock(value: object) -> bool:
     return type(value) is BuiltinFunctionType and value in _STAND_INS
+
+
+@cache
+def _keeps_clock(module: ModuleType) -> bool:
+    """Return whether a global variable or a default argument is a clock. The search is too slow to repeat."""
+    values = list(vars(module).values())
+    for function in _functions_of(module):
+        values += getattr(function, "__defaults__", None) or ()
+        values += (getattr(function, "__kwdefaults__", None) or {}).values()
+    return any(map(_is_clock, values))
 
 
 def _functions_of(module: ModuleType) -> Iterator[FunctionType]:

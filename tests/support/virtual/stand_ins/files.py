@@ -46,3 +46,5 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     # The machine never loses power, so waiting for the disk would only slow the test.
     for name in ("fsync", "fdatasync"):
         patch.setattr(os, name, lambda descriptor: None, raising=False)
+    # Most logs stay small, and every replay reads their preallocated space.
+    patch.setattr("net.storage.log.ROOM_BYTES", 256 * 1024)
