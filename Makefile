@@ -36,10 +36,12 @@ stage = $(PYTHON) .ci/stage $(if $(FULL),,--budget $(BUDGET_$(1))) $(1)
 # The command `tradetui` limits OpenBLAS in the same way. Its idle threads would spin in each process that tests start.
 stage_tests = OPENBLAS_NUM_THREADS=1 $(call stage,$(1)) $(BIN)/pytest -q --stage $(1) $(FULL) $(TESTS)
 ON_EVERY_CORE := -n logical --dist worksteal
+# .ci/run sets MEMORY_FOLDER. Simulated machines need no disk, but SQLite and DuckDB would sync it all the time.
+IN_MEMORY = $(if $(MEMORY_FOLDER),TMPDIR=$(MEMORY_FOLDER))
 
 .PHONY: run installation bytecode test check check-full check-slow check-lint check-swarms check-pythons check-waiting \
-	check-virtual check-computing foreground background lint kernels compare baseline bench docs screenshots prove \
-	$(PROVE_TARGETS) lock clean
+	check-virtual check-computing foreground background background-lint lint kernels compare baseline bench docs \
+	screenshots prove $(PROVE_TARGETS) lock clean
 
 run: $(READY)
 	$(BIN)/tradetui
@@ -67,15 +69,20 @@ check-full: $(TESTS_READY)
 
 # Every stage after `test`. Those that do not mind load use the processor time that the others leave idle.
 check-slow: $(TESTS_READY) kernels
-	$(MAKE) --jobs=2 --keep-going foreground background
+	$(MAKE) --jobs=3 --keep-going foreground background background-lint
 
 foreground:
 	$(MAKE) --jobs=1 check-swarms check-pythons check-waiting
 
 # The output is printed at the end, so that it does not mix with that of the foreground.
+when_idle = output=$$($(BIN)/python .ci/when-idle $(1) 2>&1); status=$$?; printf '%s\n' "$$output"; exit $$status
+
 background:
-	@output=$$($(BIN)/python .ci/when-idle $(MAKE) --jobs=1 check-lint check-virtual check-computing 2>&1); \
-		status=$$?; printf '%s\n' "$$output"; exit $$status
+	@$(call when_idle,$(MAKE) --jobs=1 check-virtual check-computing)
+
+# Lint uses only one core, so it runs beside the other stages.
+background-lint:
+	@$(call when_idle,$(MAKE) --jobs=1 check-lint)
 
 check-lint check-swarms check-pythons check-waiting check-virtual check-computing: $(TESTS_READY)
 
@@ -94,10 +101,10 @@ check-waiting:
 	$(call stage_tests,waiting) --durations=15 $(ON_EVERY_CORE)
 
 check-virtual:
-	$(call stage_tests,virtual) $(ON_EVERY_CORE)
+	$(IN_MEMORY) $(call stage_tests,virtual) $(ON_EVERY_CORE)
 
 check-computing:
-	$(call stage_tests,computing) --timeout=2400 $(ON_EVERY_CORE)
+	$(IN_MEMORY) $(call stage_tests,computing) --timeout=2400 $(ON_EVERY_CORE)
 
 kernels: $(READY)
 	$(BIN)/tradetui doctor --warm

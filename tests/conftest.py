@@ -85,6 +85,15 @@ def _own_home(tmp_path_factory):
 
 
 @pytest.fixture(autouse=True, scope="session")
+def _usual_allocator():
+    """Start other processes with the allocator that users have. `.ci/run` chooses a faster one for pytest itself."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("PYTHONMALLOC", "MIMALLOC_ALLOW_LARGE_OS_PAGES", "GLIBC_TUNABLES"):
+            patch.delenv(name, raising=False)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
 def _own_ports():
     """Give each xdist worker its own UDP ports: a stopped or spare node's port looks free to a swarm beside it."""
     with pytest.MonkeyPatch.context() as patch:
