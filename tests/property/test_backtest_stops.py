@@ -110,6 +110,7 @@ def test_the_trades_are_those_of_the_reference(tmp_path: Path, fill: str, seed: 
     assert outcome.stop_prices
 
 
+@pytest.mark.ci_cases("close-0", "next-open-1")
 def test_neither_skipping_nor_later_bars_change_a_trade(tmp_path: Path, fill: str, seed: int) -> None:
     random = np.random.default_rng(seed)
     bars = {symbol: random_bars(random) for symbol in "AB"}

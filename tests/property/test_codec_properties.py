@@ -16,6 +16,7 @@ from net.wire.codec import HEADER_BYTES, KIND_OF, CodecKind, WireError, decode, 
 from net.wire.fields import message_fields
 from net.wire.layouts import decode_records, encode_records
 from tests.support.net.messages import TICK_LAYOUT, any_message, message_of, rows
+from tests.support.tiers import sized
 
 CODECS = list(CodecKind)
 KINDS = list(KIND_OF)
@@ -43,7 +44,7 @@ def as_builder_arguments(message: Any) -> dict[str, Any]:
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 @given(data=st.data())
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=sized(15, full=40), deadline=None)
 def test_every_codec_gives_back_the_same_message(kind: type, data: st.DataObject) -> None:
     message = data.draw(message_of(kind))
     for codec in CODECS:
@@ -55,7 +56,7 @@ def test_every_codec_gives_back_the_same_message(kind: type, data: st.DataObject
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 @given(data=st.data())
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=sized(15, full=40), deadline=None)
 def test_canonical_bytes_are_those_of_pycapnp(kind: type, data: st.DataObject) -> None:
     message = data.draw(message_of(kind))
     body = encode(message, CodecKind.CAPNP)[HEADER_BYTES:]
@@ -81,7 +82,7 @@ def test_other_layouts_are_read_by_pycapnp(kind: type, data: st.DataObject) -> N
 
 @pytest.mark.slow
 @given(array=rows(), codec=st.sampled_from(CODECS))
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=sized(30, full=100), deadline=None)
 def test_record_arrays_survive_every_codec(array: np.ndarray, codec: CodecKind) -> None:
     again = decode_records(encode_records(array, codec), TICK_LAYOUT)
     assert again.dtype == array.dtype
@@ -100,7 +101,7 @@ def decodes_or_refuses(data: bytes) -> None:
 
 @pytest.mark.slow
 @given(message=any_message(), codec=st.sampled_from(CODECS), data=st.data())
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=sized(130, full=400), deadline=None)
 def test_damaged_messages_are_refused_or_still_messages(message: Any, codec: CodecKind, data: st.DataObject) -> None:
     frame = bytearray(encode(message, codec))
     for _ in range(data.draw(st.integers(1, 4))):
@@ -112,7 +113,7 @@ def test_damaged_messages_are_refused_or_still_messages(message: Any, codec: Cod
 
 @pytest.mark.slow
 @given(body=st.binary(max_size=200), codec=st.integers(0, 4), kind=st.integers(0, 14))
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=sized(130, full=400), deadline=None)
 def test_random_bytes_are_refused_or_messages(body: bytes, codec: int, kind: int) -> None:
     head = encode(next_message, CodecKind.MSGPACK)[:1]
     decodes_or_refuses(body)
@@ -121,7 +122,7 @@ def test_random_bytes_are_refused_or_messages(body: bytes, codec: int, kind: int
 
 @pytest.mark.slow
 @given(array=rows(), codec=st.sampled_from(CODECS), data=st.data())
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=sized(65, full=200), deadline=None)
 def test_damaged_record_arrays_are_refused_or_still_arrays(
     array: np.ndarray, codec: CodecKind, data: st.DataObject
 ) -> None:

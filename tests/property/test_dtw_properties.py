@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from kernels.dtw import dtw_distance, dtw_distance_python, library_distances_scalar, z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import _lower_bounds, _segment_edges, _summarise, envelope, library_topk, pack_library
+from tests.support.tiers import sized
 
 Rows = NDArray[np.float32]
 VALUES = st.floats(-1e6, 1e6, width=32)
@@ -29,7 +30,7 @@ def libraries(draw: st.DrawFn, values: st.SearchStrategy[float] = VALUES) -> tup
 
 
 @pytest.mark.slow
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=sized(25, full=80), deadline=None)
 @given(libraries())
 def test_pair_is_symmetric_zero_to_itself_and_monotone_in_the_band(case: tuple[Rows, Rows, int]) -> None:
     windows, patterns, band = case
@@ -43,7 +44,7 @@ def test_pair_is_symmetric_zero_to_itself_and_monotone_in_the_band(case: tuple[R
 
 
 @pytest.mark.slow
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=sized(25, full=80), deadline=None)
 @given(libraries())
 def test_batch_equals_pairs_to_float32_rounding(case: tuple[Rows, Rows, int]) -> None:
     windows, patterns, band = case
@@ -54,7 +55,7 @@ def test_batch_equals_pairs_to_float32_rounding(case: tuple[Rows, Rows, int]) ->
 
 
 @pytest.mark.slow
-@settings(max_examples=120, deadline=None)
+@settings(max_examples=sized(40, full=120), deadline=None)
 @given(libraries() | libraries(COARSE), st.integers(1, 70))
 def test_pruned_search_equals_brute_force_exactly(case: tuple[Rows, Rows, int], k: int) -> None:
     windows, patterns, band = case
@@ -82,7 +83,7 @@ def lower_bounds(window: Rows, patterns: Rows, band: int) -> Rows:
 
 
 @pytest.mark.slow
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sized(50, full=150), deadline=None)
 @given(libraries(st.floats(-1.0, 1.0, width=32)) | libraries(COARSE) | libraries())
 def test_bounds_never_exceed_the_computed_distance_by_a_single_bit(case: tuple[Rows, Rows, int]) -> None:
     windows, patterns, band = case
@@ -100,7 +101,7 @@ def test_bounds_are_tight_enough_to_prune() -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=sized(25, full=80), deadline=None)
 @given(libraries())
 def test_envelopes_bound_the_patterns_and_so_the_distance(case: tuple[Rows, Rows, int]) -> None:
     windows, patterns, band = case
@@ -117,7 +118,7 @@ def test_envelopes_bound_the_patterns_and_so_the_distance(case: tuple[Rows, Rows
     assert (bound <= library_distances_scalar(windows[0], patterns, band) * (1 + 1e-5)).all()
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(arrays(np.float64, st.tuples(st.integers(1, 4), st.integers(1, 20)), elements=st.floats(-1e6, 1e6)))
 @example(np.array([[7.61831344e-162, 0.0]]))
 @example(np.array([[5e-324, 0.0], [1e-160, -1e-161]]))
@@ -130,7 +131,7 @@ def test_z_normalised_rows_have_mean_zero_and_deviation_one_or_are_zero(rows: ND
 
 
 @pytest.mark.slow
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=sized(15, full=40), deadline=None)
 @given(libraries(), st.sampled_from([np.nan, np.inf, -np.inf, 1e30]), st.data())
 def test_a_single_bad_number_is_refused(case: tuple[Rows, Rows, int], bad: float, data: st.DataObject) -> None:
     windows, patterns, band = case

@@ -15,6 +15,7 @@ from core.market.feed import Feed
 from core.strategy.patterns.library import build_library
 from kernels.dtw import z_normalise
 from tests.support.market.observation import differences, observe, random_panel, random_ticks, spoilt_after
+from tests.support.tiers import sized
 
 
 @st.composite
@@ -43,7 +44,7 @@ def replayed(events: DepthEvents, stop: int) -> tuple[list[tuple[int, int]], lis
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(data=markets(), path=st.lists(st.integers(0, 400), max_size=6), target=st.integers(0, 400))
 def test_a_step_is_the_same_whatever_path_led_to_it(data: MarketData, path: list[int], target: int) -> None:
     wandering, walking = Feed(data), Feed(data)
@@ -56,7 +57,7 @@ def test_a_step_is_the_same_whatever_path_led_to_it(data: MarketData, path: list
     assert differences(seen, observe(walking, target)) == []
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(data=markets(), step=st.integers(0, 400), path=st.lists(st.integers(0, 400), max_size=3))
 def test_a_step_depends_on_no_later_row(data: MarketData, step: int, path: list[int]) -> None:
     plain, spoilt = Feed(data), Feed(spoilt_after(data, data.layout.row_of(step)))
@@ -65,7 +66,7 @@ def test_a_step_depends_on_no_later_row(data: MarketData, step: int, path: list[
     assert differences(observe(plain, step), observe(spoilt, step)) == []
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=sized(15, full=40), deadline=None)
 @given(data=markets(), step=st.integers(0, 400))
 def test_a_step_is_what_the_recording_says(data: MarketData, step: int) -> None:
     feed = Feed(data)
@@ -84,7 +85,7 @@ def test_a_step_is_what_the_recording_says(data: MarketData, step: int) -> None:
         assert seen.best_ask[index] == (asks[0][0] if asks else 0)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(data=markets(), count=st.integers(1, 300), length=st.integers(1, 50), horizon=st.integers(1, 15))
 def test_patterns_lie_in_the_library_part_and_are_spread_evenly(
     data: MarketData, count: int, length: int, horizon: int

@@ -14,6 +14,7 @@ from nacl.signing import SigningKey
 from net.consensus.gossip import VERSION_MAX, Gossip, GossipSettings, gossip_bytes
 from net.identity import verify_signature
 from net.messages import GossipDelta, GossipDigest, GossipEntry, GossipVersion
+from tests.support.tiers import sized
 
 KEYS = [SigningKey(bytes([node + 1]) * 32) for node in range(4)]
 MEMBERS = {node: bytes(key.verify_key) for node, key in enumerate(KEYS)}
@@ -48,7 +49,7 @@ messages = st.builds(GossipDigest, st.lists(versions, max_size=30).map(tuple)) |
 
 
 @pytest.mark.slow
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sized(50, full=150), deadline=None)
 @given(incoming=st.lists(st.tuples(st.integers(0, 5), messages), max_size=20))
 def test_whatever_comes_in_only_signed_entries_of_members_are_kept(incoming: list[tuple[int, Any]]) -> None:
     core = make()
@@ -72,7 +73,7 @@ def test_whatever_comes_in_only_signed_entries_of_members_are_kept(incoming: lis
 
 
 @pytest.mark.slow
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=sized(30, full=100), deadline=None)
 @given(said=st.lists(st.tuples(st.integers(0, 3), st.integers(0, 2), st.binary(max_size=64)), max_size=25))
 def test_exchanges_among_all_pairs_leave_one_newest_value_everywhere(said: list[tuple[int, int, bytes]]) -> None:
     cores = [make(node) for node in range(4)]

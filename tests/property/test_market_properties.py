@@ -19,6 +19,7 @@ from core.market.load import load_market
 from core.market.spec import decimal_places, tick_size_for
 from tests.support.market.look_ahead import differences, look_ahead
 from tests.support.market.recordings import capture, panel, ticks, write_capture
+from tests.support.tiers import sized
 
 KINDS = ("panel", "ticks", "capture")
 
@@ -36,7 +37,7 @@ def recording(kind: str) -> MarketData:
 
 @pytest.mark.slow
 @given(kind=st.sampled_from(KINDS), path=st.lists(st.integers(0, 150), max_size=8), last=st.integers(0, 150))
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=sized(25, full=80), deadline=None)
 def test_a_feed_is_where_it_is_whatever_path_took_it_there(kind: str, path: list[int], last: int) -> None:
     wandered, direct = Feed(recording(kind)), Feed(recording(kind))
     for number in path:
@@ -48,14 +49,14 @@ def test_a_feed_is_where_it_is_whatever_path_took_it_there(kind: str, path: list
 
 @pytest.mark.slow
 @given(kind=st.sampled_from(KINDS), steps=st.sets(st.integers(0, 31), min_size=1))
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 def test_no_event_is_drained_twice_or_left_out(kind: str, steps: set[int]) -> None:
     hopping, direct = Feed(recording(kind)), Feed(recording(kind))
     assert sum(hopping.advance_to(number).events for number in sorted(steps)) == direct.advance_to(max(steps)).events
 
 
 @given(kind=st.sampled_from(KINDS), number=st.integers(0, 30))
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=sized(15, full=40), deadline=None)
 def test_no_step_depends_on_what_comes_after_it(kind: str, number: int) -> None:
     assert look_ahead(Feed, recording(kind), number) == []
 
@@ -71,7 +72,7 @@ EVENT = st.tuples(st.integers(0, 1), st.integers(0, LEVELS - 1), st.integers(0, 
     resets=st.sets(st.integers(0, 59), max_size=3),
     cuts=st.sets(st.integers(1, 60), max_size=6),
 )
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=sized(65, full=200), deadline=None)
 def test_a_book_is_the_same_in_any_portions(
     events: list[tuple[int, int, int]], resets: set[int], cuts: set[int]
 ) -> None:

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from core.bench.orders.streams import random_messages, run_plain
 from core.venue.settings import FeeSchedule
 from kernels import order_book as kernel
+from tests.support.tiers import sized
 
 FEES = FeeSchedule(maker_ppm=500, taker_ppm=1_000)
 LADDER = 2_000
@@ -44,7 +45,7 @@ def test_a_million_messages() -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(st.integers(0, 2**32 - 1), st.integers(0, 2), st.integers(1, 300))
 def test_short_streams(seed: int, prevention: int, count: int) -> None:
     matched = check_agreement(count, seed, prevention)

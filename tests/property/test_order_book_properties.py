@@ -10,6 +10,7 @@ from hypothesis import given, settings
 
 from core.model.orders import TimeInForce as T
 from core.venue.order_book import BUY, SELL, OrderBook, Outcome, SelfTradePrevention
+from tests.support.tiers import sized
 
 PRICES = st.integers(95, 105)
 ORDERS = st.tuples(
@@ -84,7 +85,7 @@ class ListBook:
 
 
 @pytest.mark.slow
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=sized(100, full=300), deadline=None)
 @given(st.sampled_from(list(SelfTradePrevention)), st.lists(st.one_of(ORDERS, ORDERS, CANCELS, REDUCES), max_size=60))
 def test_book_equals_the_sorted_list(prevention: SelfTradePrevention, messages: list[tuple]) -> None:  # type: ignore[type-arg]
     book, oracle = OrderBook(prevention), ListBook(prevention)

@@ -17,6 +17,7 @@ from core.strategy.decide import DecisionConfig
 from core.strategy.step.books import books_at
 from core.strategy.step.orders import Orders
 from tests.support.market.live_exchange import STEP_MS, Exchange, market_now
+from tests.support.tiers import sized
 
 MARKET = market_now(0)
 STEP = 10
@@ -35,7 +36,7 @@ def denial(price, side, *, quote, limits):
     return quotes.denials([OrderRequest("tt-1", 0, side, 5, price, TimeInForce.IOC, STEP, 1, 1, 0)]).get("tt-1")
 
 
-@settings(max_examples=1_000, deadline=None)
+@settings(max_examples=sized(330, full=1_000), deadline=None)
 @given(
     bid=BIDS,
     closes_at_ask=st.booleans(),
@@ -66,7 +67,7 @@ def test_planned_orders_pass(bid, closes_at_ask, side, kind, band_bps, venue_tic
     assert denial(int(rows["limit_price"][0]), side, quote=quote, limits=limits) is None
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=sized(100, full=300), deadline=None)
 @given(bid=BIDS, side=SIDES, band_bps=BANDS, excess_ticks=st.integers(1, 7))
 def test_orders_beyond_the_band_are_denied(bid, side, band_bps, excess_ticks):
     limits = limits_for_equity(CASH, price_band_bps=band_bps)

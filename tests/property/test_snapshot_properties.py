@@ -21,10 +21,11 @@ from net.consensus.membership import Membership
 from net.messages import EntryKind, Mode, Phase
 from tests.support.state.history import Log, history
 from tests.support.state.machine import change_to, make_state
+from tests.support.tiers import sized
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(seed=st.integers(0, 2**32 - 1), before=st.integers(0, 130), after=st.integers(0, 30), bft=st.booleans())
 def test_going_on_from_a_snapshot_is_as_if_nothing_had_happened(seed: int, before: int, after: int, bft: bool) -> None:
     log = Log(seed, Mode.BFT if bft else Mode.RAFT)

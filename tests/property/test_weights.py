@@ -21,6 +21,7 @@ from core.strategy.planner import Planner
 from core.strategy.step.books import books_at
 from core.strategy.user.answers import checked_answer
 from tests.support.state.machine import SPEC
+from tests.support.tiers import sized
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +33,7 @@ def each(values: st.SearchStrategy[int]) -> st.SearchStrategy[list[int]]:
     return st.lists(values, min_size=N, max_size=N)
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sized(50, full=150), deadline=None)
 @given(
     steps=st.lists(st.tuples(each(st.integers(-9, 9)), each(st.integers(90, 110))), min_size=1, max_size=6),
     prices=each(st.integers(1, 500)),

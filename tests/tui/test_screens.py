@@ -335,6 +335,7 @@ def test_results_of_earlier_sittings_are_shown_again_with_one_ratio_each():
 @pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES[:2])
 @pytest.mark.parametrize("keys", [("b",), ("9",), ("b", "p", "s")], ids="".join)
+@pytest.mark.ci_cases("b-size0", "9-size0", "bps-size0")
 def test_an_experiment_is_told_whole_where_there_is_little_room(size, keys):
     async def session():
         app, client = monitor()

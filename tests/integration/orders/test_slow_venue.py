@@ -197,8 +197,7 @@ def test_lateness_adds_up_while_the_pace_cannot_be_kept(tmp_path):
 
 
 @pytest.mark.parametrize("protocol", ["binance", "fix"])
-@pytest.mark.ci_cases("binance")
-@pytest.mark.events_max(150_000, "each response takes 10 s")
+@pytest.mark.full  # CI trades with shorter latencies.
 def test_the_gateway_connects_and_trades_with_the_longest_injected_latency(tmp_path, protocol):
     market = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path)}
     market |= sized({"election_timeout_ms": 1_500}, full={})  # Heartbeats are most of the work during this wait.

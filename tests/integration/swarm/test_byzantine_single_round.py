@@ -79,7 +79,7 @@ def orders_of(book: NodeBook) -> list[tuple[int, ...]]:
 
 
 @pytest.mark.quic
-@pytest.mark.events_max(90_000, "it compares three swarms")
+@pytest.mark.full  # In CI, `agreement/test_early_rounds.py` counts the delays.
 def test_a_cycle_takes_three_message_delays_and_fills_sooner(tmp_path: Path) -> None:
     near, _ = trade(tmp_path / "near", toggles=ONE_ROUND, link="delay=20ms")
     far, _ = trade(tmp_path / "far", toggles=ONE_ROUND, link="delay=60ms")
@@ -167,6 +167,7 @@ def terms_of(swarm: VirtualSwarm) -> set[int]:
     return {each.term for each in swarm.client.cycles}
 
 
+@pytest.mark.full  # In CI, `agreement/test_early_rounds.py` trades over slow links.
 def test_live_bars_take_one_round_over_slow_links(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> Session:
         async with live_swarm(tmp_path, monkeypatch, "delay=60ms") as (_, swarm):

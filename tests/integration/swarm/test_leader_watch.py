@@ -167,6 +167,7 @@ def test_a_leader_cannot_drop_a_flatten(tmp_path: Path, monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("obstacle", ["no price", "no fill"])
 @pytest.mark.events_max(70_000, "it must outlast the leader's deadlines")
+@pytest.mark.ci_cases("no fill")
 def test_an_exit_that_cannot_succeed_deposes_nobody(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, obstacle: str
 ) -> None:

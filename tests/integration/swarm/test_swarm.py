@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 
 @pytest.mark.virtual
 @ALSO_REAL
-@pytest.mark.events_max(70_000, "each key is pressed in turn")
+@pytest.mark.full  # In CI, `test_toggles_on_the_wire.py` switches the toggles.
 def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: Path) -> None:
     """All eleven keys in a row and back; each following record runs under what was pressed, its decisions whole."""
 

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.virtual]
 
 
 @pytest.mark.quic
-@pytest.mark.events_max(50_000, "the gateway restarts twice")
+@pytest.mark.full  # In CI, `swarm/test_toggles_on_the_wire.py` checks the streams and handshakes.
 def test_x_changes_the_streams_in_use_and_z_the_resumed_handshakes(tmp_path):
     async def trade():
         async with virtual_swarm(tmp_path, toggles="b,m", pace="4/s", pattern_count=50) as swarm:

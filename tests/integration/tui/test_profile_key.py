@@ -36,6 +36,7 @@ def profiles_begun(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.mark.virtual
 @pytest.mark.parametrize("is_sampling", [False, True], ids=["before the request", "while it samples"])
+@pytest.mark.ci_cases("while it samples")
 def test_e_after_m_outlasts_a_silent_leader(tmp_path: Path, profiles_begun: list[str], is_sampling: bool) -> None:
     async def press_keys(swarm: VirtualSwarm, app: MonitorApp) -> None:
         app.simulate_key("m")

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from kernels.dtw import dtw_distance
 from kernels.dtw_path import Region, dtw_distance_within, dtw_path, itakura, sakoe_chiba
+from tests.support.tiers import sized
 
 Series = NDArray[np.float64]
 
@@ -70,7 +71,7 @@ def pairs(draw: st.DrawFn) -> tuple[Series, Series, Region]:
 
 
 @pytest.mark.slow
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sized(50, full=150), deadline=None)
 @given(pairs())
 def test_path_is_whole_cheapest_and_within_its_region(case: tuple[Series, Series, Region]) -> None:
     a, b, region = case
@@ -86,7 +87,7 @@ def test_path_is_whole_cheapest_and_within_its_region(case: tuple[Series, Series
 
 
 @pytest.mark.slow
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=sized(30, full=100), deadline=None)
 @given(pairs(), st.integers(0, 30))
 def test_band_is_symmetric_and_widening_it_never_raises_the_distance(
     case: tuple[Series, Series, Region], band: int

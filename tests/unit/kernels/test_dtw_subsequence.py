@@ -15,6 +15,7 @@ from kernels.dtw import z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_subsequence import CHUNK, subsequence_search
 from kernels.simd import LANES
+from tests.support.tiers import sized
 
 
 def every_distance(query: NDArray[np.float64], series: NDArray[np.float64], band: int) -> NDArray[np.float32]:
@@ -23,7 +24,7 @@ def every_distance(query: NDArray[np.float64], series: NDArray[np.float64], band
 
 
 @pytest.mark.slow
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=sized(25, full=80), deadline=None)
 @given(
     st.integers(1, 40),
     st.integers(0, 2 * CHUNK),

@@ -23,6 +23,7 @@ from kernels.monte_carlo import (
 )
 from kernels.philox import philox
 from kernels.risk import historical_var_es, parametric_var_es
+from tests.support.tiers import sized
 
 MEAN = np.linspace(-1e-3, 2e-3, 10)
 _MIX = np.random.default_rng(0).standard_normal((10, 10))
@@ -88,7 +89,7 @@ def test_student_shocks_have_the_published_quantiles(degrees: int, quantile: flo
     assert loss_tail(losses, 0.975)[0] / deviation == pytest.approx(quantile * scale, rel=0.015)
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=sized(15, full=40), deadline=None)
 @given(
     st.integers(1, 12),
     st.lists(st.integers(1, 700), min_size=1, max_size=4),
@@ -125,7 +126,7 @@ def test_antithetic_paths_are_mirrored() -> None:
     np.testing.assert_array_equal(losses[::2], -losses[1::2])
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sized(50, full=150), deadline=None)
 @given(
     st.integers(1, 3_000), st.floats(0.51, 0.999), st.integers(0, 2**32 - 1), st.sampled_from(["walk", "few", "one"])
 )

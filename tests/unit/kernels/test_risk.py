@@ -20,6 +20,7 @@ from kernels.risk import (
     portfolio_var_es,
     volatility_target_weights,
 )
+from tests.support.tiers import sized
 
 ONE = np.ones(1)
 
@@ -56,7 +57,7 @@ def test_parametric_of_two_assets_worked_by_hand() -> None:
     assert es == pytest.approx(-0.005 + 2.0627128 * deviation, abs=1e-7)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=sized(30, full=100), deadline=None)
 @given(st.integers(2, 300), st.integers(1, 5), st.floats(0.51, 0.999), st.integers(0, 2**32 - 1))
 def test_fused_form_equals_both_methods(steps: int, assets: int, level: float, seed: int) -> None:
     random = np.random.default_rng(seed)
@@ -74,7 +75,7 @@ def test_fused_form_equals_both_methods(steps: int, assets: int, level: float, s
     assert fused[3] >= fused[2]
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=sized(15, full=50), deadline=None)
 @given(st.integers(1, 200), st.floats(0.51, 0.999), st.integers(0, 2**32 - 1))
 def test_expected_shortfall_is_subadditive(steps: int, level: float, seed: int) -> None:
     returns = np.random.default_rng(seed).standard_t(3, (steps, 2))

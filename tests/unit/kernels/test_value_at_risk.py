@@ -27,6 +27,7 @@ from kernels.value_at_risk import (
     moments,
 )
 from tests.support.market.recordings import panel
+from tests.support.tiers import sized
 
 
 def test_cornish_fisher_has_dowds_figure() -> None:
@@ -106,7 +107,7 @@ def test_filtered_figures_follow_volatility() -> None:
     assert filtered_historical_var_es(steady, 0.95) == pytest.approx((1.0, 1.0))
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=sized(20, full=60), deadline=None)
 @given(st.integers(1, 6), st.floats(0.6, 0.99), st.integers(0, 2**32 - 1))
 def test_components_sum_to_the_whole_and_margins_are_derivatives(n: int, level: float, seed: int) -> None:
     random = np.random.default_rng(seed)

@@ -33,12 +33,15 @@ FULL = pytest.mark.full
 BOTH_MODES = pytest.mark.parametrize("toggles", [AUTO, pytest.param(BYZANTINE, marks=FULL)])
 
 
-def test_a_fill_takes_three_link_delays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("toggles", "delays"), [(AUTO, 3), (BYZANTINE, 4)])
+def test_a_fill_takes_three_or_four_link_delays(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str, delays: int
+) -> None:
     delay_ms = 70
 
     async def run() -> None:
-        async with distant(tmp_path, monkeypatch, AUTO, delay_ms=delay_ms) as rig:
-            assert await time_to_fill_ms(rig) // delay_ms == 3
+        async with distant(tmp_path, monkeypatch, toggles, delay_ms=delay_ms) as rig:
+            assert await time_to_fill_ms(rig) // delay_ms == delays
 
     asyncio.run(run())
 
