@@ -6,7 +6,7 @@ import asyncio
 import math
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -98,6 +98,7 @@ class _Trial:
         self._leader = rig.begin_fault()
         self._place = self._leader._agreement.place()
         self._unread = rig.logs[rig.first_leader].commits
+        self._first_step = next(each.step for each in self._unread_values() if isinstance(each, DecisionBatch))
         self._unread.clear()
         self._venue = rig.account.venue
         self._closed_bars = 0
@@ -147,8 +148,11 @@ class _Trial:
             await asyncio.sleep(DELIVERY_S)
         self._closed_bars += 1
 
+    def _unread_values(self) -> Iterator[object]:
+        return (decode(payload) for each in self._unread for payload in payloads_of(each.entry))
+
     def _read_log(self) -> None:
-        for value in (decode(payload) for each in self._unread for payload in payloads_of(each.entry)):
+        for value in self._unread_values():
             if isinstance(value, ParametersChange):
                 self._seen["parameters"] += 1
             elif isinstance(value, DecisionBatch) and not isinstance(value, ExitBatch):
@@ -176,7 +180,9 @@ class _Trial:
         if refusal.objection is Objection.OTHER_PRICES:
             return any(self._closed_bars <= last for last in self._prices_differ_until.values())
         is_restarting = self._closed_bars <= self._restarting_until.get(refusal.node, -1)
-        return refusal.objection is Objection.UNCHECKED and is_restarting
+        # A swarm can become ready just before a close. Its followers have then moved on when the first request arrives.
+        is_before_start = refusal.step < self._first_step
+        return refusal.objection is Objection.UNCHECKED and (is_restarting or is_before_start)
 
     def _note(self, text: str) -> None:
         print(f"after step {max(self._decided, default=0)}: {text}")
