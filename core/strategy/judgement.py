@@ -138,6 +138,8 @@ class PreTradeRisk:
         """The current pass through the recording, and the market day. None before `open_day`; days then follow the
         clock."""
         self._day_equity = 0
+        self._paid_in: int | None = None
+        """The starting equity and net transfers that `_day_equity` includes, in quanta; None if unknown."""
 
     @property
     def day_equity_quanta(self) -> int:
@@ -148,9 +150,20 @@ class PreTradeRisk:
         """Return whether the step that ends at market time `time_ns` is the first of a new day."""
         return _day_of(time_ns, lap) != self._market_day
 
-    def open_day(self, time_ns: int, lap: int, equity: int) -> None:
-        """Start a market day at the step that ends at `time_ns`; its loss is measured from `equity`, in quanta."""
-        self._market_day, self._day_equity = _day_of(time_ns, lap), equity
+    def open_day(self, time_ns: int, lap: int, equity: int, *, paid_in: int | None = None) -> None:
+        """Start a market day at the step that ends at `time_ns`; its loss is measured from `equity`, in quanta.
+
+        `paid_in` is the result of `paid_in_quanta` for the same portfolio as `equity`.
+        """
+        self._market_day = _day_of(time_ns, lap)
+        self._day_equity = equity
+        self._paid_in = paid_in
+
+    def follow_transfers(self, paid_in: int) -> None:
+        """Move the day's opening equity by any new deposits and withdrawals, which are neither profit nor loss."""
+        if self._paid_in is not None:
+            self._day_equity += paid_in - self._paid_in
+        self._paid_in = paid_in
 
     def accepted(self, orders: int, now_ns: int) -> None:
         """Count `orders` orders, committed at `now_ns`, towards the order rate."""

@@ -291,10 +291,19 @@ class Planner:
         rows.sort(key=itemgetter(_INSTRUMENT))
         return Plan(plan.step, plan.closes, targets, plan.signals, reasons, sides, rows, cuts)
 
-    def open_day(self, held_lots: list[int], cash: int, history: NDArray[np.float64], time_ns: int, lap: int) -> None:
+    def open_day(
+        self,
+        held_lots: list[int],
+        cash: int,
+        history: NDArray[np.float64],
+        time_ns: int,
+        lap: int,
+        *,
+        paid_in: int | None = None,
+    ) -> None:
         """Record a market day's opening equity: `cash`, in quanta, plus the positions valued at the previous closes."""
         closes = map(round, map(truediv, history[:, -2].tolist(), self._tick_sizes))
-        self.risk.open_day(time_ns, lap, cash + sum(map(mul, held_lots, closes)))
+        self.risk.open_day(time_ns, lap, cash + sum(map(mul, held_lots, closes)), paid_in=paid_in)
 
     def vetoes(
         self,

@@ -27,6 +27,7 @@ from core.model.rules import (
     RULES_OF_STOPS,
     RULES_OF_STRATEGY_STATE,
     RULES_OF_WEIGHTS,
+    RULES_OF_WHOLE_ACCOUNT,
 )
 from core.model.stops import Distances
 from core.model.toggles import DtwKernel
@@ -65,7 +66,7 @@ from core.strategy.sizing import (
     var_calculation,
     within_value_at_risk,
 )
-from core.strategy.step.basis import Basis
+from core.strategy.step.basis import Basis, paid_in_quanta
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.exits import RefusedExits, closing_parts
 from core.strategy.step.orders import Plan
@@ -325,22 +326,31 @@ class Trader:
     def _opening_books(self) -> Books:
         return self._step_inputs().books
 
-    def _open_day(self) -> None:
+    def _update_day(self) -> None:
+        """Update the equity from which the daily loss is measured."""
         assert self._steps.current is not None
         time_ns = self._steps.current.ts_ns
         lap = self._steps.current.lap
-        if not self._planner.risk.begins_day(time_ns, lap):
-            return
+        if self._planner.risk.begins_day(time_ns, lap):
+            self._open_day(time_ns, lap)
+        if self._is_live and self._state.rules >= RULES_OF_WHOLE_ACCOUNT:
+            self._planner.risk.follow_transfers(paid_in_quanta(self._state.portfolio, self.marks))
+
+    def _open_day(self, time_ns: int, lap: int) -> None:
+        account: Basis | Portfolio = self._state.portfolio
+        lost_at_stops = 0
         if self._ensemble.is_own:
-            books = self._opening_books()
+            account = self._step_inputs().basis
             # A stop that fired within this bar belongs to the new day, although the books already have its sale.
-            cash = books.booked_cash + self._step_inputs().basis.lost_at_stops(books.step)
-            self._planner.open_day(books.held_lots, cash, self._steps.prices().closes, time_ns, lap)
-        else:
-            portfolio = self._state.portfolio
-            self._planner.open_day(
-                portfolio.positions.tolist(), portfolio.cash, self._steps.prices().closes, time_ns, lap
-            )
+            lost_at_stops = account.lost_at_stops(self._opening_books().step)
+        self._planner.open_day(
+            held_lots=account.positions.tolist(),
+            cash=account.cash + lost_at_stops,
+            history=self._steps.prices().closes,
+            time_ns=time_ns,
+            lap=lap,
+            paid_in=paid_in_quanta(account, self.marks),
+        )
 
     # The stages of a cycle, in order.
 
@@ -518,7 +528,7 @@ class Trader:
     def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
         """Plan the step's orders, and return one proposal per instrument, PROPOSAL_DTYPE[n]."""
         start_ns = perf_counter_ns()
-        self._open_day()
+        self._update_day()
         self._planned = self._with_exits(self._plan())
         proposals = self._planned.proposals
         tracer.timed("strategy_decision_logic", start_ns)
@@ -653,7 +663,7 @@ class Trader:
         said = self._ensemble.no_opinion(len(marks)) if needs_books else self._view(leads=False)
         if self._observed_at != step:
             self._observe(said)
-        self._open_day()
+        self._update_day()
         in_lockstep = is_own and not self._is_live and state.rules >= RULES_OF_STRATEGY_STATE
         account = self._opening_books().account if in_lockstep else portfolio
         opinions: NDArray[np.void] = judge(

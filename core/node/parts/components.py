@@ -123,7 +123,9 @@ class NodeTrader(ExplainingTrader):
             self._planner.risk = LastingRisk(self._planner.risk.limits, folder / "day.json", event)
         opening = read_opening(session)
         if opening.day_ns:
-            self._planner.risk.open_day(opening.day_ns, lap=0, equity=opening.day_equity_quanta)
+            self._planner.risk.open_day(
+                opening.day_ns, lap=0, equity=opening.day_equity_quanta, paid_in=state.portfolio.starting_cash
+            )
         self.signals = SignalKeeper(
             node=endpoint.identity.id,
             settings=settings,

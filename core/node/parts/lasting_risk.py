@@ -23,6 +23,8 @@ class _Day(msgspec.Struct, frozen=True):
     time_ns: int
     """The market time of the first step that the node saw on that day."""
     equity_quanta: int
+    paid_in_quanta: int | None = None
+    """None in a file that release 0.5 wrote."""
 
 
 class LastingRisk(PreTradeRisk):
@@ -34,13 +36,13 @@ class LastingRisk(PreTradeRisk):
         self._event = event
         self._syncing: asyncio.Task[None] | None = None
 
-    def open_day(self, time_ns: int, lap: int, equity: int) -> None:
-        super().open_day(time_ns, lap, equity)
+    def open_day(self, time_ns: int, lap: int, equity: int, *, paid_in: int | None = None) -> None:
+        super().open_day(time_ns, lap, equity, paid_in=paid_in)
         stored = self._read()
         if stored is not None and not self.begins_day(stored.time_ns, lap):
-            super().open_day(time_ns, lap, stored.equity_quanta)
+            super().open_day(time_ns, lap, stored.equity_quanta, paid_in=stored.paid_in_quanta)
         elif stored is None or stored.time_ns < time_ns:
-            self._write(_Day(int(time_ns), int(equity)))
+            self._write(_Day(int(time_ns), int(equity), paid_in))
 
     def _read(self) -> _Day | None:
         try:

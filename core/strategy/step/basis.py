@@ -17,6 +17,7 @@ from core.model.toggles import Toggles
 from core.state.entries import OpenDecision
 from core.state.limits import Limits
 from core.state.machine import SwarmState
+from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
 from core.state.shortfalls import Shortfall
 from core.state.stops import BarLoss
@@ -35,6 +36,7 @@ class Basis:
     reserved_buy: NDArray[np.int64]
     reserved_sell: NDArray[np.int64]
     cash: int
+    starting_cash: int
     entry_prices: list[float]
     tracks: PositionTracks
     shortfalls: Mapping[int, Shortfall]
@@ -62,6 +64,7 @@ class Basis:
             reserved_buy=portfolio.reserved_buy.copy(),
             reserved_sell=portfolio.reserved_sell.copy(),
             cash=portfolio.cash,
+            starting_cash=portfolio.starting_cash,
             entry_prices=portfolio.average_prices(),
             tracks=state.tracks.copy(),
             shortfalls=state.shortfalls.by_instrument,
@@ -104,3 +107,13 @@ class Basis:
     def awaits_orders_before(self, step: int) -> bool:
         """Return whether an order of an earlier step is still under way, as it is while the gateway has a backlog."""
         return any(each.step < step and each.client_order_id not in self.in_doubt for each in self.open_orders)
+
+
+def paid_in_quanta(account: Basis | Portfolio, marks: NDArray[np.int64]) -> int:
+    """Return the starting equity plus all deposits, less all withdrawals.
+
+    Coins that arrive before their first bar are booked at one tick until then, so they count at `marks` instead.
+    """
+    unvalued = (at for at, price in enumerate(account.average_prices()) if price == 1)
+    missing: int = sum(account.positions.item(at) * (marks.item(at) - 1) for at in unvalued)
+    return account.starting_cash + missing

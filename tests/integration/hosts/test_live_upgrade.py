@@ -223,7 +223,9 @@ async def trade_mixed(folder: Path, release: Path) -> None:
     operator = Session(folder / "operator")
     hosts = [Session(folder / f"founder-{number}") for number in range(5)]
     async with live_site(folder, lambda bar: 100 + bar % 3 / 100) as (processes, exchange, settings):
-        await run_command(*python_of(release, FOUND), json.dumps(settings | {"link": "delay=10ms"}), operator.directory)
+        # A node of release 0.5 can take the difference between `starting_cash` and the account for the day's loss.
+        chosen = settings | {"link": "delay=10ms", "starting_cash": 100_000}
+        await run_command(*python_of(release, FOUND), json.dumps(chosen), operator.directory)
         for node in range(4):
             program = tradetui_of(release) if node in OLD_NODES else THIS_RELEASE
             processes.start(f"node-{node}", hosts[node], "node", program=program)
