@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from kernels.cache import one_compiler
 from tests.support.installing import build_wheel, environment_on_our_dependencies, run, uv
 from tests.support.paths import REPOSITORY
 from tests.support.tiers import sized
@@ -52,16 +51,13 @@ def installed(wheel, tmp_path_factory):
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_every_monitor_works_in_a_terminal(version, installed, tmp_path, monkeypatch):
+def test_every_monitor_works_in_a_terminal(version, installed, tmp_path):
     python = installed(version)
     if version in sized(["3.13"], full=VERSIONS):
         use_every_monitor(python.with_name("tradetui"), tmp_path)
         run([python.with_name("tradetui"), "doctor", "--warm"], cwd=tmp_path, env=os.environ | {"PYTHONPATH": ""})
     else:
-        # The compiler would not finish in so short a session. It waits for this lock, and the nodes use numpy.
-        monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path / "numba"))
-        with one_compiler():
-            use_main_monitors(python.with_name("tradetui"), tmp_path)
+        use_main_monitors(python.with_name("tradetui"), tmp_path)
 
 
 def test_the_quickfix_tests_pass_on_the_oldest_python(installed):
