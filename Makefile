@@ -19,14 +19,14 @@ SIDE_BY_SIDE := -n 2 --dist loadgroup
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
 # Each stage's share of CI, in minutes of CPU time. On two cores, 30 minutes allow about 56 of them.
-BUDGET_installation := 2.4
-BUDGET_lint := 1.6
-BUDGET_quick := 3.4
-BUDGET_swarms := 5
-BUDGET_pythons := 4
-BUDGET_waiting := 17.5
-BUDGET_virtual := 15.5
-BUDGET_computing := 5
+BUDGET_installation := 2.5
+BUDGET_lint := 2
+BUDGET_quick := 4
+BUDGET_swarms := 5.6
+BUDGET_pythons := 4.2
+BUDGET_waiting := 16.5
+BUDGET_virtual := 14.2
+BUDGET_computing := 4.5
 
 # `check-full` sets FULL, and TESTS may name folders or files. tests/support/tiers/ assigns the tests to the stages.
 FULL :=
