@@ -349,7 +349,7 @@ class Trader:
             history=self._steps.prices().closes,
             time_ns=time_ns,
             lap=lap,
-            paid_in=paid_in_quanta(account, self.marks),
+            paid_in=paid_in_quanta(account, self.marks) if self._is_live else None,
         )
 
     # The stages of a cycle, in order.
