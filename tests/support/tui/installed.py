@@ -119,7 +119,8 @@ def _trade(tradetui: Path, quit_key: str) -> None:
         assert "pyinstrument" in profile.read_text(encoding="utf-8")
         _visit(terminal, SWARM_SCREENS)
         _press(terminal, "4", r"(buy|sell) .* filled")
-        _press(terminal, KITTY_CAPITAL_K * 2, "HALTED")
+        capital_k = KITTY_CAPITAL_K if terminal.reports_all_keys else "K"
+        _press(terminal, capital_k * 2, "HALTED")
         terminal.send(b"RR")
         _expect(terminal, "HALTED", is_shown=False)
         _press(terminal, "q", "keep trading")

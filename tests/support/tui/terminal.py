@@ -7,6 +7,7 @@ import contextlib
 import fcntl
 import os
 import pty
+import re
 import select
 import signal
 import struct
@@ -21,6 +22,8 @@ from pyte.screens import wcwidth
 
 SYNC_QUERY, SYNC_ANSWER = b"\x1b[?2026$p", b"\x1b[?2026;2$y"
 RECENT_BYTES = 1 << 18
+KITTY_REQUEST = re.compile(rb"\x1b\[>(\d+)u")
+KITTY_ALL_KEYS_FLAG = 8
 
 
 class _Screen(pyte.Screen):
@@ -62,6 +65,8 @@ class Terminal:
         self.screen.write_process_input = self._respond
         self.reports_cursor = True
         """Whether requests for the cursor's position get a response, which the monitor takes as a receipt."""
+        self.reports_all_keys = False
+        """Whether the program has asked for every key as an escape sequence of the kitty keyboard protocol."""
         self.bytes_received = 0
         self.recent_output = b""
         """The last bytes received, for text that the program paints over at once."""
@@ -97,6 +102,8 @@ class Terminal:
             self.recent_output = self.recent_output[-RECENT_BYTES:] + data
             if SYNC_QUERY in data:
                 self.send(SYNC_ANSWER)
+            for flags in KITTY_REQUEST.findall(data):
+                self.reports_all_keys = bool(int(flags) & KITTY_ALL_KEYS_FLAG)
             self._stream.feed(self._decoder.decode(data))
             if until is not None and until(self.text()):
                 return time.perf_counter() - start
