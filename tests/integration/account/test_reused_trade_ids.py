@@ -10,7 +10,7 @@ import pytest
 from core.state.signed_changes import TradingState
 from tests.support.agreement.rig import HEALTHY_BARS, steady, trading
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 HOLD = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05)"
 

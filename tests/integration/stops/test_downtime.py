@@ -11,7 +11,7 @@ from core.client.alerts import fired_stops
 from tests.support.agreement.rig import HEALTHY_BARS, PATIENCE_S, steady, trading
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 HOLD = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=True)"
 

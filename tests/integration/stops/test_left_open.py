@@ -13,7 +13,7 @@ from core.commands.hosts.stop import stop
 from core.runtime.left_stops import read_left_open
 from tests.support.agreement.rig import LONG_ABOVE_98, falling, trading
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 
 @pytest.mark.parametrize("position", ["open", "closed"])

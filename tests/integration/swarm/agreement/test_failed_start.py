@@ -15,7 +15,7 @@ from tests.support.agreement import rig as rigs
 from tests.support.agreement.rig import BYZANTINE, DEFAULT, HOLD_WITH_STOP, Rig, change_proposals, steady, trading
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 FAILING_START = """
     def start(self, market):

@@ -14,7 +14,7 @@ from core.node.gateways.stops import StopLink
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, PATIENCE_S, RAFT, Rig, steady, trading
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 HOLD_ABOVE_101 = "Targets(ones * (close > 101), sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=True)"
 PROMPT_S = 2.0

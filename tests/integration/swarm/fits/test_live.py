@@ -32,7 +32,7 @@ from tests.support.virtual.account import HISTORY_BARS
 from tests.support.virtual.stand_ins import RUNNING_MACHINE
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 NEVER_S = 1e6
 STRATEGY = """\

@@ -24,7 +24,7 @@ from tests.support.strategy_models import virtual_models
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 EVERY = 5
 STEPS = 4 * EVERY
@@ -195,6 +195,7 @@ def test_commands_work_while_a_step_waits(tmp_path: Path, monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("toggles", [BYZANTINE, RAFT])
 @pytest.mark.ci_cases(RAFT)
+@pytest.mark.swarm
 def test_a_failed_fit_holds_until_the_next_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str) -> None:
     second_fits_closes = random_walks(400, 4)[280 : 280 + EVERY, 0].tolist()
     settings = written(tmp_path, f"assert round(market.closes[0, -1], 2) not in {second_fits_closes}")

@@ -18,7 +18,7 @@ from tests.support.agreement.fits import disagreements, until_traded
 from tests.support.agreement.rig import BYZANTINE, DEFAULT, RAFT, Rig, steady, trading
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.virtual
 
 STRATEGY = """\
 import sys
