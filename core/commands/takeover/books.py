@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import cached_property
 from typing import Final
 
 import numpy as np
@@ -79,6 +80,8 @@ class FinalBooks:
             self._midnight_step = self._market.step_at(self.day * DAY_MS) - 1
         self._day_lots: Counter[int] = Counter()
         self._day_cash_quanta = 0
+        self._day_transfers: Counter[tuple[int, int]] = Counter()
+        """The lots that were transferred on `day`, by the last step that had closed and by instrument."""
 
         self._held_lots: list[int] = genesis.portfolio.positions.tolist()
         """The positions after the reports that have been read so far."""
@@ -220,6 +223,7 @@ class FinalBooks:
             lots = report.price_ticks
             if lots:
                 self._changed_ms[at] = report.ts_ns // 1_000_000
+                self._count_transfer(at, lots, self._step_of(report))
             self._held_lots[at] += lots
             self._adopted_lots[at] = max(0, self._adopted_lots[at] + lots)
             if lots and lacks_shortfall:
@@ -252,9 +256,9 @@ class FinalBooks:
                 self._note_filled(at, side, ordered_lots - booked_lots)
 
     def _step_of(self, report: Report) -> int:
-        """Return the last step that had closed before a fill. A stop order may have been placed weeks earlier."""
+        """Return the last step that had closed before a report. A stop order may have been placed weeks earlier."""
         decided = 0 if report.terms is None else report.terms[-1]
-        if not report.name.startswith(STOP_PREFIX):
+        if report.name != TRANSFER and not report.name.startswith(STOP_PREFIX):
             return decided
         if self._market is None or not report.ts_ns:
             return max(decided, self._last_fill_step)
@@ -283,6 +287,12 @@ class FinalBooks:
         if fill.step >= self._midnight_step:
             self._day_lots[at] += lots
             self._day_cash_quanta -= lots * fill.price + fill.fee
+
+    def _count_transfer(self, at: int, lots: int, step: int) -> None:
+        step = min(step, self._state.decided_step.item(at))
+        if step >= self._midnight_step:
+            self._day_lots[at] += lots
+            self._day_transfers[step, at] += lots
 
     def book(self, request: OrderRequest, update: VenueUpdate) -> None:
         """Book the trades of an ended order that neither the log nor the journal has."""
@@ -394,9 +404,13 @@ class FinalBooks:
         return max(1, int(self._data.events.closes(row - 1, row)[0, at]))
 
     def day_loss(self) -> Decimal | None:
-        """Return the loss of `day` up to each position's `close`; None if the day's first prices are not on record."""
+        """Return the loss of `day` up to each position's `close`; None if a price that it needs is not on record."""
         profit = self._day_cash_quanta
-        closes = self._midnight_closes()
+        for (step, at), lots in self._day_transfers.items():
+            if (close := self._closes_at(step).get(at)) is None:
+                return None
+            profit -= lots * close
+        closes = self._closes_at(self._midnight_step)
         for at, lots in enumerate(self._state.portfolio.positions.tolist()):
             profit += lots * self._mark(at)
             if lots_at_midnight := lots - self._day_lots[at]:
@@ -408,9 +422,8 @@ class FinalBooks:
             profit -= opening.day_loss_quanta
         return -profit * self.scale.quantum.step
 
-    def _midnight_closes(self) -> dict[int, int]:
-        """Return the known closes in ticks at the start of `day`, or at the session's start if that was later."""
-        step = self._midnight_step
+    def _closes_at(self, step: int) -> dict[int, int]:
+        """Return the known closes in ticks at `step`, or at the session's start if that was later."""
         if step < 0 or self._market is None or self._state.live_bars is None:
             return {at: self._close_before_start(at) for at in range(len(self._symbols))}
         bars = self._state.live_bars.rows()
@@ -418,9 +431,13 @@ class FinalBooks:
         closes = dict(zip(bars["instrument"].tolist(), bars["close"].tolist(), strict=True))
         if len(closes) < len(self._symbols):
             with contextlib.suppress(OSError, ValueError, IndexError):
-                recorded = read_steps(self.session.directory / NAME, self._market)[step, :, 3]
-                return dict(enumerate(recorded.tolist())) | closes
+                return dict(enumerate(self._recorded_closes[step].tolist())) | closes
         return closes
+
+    @cached_property
+    def _recorded_closes(self) -> NDArray[np.int64]:
+        assert self._market is not None
+        return read_steps(self.session.directory / NAME, self._market)[:, :, 3]
 
     def restriction(self) -> Restriction:
         """Return the log's trading state, or one that the active gateway had applied ahead of the log."""

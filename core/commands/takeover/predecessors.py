@@ -389,7 +389,7 @@ class Predecessors:
             return legacy
         if (loss := books.day_loss()) is None:
             self.warnings.append(
-                f"the daily loss of session {legacy.name} does not carry over: it has no prices from that day's start"
+                f"the daily loss of session {legacy.name} does not carry over: it lacks some of that day's prices"
             )
             return legacy
         return replace(legacy, day_losses={books.day: loss})
