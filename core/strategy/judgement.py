@@ -140,6 +140,8 @@ class PreTradeRisk:
         self._day_equity = 0
         self._paid_in: int | None = None
         """The starting equity and net transfers that `_day_equity` includes, in quanta; None if unknown."""
+        self._last_equity: int | None = None
+        """The equity at the day's last call of `follow_transfers`."""
 
     @property
     def day_equity_quanta(self) -> int:
@@ -158,12 +160,27 @@ class PreTradeRisk:
         self._market_day = _day_of(time_ns, lap)
         self._day_equity = equity
         self._paid_in = paid_in
+        self._last_equity = None
 
-    def follow_transfers(self, paid_in: int) -> None:
-        """Move the day's opening equity by any new deposits and withdrawals, which are neither profit nor loss."""
-        if self._paid_in is not None:
-            self._day_equity += paid_in - self._paid_in
+    def follow_transfers(self, *, paid_in: int, equity: int) -> None:
+        """Scale the day's opening equity, so that new deposits and withdrawals leave the lost fraction unchanged."""
+        if equity <= 0:  # Scaling to nothing would forget the loss, so this waits for the next deposit.
+            return
+        if self._paid_in is not None and paid_in != self._paid_in:
+            self._scale_day(paid_in - self._paid_in, equity)
         self._paid_in = paid_in
+        self._last_equity = equity
+
+    def _scale_day(self, transferred: int, equity: int) -> None:
+        # The time of a transfer within its bar is unknown. A deposit counts at the start and a withdrawal at the end,
+        # so that the bar's result is never measured against the smaller account.
+        before = equity - transferred
+        if transferred > 0 and self._last_equity is not None:
+            before = self._last_equity
+        if before > 0 and self._day_equity > 0:
+            self._day_equity = self._day_equity * (before + transferred) // before
+        else:
+            self._day_equity += transferred
 
     def accepted(self, orders: int, now_ns: int) -> None:
         """Count `orders` orders, committed at `now_ns`, towards the order rate."""

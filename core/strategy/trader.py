@@ -334,7 +334,9 @@ class Trader:
         if self._planner.risk.begins_day(time_ns, lap):
             self._open_day(time_ns, lap)
         if self._is_live and self._state.rules >= RULES_OF_WHOLE_ACCOUNT:
-            self._planner.risk.follow_transfers(paid_in_quanta(self._state.portfolio, self.marks))
+            portfolio = self._state.portfolio
+            paid_in = paid_in_quanta(portfolio, self.marks)
+            self._planner.risk.follow_transfers(paid_in=paid_in, equity=portfolio.equity(self.marks))
 
     def _open_day(self, time_ns: int, lap: int) -> None:
         account: Basis | Portfolio = self._state.portfolio

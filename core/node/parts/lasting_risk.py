@@ -44,6 +44,15 @@ class LastingRisk(PreTradeRisk):
         elif stored is None or stored.time_ns < time_ns:
             self._write(_Day(int(time_ns), int(equity), paid_in))
 
+    def follow_transfers(self, *, paid_in: int, equity: int) -> None:
+        known = self._paid_in
+        super().follow_transfers(paid_in=paid_in, equity=equity)
+        if self._paid_in == known:
+            return
+        stored = self._read()
+        if stored is not None and not self.begins_day(stored.time_ns, lap=0):
+            self._write(_Day(stored.time_ns, int(self._day_equity), paid_in))
+
     def _read(self) -> _Day | None:
         try:
             return msgspec.json.decode(read_bytes(self._file, FILE_BYTES_MAX), type=_Day)
