@@ -24,7 +24,7 @@ from tests.support.tiers import sized
 from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.virtual, pytest.mark.timeout(600)]
 
 STRATEGY = """\
 import numpy as np
@@ -169,6 +169,7 @@ async def swarm_orders(
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
 @pytest.mark.ci_cases("baseline")
 @pytest.mark.events_max(60_000, "40 steps without batching include a listing and a delisting")
+@pytest.mark.swarm
 def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_path: Path, toggles: str) -> None:
     settings, steps = written(tmp_path, KINDS, has_gaps=True), 40 if toggles == "baseline" else 100
     expected = backtest_orders(settings, steps, has_stops=True)
@@ -182,6 +183,7 @@ def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_pa
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
 @pytest.mark.ci_cases("optimised")
+@pytest.mark.swarm
 def test_a_rotation_by_weights_trades_like_the_backtest_through_a_change_of_leader(
     tmp_path: Path, toggles: str
 ) -> None:
@@ -193,6 +195,7 @@ def test_a_rotation_by_weights_trades_like_the_backtest_through_a_change_of_lead
 
 
 @ALSO_REAL
+@pytest.mark.swarm
 def test_vetoes_that_follow_the_commit_leave_the_trades_of_a_vectorised_backtest(tmp_path: Path) -> None:
     settings = written(tmp_path, KINDS, text=VECTORISED)
     steps = sized(40, full=100)
@@ -205,6 +208,7 @@ def test_vetoes_that_follow_the_commit_leave_the_trades_of_a_vectorised_backtest
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.full  # The first test of this file trades all kinds together.
+@pytest.mark.swarm
 def test_two_swarms_with_all_toggles_off_and_two_with_all_on_trade_like_the_backtest(tmp_path: Path, kind: str) -> None:
     settings, steps = written(tmp_path, (kind,)), 119
     expected = backtest_orders(settings, steps, has_stops=kind == "trailing")
@@ -222,6 +226,7 @@ def stop_fills(orders: Orders) -> Orders:
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised", "optimised,m=raft", "optimised,m=bft"])
 @pytest.mark.full  # The last test of this file trades the first steps.
+@pytest.mark.swarm
 def test_stops_within_the_bar_trade_like_the_backtest_through_a_change_of_leader_and_of_lap(
     tmp_path: Path, toggles: str
 ) -> None:
@@ -244,6 +249,7 @@ def three_falls(folder: Path) -> dict[str, Any]:
     return written_bars(folder, bars, HELD_WITH_STOP) | {"venue_spread_bps": 0, "venue_fee_bps": 0}
 
 
+@pytest.mark.swarm
 def test_a_stop_sells_at_its_level_at_the_open_or_at_a_lone_close(tmp_path: Path) -> None:
     settings = three_falls(tmp_path)
     found = asyncio.run(swarm_orders(tmp_path, settings, 3, "optimised", rough=False))
@@ -252,6 +258,7 @@ def test_a_stop_sells_at_its_level_at_the_open_or_at_a_lone_close(tmp_path: Path
     assert [100 * value / values[0] for value in values] == [100, 100, 100, 95, 90, 90]
 
 
+@pytest.mark.swarm
 def test_over_fix_the_stops_act_at_the_close_and_the_user_is_told(tmp_path: Path) -> None:
     settings = three_falls(tmp_path) | {"gateway_protocol": "fix"}
     found = asyncio.run(swarm_orders(tmp_path, settings, 3, "optimised", rough=False, event=NOT_OVER_FIX))
