@@ -17,7 +17,7 @@ from core.gateway.holdings import EarlierBooks, Holdings
 from core.gateway.journal import Cost, OrderJournal
 from core.gateway.open_stops import OpenStops, stop_reason
 from core.gateway.trade_numbers import number_by_time
-from core.model.orders import FINAL, TOUCH, TRANSFER, ExecutionReport, Order, OrderRequest, fill, move
+from core.model.orders import FINAL, PRICED_TRANSFER, TOUCH, TRANSFER, ExecutionReport, Order, OrderRequest, fill, move
 from core.model.orders.ends import cash_cut
 from core.model.records import OrderState as S
 from core.state.generations import CountedFills
@@ -73,6 +73,8 @@ class OrderLedger:
         self.on_unpriced_fee: Callable[[str], None] = lambda asset: None
         """Receives the asset of a commission whose value is estimated, unless the previous estimate had that asset."""
         self._unpriced_asset = ""
+        self.may_price_transfers: Callable[[], bool] = lambda: False
+        """Returns whether the nodes would book a `PRICED_TRANSFER` at its price."""
         self._cash_cuts: dict[str, int] = journal.read_value(_CASH_CUTS, {})
         """By client order id, the lots of recent purchases that were sent with fewer lots than decided."""
         self.stops = OpenStops()
@@ -137,8 +139,8 @@ class OrderLedger:
         self._baseline = Balances(venue.cash_quanta - traded.cash_quanta - self._holdings.waiting_quanta, base)
 
     def stage_change(self, instrument: int, lots: int, cash_quanta: int) -> None:
-        """Stage a transfer, and add it to the starting balances if there are any."""
-        self.transfer(instrument, lots, cash_quanta)
+        """Stage an order's effect as a transfer, and add it to the starting balances if there are any."""
+        self.transfer(instrument, lots, cash_quanta, price_ticks=round(-cash_quanta / lots) if lots else 0)
         if (start := self._baseline or self._journal.baseline()) is not None:
             base = tuple(held + lots * (at == instrument) for at, held in enumerate(start.base_lots))
             self._baseline = Balances(start.cash_quanta + cash_quanta, base)
@@ -147,17 +149,25 @@ class OrderLedger:
         """Return, by instrument, the lots that were never reported because a journal was lost. Call before `adopt`."""
         return self._holdings.lots_lost(venue, earlier)
 
-    def transfer(self, instrument: int, lots: int, cash_quanta: int) -> None:
-        """Stage a report of a balance change that none of our orders caused."""
+    def transfer(self, instrument: int, lots: int, cash_quanta: int, *, price_ticks: int = 0) -> None:
+        """Stage the reports of a balance change that none of our orders caused, with the lots' price if it is known."""
+        value_quanta = lots * price_ticks
+        fits_reports = abs(value_quanta) + abs(cash_quanta) < 2**63
+        if price_ticks > 0 and fits_reports and self.may_price_transfers():
+            self._report_without_order(TRANSFER, instrument, price=lots, fee=value_quanta, state=PRICED_TRANSFER)
+            lots = 0
+            cash_quanta += value_quanta
         self._report_without_order(TRANSFER, instrument, price=lots, fee=-cash_quanta)
 
     def touch(self, instrument: int, level_ticks: int) -> None:
         """Stage a report that the price has reached a watched stop."""
         self._report_without_order(TOUCH, instrument, price=level_ticks, fee=0)
 
-    def _report_without_order(self, name: str, instrument: int, *, price: int, fee: int) -> None:
+    def _report_without_order(
+        self, name: str, instrument: int, *, price: int, fee: int, state: S = S.INITIALISED
+    ) -> None:
         self._sequence += 1
-        what = (name, S.INITIALISED, 0, 0, price, fee, 0, "")
+        what = (name, state, 0, 0, price, fee, 0, "")
         self._reports.append(ExecutionReport(*what, self._clock_ns(), self._sequence, instrument, 0, 0, 0, 0))
 
     def unfinished(self) -> list[Order]:

@@ -49,6 +49,7 @@ from core.gateway.doubts import DoubtWatch
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
+from core.gateway.transfer_prices import TransferPrices
 from core.model.orders import (
     FINAL,
     OPEN,
@@ -130,6 +131,8 @@ class Reconciler:
         self._was_busy = False
         self.books: SwarmBooks | None = None
         """The books to keep equal to the account. None under log versions 1 and 2, which have only one journal."""
+        self.prices: TransferPrices | None = None
+        """None on recorded prices, which do not move between two closes."""
         self._left: Balances | None = None
         """The correction of `books` that this run has found and not booked; None until it has read the balances."""
         self._paid_aside_quanta = 0
@@ -426,6 +429,8 @@ class Reconciler:
             text = f"{trade.quantity_lots} lots at {trade.price_ticks} ticks, order {found.venue_order_id}"
             what = "counted in the balances only"
             self._tell(Difference("foreign trade", f"{name} {trade.trade_id}", "absent", text, what))
+            if self.prices is not None:
+                self.prices.traded_by_hand(found)
             return
         current = self._ledger.get(order.request.client_order_id)
         if current is not None and found.trade.trade_id not in current.trade_ids:
@@ -578,7 +583,10 @@ class Reconciler:
         payer = next((at for at, lots in enumerate(gap.base_lots) if lots), 0)
         for at, lots in enumerate(gap.base_lots):
             if lots or (gap.cash_quanta and at == payer):
-                self._ledger.transfer(at, lots, gap.cash_quanta if at == payer else 0)
+                price = 0 if self.prices is None else self.prices.price_ticks(at, lots)
+                self._ledger.transfer(at, lots, gap.cash_quanta if at == payer else 0, price_ticks=price)
+        if self.prices is not None:
+            self.prices.forget_trades()
         self._commit()
         self._left, self._paid_aside_quanta = _minus(gap, gap), self._ledger.paid_aside_quanta
         if self.books is not None:

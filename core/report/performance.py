@@ -75,12 +75,14 @@ class MarketClose:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """A change of the account that none of the swarm's orders caused. It is valued at the close of `step`."""
+    """A change of the account that none of the swarm's orders caused."""
 
     step: int
     instrument: int
     lots: int
     cash_quanta: int
+    price_ticks: int = 0
+    """The price of a `PRICED_TRANSFER`. With 0, the lots are valued at the close of `step`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -255,8 +257,10 @@ class _Replay:
         if self._steps is not None:
             self._follow(self._steps, transfer.step)
             price = int(self._steps.closes_of(transfer.step)[at])
+        price = transfer.price_ticks or price
         self._transferred += self._portfolio.transfer(at, lots, transfer.cash_quanta, max(price, 1))
-        self._transfers += 1
+        if not transfer.price_ticks:  # A priced transfer has a second report, which counts for both.
+            self._transfers += 1
         if lots:
             self._average[at].trade(1 if lots > 0 else -1, abs(lots), max(price, 1))
 

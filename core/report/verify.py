@@ -23,7 +23,7 @@ from typing import Final
 from core.gateway.storage.reader import copy_journal as copy_journal
 from core.gateway.storage.rows import JOURNAL_NAME, STOP_ORDER
 from core.market.errors import MarketDataError
-from core.model.orders import TOUCH, TRANSFER
+from core.model.orders import PRICED_TRANSFER, TOUCH, TRANSFER
 from core.model.orders.ends import NEVER_COMMITTED as NEVER_COMMITTED
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.report.node_book import NodeBook
@@ -274,7 +274,9 @@ class _Comparison:
             elif state.rules >= RULES_OF_OWN_UNITS:
                 positions[report.instrument] += report.price_ticks
                 cash -= report.fee_quanta
-                transfers, unbooked = transfers + 1, unbooked + (last > state.last_report)
+                if report.state != PRICED_TRANSFER:
+                    transfers += 1
+                    unbooked += last > state.last_report
             # after a failover, known trades are repeated with 0 lots
             if report.trade_id and (report.lots or report.fee_quanta):
                 self._facts.add_trade(report.instrument, report.trade_id)

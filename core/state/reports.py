@@ -5,10 +5,16 @@ from __future__ import annotations
 from itertools import compress
 from typing import Any, Final, Protocol
 
-from core.model.orders import TOUCH, TRANSFER
+from core.model.orders import TOUCH, TRANSFER, transfer_price_ticks
 from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_SINGLE_ROUND, RULES_OF_WHOLE_ACCOUNT
+from core.model.rules import (
+    RULES_OF_GENERATIONS,
+    RULES_OF_OWN_UNITS,
+    RULES_OF_PRICED_TRANSFERS,
+    RULES_OF_SINGLE_ROUND,
+    RULES_OF_WHOLE_ACCOUNT,
+)
 from core.model.stops import Firing
 from core.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch
 from core.state.portfolio import ClosedTrade, Fill, TradingResults
@@ -83,7 +89,7 @@ class _Booking:
     def book(self, row: tuple[Any, ...]) -> tuple[Any, ...]:
         """Book a row of REPORT_DTYPE, and return it as it was counted."""
         books = self._books
-        sequence, trade_id, quantity, price, fee, order, _ = row
+        sequence, trade_id, quantity, price, fee, order, code = row
         name = order.decode(errors="replace")
         if name in books.stops.orders:
             self._book_stop(books.stops.orders[name], row)
@@ -91,7 +97,8 @@ class _Booking:
             return self._book_order(books.open_decisions[name], row)
         elif name == TRANSFER and books.rules >= RULES_OF_OWN_UNITS:
             _note_shortfall(books, trade_id, price)
-            _transfer(books, trade_id, price, -fee)
+            stated = transfer_price_ticks(REPORT_STATES[code], lots=price, fee_quanta=fee)
+            _transfer(books, trade_id, price, -fee, price=stated if books.rules >= RULES_OF_PRICED_TRANSFERS else 0)
         elif quantity > 0:
             self.strays.append(name)
         elif name == TOUCH and (firing := firing_of_touch(books, trade_id, sequence)) is not None:
@@ -161,9 +168,9 @@ def _note_shortfall(books: Books, instrument: int, lots: int) -> None:
         books.shortfalls.transferred(instrument, lots, held_after=held + lots)
 
 
-def _transfer(books: Books, instrument: int, lots: int, cash: int) -> None:
+def _transfer(books: Books, instrument: int, lots: int, cash: int, *, price: int = 0) -> None:
     if instrument < books.portfolio.instruments:
-        mark = int(books.marks[instrument])
+        mark = price or int(books.marks[instrument])
         if not mark and books.rules >= RULES_OF_WHOLE_ACCOUNT:
             mark = round(books.portfolio.average_price(instrument))  # the price of a starting holding
         books.results.transferred(books.portfolio.transfer(instrument, lots, cash, max(mark, 1)))

@@ -11,6 +11,7 @@ import numpy as np
 from core.gateway.books import SwarmBooks
 from core.gateway.connector import BookSource, Connector, NumbersMessages
 from core.gateway.doubts import NO_DEADLINES
+from core.gateway.exits.pricing import band_ticks
 from core.gateway.gateway import Gateway
 from core.gateway.generations.exit_checks import ExitChecks
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
@@ -23,11 +24,13 @@ from core.gateway.rules.watch import RulesWatch
 from core.gateway.sending.funds import Funds
 from core.gateway.stops.desk import StopDesk
 from core.gateway.storage.rows import REPORTS_BEFORE
+from core.gateway.transfer_prices import TransferPrices
 from core.model.messages import OrderKind
 from core.model.orders import TOUCH, TRANSFER, ExecutionReport, Order, initialise
 from core.model.orders.ends import LATE_VETOES
 from core.model.orders.rules import InstrumentRules, differences
 from core.model.records import OrderState, Severity, VenueState
+from core.model.rules import RULES_OF_PRICED_TRANSFERS
 from core.model.scale import scale_of
 from core.state.entries import REPORT_DTYPE, REPORT_LAYOUT, REPORT_STATES, report_bytes
 from core.state.generations import Generation
@@ -142,6 +145,11 @@ class ActiveGateway:
         parts.guard.start_from(handover)
         books = SwarmBooks(lambda: parts.guard.portfolio, scale_of(parts.spec), parts.settings, any(handover.marks))
         self.gateway.reconciler.books = books
+        if parts.quotes is not None:
+            self.gateway.reconciler.prices = TransferPrices(
+                parts.quotes.books.book, lambda price: band_ticks(price, parts.guard.limits.price_band_bps)
+            )
+            self.gateway.ledger.may_price_transfers = lambda: parts.guard.rules >= RULES_OF_PRICED_TRANSFERS
         parts.feed.check_books = lambda: books.check
         self.gateway.ledger.on_late_fill = lambda order, lots: parts.feed.event(
             Severity.ERROR,

@@ -248,6 +248,15 @@ TRANSFER: Final = "transfer"
 """Used as the client order id in a report of a balance change that none of our orders caused. In such a report,
 `last_price_ticks` is the change in lots and `fee_quanta` is the decrease in cash."""
 
+PRICED_TRANSFER: Final = S.PARTIALLY_FILLED
+"""The state of a TRANSFER report that exchanges its lots for their value, and so states their price. The next report
+transfers the rest as cash. In any other state, the lots count at the last close."""
+
+
+def transfer_price_ticks(state: str, *, lots: int, fee_quanta: int) -> int:
+    """Return the price that a TRANSFER report states; 0 if it states none."""
+    return max(0, fee_quanta // lots) if lots and state == PRICED_TRANSFER else 0
+
 
 def client_order_id(epoch: int, index: int, position: int, digest: bytes) -> str:
     """Return a decision's client order id: `PREFIX` and 192 bits of SHA-256, 35 characters that Binance accepts.

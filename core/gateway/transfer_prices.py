@@ -1,0 +1,52 @@
+"""Finds the price at which coins entered or left the account, which may be far from the last close. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+
+from core.gateway.connector import AccountTrade
+from core.market.live.source import Book
+
+
+class TransferPrices:
+    """Prices a change of a position by the owner's trades, and whatever they do not explain by the current quote."""
+
+    def __init__(self, book: Callable[[int], Book], band_ticks: Callable[[int], int]) -> None:
+        """`book` takes an instrument, and `band_ticks` returns the width of the price band around a price."""
+        self._book = book
+        self._band_ticks = band_ticks
+        self._last_trade_ids: dict[int, int] = {}
+        self._lots: Counter[tuple[int, int]] = Counter()
+        """What the owner has traded since the last correction of the books, by instrument and side."""
+        self._value_quanta: Counter[tuple[int, int]] = Counter()
+
+    def traded_by_hand(self, found: AccountTrade) -> None:
+        trade = found.trade
+        if trade.trade_id <= self._last_trade_ids.get(found.instrument, -1):
+            return
+        self._last_trade_ids[found.instrument] = trade.trade_id
+        self._lots[found.instrument, found.side] += trade.quantity_lots
+        self._value_quanta[found.instrument, found.side] += trade.quantity_lots * trade.price_ticks
+
+    def forget_trades(self) -> None:
+        self._lots.clear()
+        self._value_quanta.clear()
+
+    def price_ticks(self, instrument: int, lots: int) -> int:
+        """Return the average price of a change by `lots`; 0 if it is unknown."""
+        if not lots:
+            return 0
+        key = (instrument, 1 if lots > 0 else -1)
+        middle = self._middle_ticks(instrument)
+        quoted_lots = max(0, abs(lots) - self._lots[key]) if middle else 0
+        priced_lots = self._lots[key] + quoted_lots
+        return round((self._value_quanta[key] + quoted_lots * middle) / priced_lots) if priced_lots else 0
+
+    def _middle_ticks(self, instrument: int) -> int:
+        """Return 0 without a quote, or if its spread exceeds the price band, as that of an emptied book does."""
+        bids, asks = self._book(instrument)
+        if not bids or not asks:
+            return 0
+        middle = (bids[0][0] + asks[0][0]) // 2
+        return middle if asks[0][0] - middle <= self._band_ticks(middle) else 0
