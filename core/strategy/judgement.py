@@ -127,6 +127,18 @@ def _day_of(time_ns: int, lap: int) -> tuple[int, int]:
     return lap, (time_ns - 1) // _DAY_NS
 
 
+def scaled_opening_equity(opening: int, transferred: int, *, equity: int, last_equity: int | None) -> int:
+    """Return the day's opening equity after a bar's net transfers, from the equity at its close and the one before."""
+    # The time of a transfer within its bar is unknown. A deposit counts at the start and a withdrawal at the end,
+    # so that the bar's result is never measured against the smaller account.
+    before = equity - transferred
+    if transferred > 0 and last_equity is not None:
+        before = last_equity
+    if before > 0 and opening > 0:
+        return opening * (before + transferred) // before
+    return opening + transferred
+
+
 class PreTradeRisk:
     """A node's pre-trade risk checks, with their state: recent order times and the day's opening equity."""
 
@@ -167,20 +179,11 @@ class PreTradeRisk:
         if equity <= 0:  # Scaling to nothing would forget the loss, so this waits for the next deposit.
             return
         if self._paid_in is not None and paid_in != self._paid_in:
-            self._scale_day(paid_in - self._paid_in, equity)
+            self._day_equity = scaled_opening_equity(
+                self._day_equity, paid_in - self._paid_in, equity=equity, last_equity=self._last_equity
+            )
         self._paid_in = paid_in
         self._last_equity = equity
-
-    def _scale_day(self, transferred: int, equity: int) -> None:
-        # The time of a transfer within its bar is unknown. A deposit counts at the start and a withdrawal at the end,
-        # so that the bar's result is never measured against the smaller account.
-        before = equity - transferred
-        if transferred > 0 and self._last_equity is not None:
-            before = self._last_equity
-        if before > 0 and self._day_equity > 0:
-            self._day_equity = self._day_equity * (before + transferred) // before
-        else:
-            self._day_equity += transferred
 
     def accepted(self, orders: int, now_ns: int) -> None:
         """Count `orders` orders, committed at `now_ns`, towards the order rate."""

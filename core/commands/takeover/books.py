@@ -15,6 +15,7 @@ import numpy as np
 from msgspec.structs import replace
 from numpy.typing import NDArray
 
+from core.commands.takeover.day_books import DayBooks, DayResult
 from core.commands.takeover.positions import PositionConverter
 from core.commands.takeover.stop_books import EndedStop, OpenStop, StopFirings
 from core.gateway.connector import VenueTrade, VenueUpdate
@@ -25,7 +26,7 @@ from core.gateway.storage.rows import Cost, cost_row, order_of
 from core.market.errors import MarketDataError
 from core.market.live.market_file import NAME, read_steps
 from core.market.symbols import plain_symbol
-from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, OrderRequest, transfer_price_ticks
 from core.model.proposals import is_absent
 from core.model.records import OrderState
 from core.model.scale import scale_of
@@ -74,14 +75,10 @@ class FinalBooks:
 
         self.day: int | None = None
         """The UTC day of the last decided bar; None on recorded prices."""
-        self._midnight_step = -1
+        self._day_books: DayBooks | None = None
         if self._market is not None:
             self.day = day_of(self._market.closing_ms(max(0, int(self._state.decided_step.max()))))
-            self._midnight_step = self._market.step_at(self.day * DAY_MS) - 1
-        self._day_lots: Counter[int] = Counter()
-        self._day_cash_quanta = 0
-        self._day_transfers: Counter[tuple[int, int]] = Counter()
-        """The lots that were transferred on `day`, by the last step that had closed and by instrument."""
+            self._day_books = DayBooks(midnight_step=self._market.step_at(self.day * DAY_MS) - 1)
 
         self._held_lots: list[int] = genesis.portfolio.positions.tolist()
         """The positions after the reports that have been read so far."""
@@ -223,13 +220,14 @@ class FinalBooks:
             lots = report.price_ticks
             if lots:
                 self._changed_ms[at] = report.ts_ns // 1_000_000
-                self._count_transfer(at, lots, self._step_of(report))
+            price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)
+            self._count_transfer(report, is_priced=price > 0)
             self._held_lots[at] += lots
             self._adopted_lots[at] = max(0, self._adopted_lots[at] + lots)
             if lots and lacks_shortfall:
                 self._state.shortfalls.transferred(at, lots, held_after=self._held_lots[at])
             if not is_logged:
-                self._state.portfolio.transfer(at, lots=lots, cash=-report.fee_quanta, price=self._mark(at))
+                self._state.portfolio.transfer(at, lots=lots, cash=-report.fee_quanta, price=price or self._mark(at))
             return
         if report.name in self.open_orders:
             self._reported_trades.add((report.name, report.trade_id))
@@ -284,15 +282,17 @@ class FinalBooks:
         self.last_fill_ms = max(self.last_fill_ms, ts_ns // 1_000_000)
         self._last_fill_step = max(self._last_fill_step, fill.step)
         self._changed_ms[at] = ts_ns // 1_000_000
-        if fill.step >= self._midnight_step:
-            self._day_lots[at] += lots
-            self._day_cash_quanta -= lots * fill.price + fill.fee
+        if self._day_books is not None:
+            self._day_books.trade(fill.step, at, lots=lots, cash_quanta=-lots * fill.price - fill.fee)
 
-    def _count_transfer(self, at: int, lots: int, step: int) -> None:
-        step = min(step, self._state.decided_step.item(at))
-        if step >= self._midnight_step:
-            self._day_lots[at] += lots
-            self._day_transfers[step, at] += lots
+    def _count_transfer(self, report: Report, *, is_priced: bool) -> None:
+        if self._day_books is None:
+            return
+        step = self._step_of(report)
+        if report.price_ticks and not is_priced:  # The nodes valued the coins at their own last close.
+            step = min(step, self._state.decided_step.item(report.instrument))
+        count = self._day_books.trade if is_priced else self._day_books.transfer
+        count(step, report.instrument, lots=report.price_ticks, cash_quanta=-report.fee_quanta)
 
     def book(self, request: OrderRequest, update: VenueUpdate) -> None:
         """Book the trades of an ended order that neither the log nor the journal has."""
@@ -403,24 +403,21 @@ class FinalBooks:
         row = self._data.layout.row_of(0)
         return max(1, int(self._data.events.closes(row - 1, row)[0, at]))
 
-    def day_loss(self) -> Decimal | None:
-        """Return the loss of `day` up to each position's `close`; None if a price that it needs is not on record."""
-        profit = self._day_cash_quanta
-        for (step, at), lots in self._day_transfers.items():
-            if (close := self._closes_at(step).get(at)) is None:
-                return None
-            profit -= lots * close
-        closes = self._closes_at(self._midnight_step)
-        for at, lots in enumerate(self._state.portfolio.positions.tolist()):
-            profit += lots * self._mark(at)
-            if lots_at_midnight := lots - self._day_lots[at]:
-                if at not in closes:
-                    return None
-                profit -= lots_at_midnight * closes[at]
+    def day_result(self) -> DayResult | None:
+        """Return the result of `day` up to each position's `close`; None if a price that it needs is not on record."""
+        assert self._day_books is not None
         opening = read_opening(self.session)
-        if day_of(opening.day_ns // 1_000_000) == self.day:
-            profit -= opening.day_loss_quanta
-        return -profit * self.scale.quantum.step
+        is_inherited = day_of(opening.day_ns // 1_000_000) == self.day
+        try:
+            return self._day_books.result(
+                self._state.portfolio,
+                marks={at: self._mark(at) for at in range(len(self._symbols))},
+                closes_at=self._closes_at,
+                inherited_quanta=opening.day_equity_quanta if is_inherited else 0,
+                quantum=self.scale.quantum.step,
+            )
+        except KeyError:
+            return None
 
     def _closes_at(self, step: int) -> dict[int, int]:
         """Return the known closes in ticks at `step`, or at the session's start if that was later."""

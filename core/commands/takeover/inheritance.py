@@ -10,6 +10,7 @@ from decimal import Decimal
 from msgspec.structs import replace
 
 from core.commands.takeover.books import Restriction
+from core.commands.takeover.day_books import DayResult
 from core.commands.takeover.stop_books import OpenStop
 from core.formats import amount_decimals, format_amount
 from core.gateway.adapters.preflight import ExchangeView, Holding, starting_settings, usable_cash, usable_holdings
@@ -34,8 +35,8 @@ class Legacy:
     was_interrupted: bool = False
     cash: Decimal | None = None
     restriction: Restriction = field(default_factory=Restriction)
-    day_losses: dict[int, Decimal] = field(default_factory=dict)
-    """The loss of the session's last day, by UTC day."""
+    day_results: dict[int, DayResult] = field(default_factory=dict)
+    """The result of the session's last day, by UTC day."""
     grant: str = ""
     """Identifies the session that was first granted `capital`. Sessions with the same grant share that capital."""
     needs_confirmation: bool = False
@@ -89,7 +90,7 @@ class Inheritance:
         self.positions: dict[str, Position] = {}
         self.stops = [stop for legacy in legacies for stop in legacy.stops]
         self.restriction = Restriction()
-        self.day_losses: dict[int, Decimal] = {}
+        self.day_results: dict[int, list[DayResult]] = {}
         self._cost_without_cash = Decimal(0)
         """The cost of the positions that no inherited capital has paid for."""
         self._released = sum((each.proceeds for each in legacies if each.capital), Decimal(0))
@@ -104,8 +105,8 @@ class Inheritance:
             for symbol, position in legacy.positions.items():
                 self._take_position(legacy, symbol, position)
             self._take_restriction(legacy)
-            for day, loss in legacy.day_losses.items():
-                self.day_losses[day] = self.day_losses.get(day, Decimal(0)) + loss
+            for day, result in legacy.day_results.items():
+                self.day_results.setdefault(day, []).append(result)
         self.settings = starting_settings(view, self.settings, cash=self._cash(), holdings=self._holdings())
         self.flattens_own_holdings = False
         """Whether an inherited `flatten` would sell more than the earlier sessions left."""

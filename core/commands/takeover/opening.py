@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from core.commands.takeover.adoption import adopted_orders, stop_text
 from core.commands.takeover.books import day_of
+from core.commands.takeover.day_books import carried_loss
 from core.commands.takeover.downtime import Downtime
 from core.commands.takeover.inheritance import Inheritance, figure
 from core.commands.takeover.positions import PositionConverter
@@ -61,7 +62,7 @@ class Conversion:
         opening = Opening()
         if self._settings.rules >= RULES_OF_TAKEOVERS:
             opening = self._with_day_loss(self._opening())
-        elif self._positions or self._inheritance.day_losses:
+        elif self._positions or self._inheritance.day_results:
             self._inheritance.warn(
                 f"highs, stops and the day's loss are not taken over: that needs rules = {RULES_OF_TAKEOVERS}"
             )
@@ -202,21 +203,22 @@ class Conversion:
         if self._market is None:
             return opening
         first_close_ms = self._market.closing_ms(0)
-        loss = self._inheritance.day_losses.get(day_of(first_close_ms))
-        if loss is None:
+        results = self._inheritance.day_results.get(day_of(first_close_ms))
+        if results is None:
             return opening
         row = self._data.layout.row_of(0)
         closes = self._data.events.closes(row - 1, row)[0]
-        for at, position in self._positions.items():
-            loss += position.amount * (position.close - closes.item(at) * self._scale.ticks[at].step)
+        lost_since = sum(
+            position.amount * (position.close - closes.item(at) * self._scale.ticks[at].step)
+            for at, position in self._positions.items()
+        )
+        equity = self._portfolio.equity(closes) * self._scale.quantum.step
+        loss = carried_loss(results, equity + lost_since) + lost_since
         account = self._portfolio.equity(closes) * self._data.spec.quantum
         if round(loss, amount_decimals(account)) > 0:
             lost = format_amount(loss, account)
             self._inheritance.note(f"today's loss of {lost} counts towards the daily loss limit")
-        loss_quanta = self._scale.quantum.count_nearest(loss)
-        day_equity_quanta = self._portfolio.equity(closes) + loss_quanta
-        if day_equity_quanta <= 0:  # The day's profit exceeds this session's equity.
+        day_equity_quanta = self._scale.quantum.count_nearest(equity + loss)
+        if day_equity_quanta <= 0:
             return opening
-        return replace(
-            opening, day_ns=first_close_ms * 1_000_000, day_equity_quanta=day_equity_quanta, day_loss_quanta=loss_quanta
-        )
+        return replace(opening, day_ns=first_close_ms * 1_000_000, day_equity_quanta=day_equity_quanta)

@@ -387,12 +387,12 @@ class Predecessors:
         legacy = replace(legacy, cash=books.cash)
         if books.day is None:
             return legacy
-        if (loss := books.day_loss()) is None:
+        if (result := books.day_result()) is None:
             self.warnings.append(
                 f"the daily loss of session {legacy.name} does not carry over: it lacks some of that day's prices"
             )
             return legacy
-        return replace(legacy, day_losses={books.day: loss})
+        return replace(legacy, day_results={books.day: result})
 
     def _listed(self, earlier: _Earlier, symbols: set[str]) -> str:
         """List the session's positions in `symbols`, except dust and those whose asset has left the account."""

@@ -87,8 +87,6 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """A market time in the day whose loss carries over; 0 if none does."""
     day_equity_quanta: int = 0
     """The equity from which that day's loss is measured."""
-    day_loss_quanta: int = 0
-    """That day's loss up to the last close before step 0."""
     exits: tuple[tuple[int, ...], ...] = ()
     """The rows of `core.state.exits.UnfinishedExits`: the triggered stops, which sell as soon as the swarm runs."""
     shortfalls: tuple[tuple[int, ...], ...] = ()

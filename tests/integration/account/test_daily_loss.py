@@ -1,6 +1,7 @@
 """Deposits and withdrawals are no part of the day's loss, judged by the exchange's record."""
 
 import asyncio
+import re
 
 import pytest
 
@@ -11,6 +12,11 @@ pytestmark = pytest.mark.virtual
 
 BUYS_MORE = "Targets(ones, sizes=0.02 * 2**market.step)"
 FLAGS = {"reconcile_interval_s": 1, "daily_loss_fraction_max": 0.001}
+COINS_AND_CASH = ("withdraw AAA 90", "deposit AAA 300", "withdraw USDT 80000")
+
+
+def loss_taken_over(rig) -> float:
+    return float(re.findall(r"today's loss of (\S+) counts", rig.account.printed)[-1].replace(",", ""))
 
 
 async def transfer(rig, command: str) -> None:
@@ -63,18 +69,65 @@ def test_a_deposit_after_a_loss_allows_no_purchase(tmp_path, monkeypatch):
     asyncio.run(trade())
 
 
-@pytest.mark.parametrize("command", ["withdraw AAA 90", pytest.param("deposit AAA 300", marks=pytest.mark.full)])
-def test_transferred_coins_do_not_change_the_loss_that_is_taken_over(tmp_path, monkeypatch, command):
+@pytest.mark.parametrize(
+    "command",
+    ["deposit USDT 200000", *(pytest.param(each, marks=pytest.mark.full) for each in COINS_AND_CASH)],
+)
+def test_a_takeover_keeps_the_lost_fraction_after_a_transfer(tmp_path, monkeypatch, command):
     closes = {"AAA": lambda bar: steady(bar) if bar < 2 else 96}
 
     async def trade():
         async with trading(tmp_path, monkeypatch, closes, HOLD_WITH_STOP, **FLAGS) as rig:
             await rig.trade_bars()
             await until(lambda: rig.swarm.snapshot().equity < CASH - 300, 5, "the loss")
-            loss = CASH - rig.swarm.snapshot().equity
+            kept = rig.swarm.snapshot().equity / CASH
             await transfer(rig, command)
+            equity = rig.swarm.snapshot().equity
             await rig.account.stop(rig.swarm)
             rig.swarm = await rig.account.start()
-            assert f"today's loss of {loss:,.2f} counts" in rig.account.printed
+            assert loss_taken_over(rig) == pytest.approx(equity / kept - equity, rel=0.001)
+
+    asyncio.run(trade())
+
+
+@pytest.mark.parametrize("is_replaced", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_a_sale_by_hand_within_a_bar_keeps_its_loss(tmp_path, monkeypatch, is_replaced):
+    closes = {"AAA": steady, "BBB": steady}
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, closes, BUYS_MORE, **FLAGS) as rig:
+            held = await rig.held("BBB")
+            rig.account.venue.control.inject("price AAAUSDT 85")
+            sold = await rig.account.balance("AAA")
+            await rig.account.trade_by_hand("AAAUSDT", -sold)
+            rig.account.venue.control.inject("price AAAUSDT 100")
+            cash = await rig.held("USDT")
+            await until(lambda: rig.swarm.snapshot().cash == pytest.approx(cash), 30, rig.summary)
+            if is_replaced:
+                await rig.account.stop(rig.swarm)
+                rig.follow(await rig.account.start())
+                commission = 0.001 * float(sold) * 85  # The owner's commission counts as a withdrawal.
+                assert loss_taken_over(rig) == pytest.approx(CASH - cash - held * steady(1) - commission, abs=1)
+            else:
+                await rig.trade_bars()
+                assert await rig.held("BBB") == held
+
+    asyncio.run(trade())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("price", [85, 115])
+def test_deposited_coins_share_in_no_earlier_move_of_their_bar(tmp_path, monkeypatch, price):
+    closes = {"AAA": lambda bar: steady(bar) if bar < 2 else price, "BBB": steady}
+    returns = "Targets(ones * (market.step > 1), sizes=0.1, rebalance=False, stop_loss=0.05)"
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, closes, returns, **FLAGS) as rig:
+            rig.swarm.skip_to_close(before_s=20)
+            rig.account.venue.control.inject(f"price AAAUSDT {price}")
+            await transfer(rig, "deposit AAA 60")
+            await rig.trade_bars()
+            assert await rig.held("BBB") > 0, rig.summary()
+            assert await rig.held("AAA") >= 60, rig.summary()
 
     asyncio.run(trade())
