@@ -123,6 +123,8 @@ class NodeResults(LogFollower):
                 self._changes.add_vetoes(veto for _, veto in part.vetoed)
             if part.fills:
                 self._filled(part.fills)
+            if part.transfers:  # The curve trades such coins, so that only their later moves count.
+                self._filled(part.transfers)
         if applied.closed_trades:
             self._closed.add(applied)
         self._settle()

@@ -640,6 +640,8 @@ class Applied:
     Stop orders are left out."""
     firings: tuple[Firing, ...] = ()
     """The fills of stop orders and the touches that one payload booked; not summed over `parts`."""
+    transfers: tuple[Fill, ...] = ()
+    """The coins that one payload transferred, as fills at their booked price; not summed over `parts`."""
 
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:

@@ -323,8 +323,9 @@ class SwarmState:
     def _apply_reports(self, batch: ReportBatch) -> Applied:
         booked = apply_reports(self, batch)
         self.exits.booked(booked, self.portfolio)
-        if self.stops.fired:
+        if self.stops or booked.transfers:
             count_losses(self, booked)
+        if self.stops.fired:
             keep_closing(self, [decision.instrument for decision, _, _ in booked.ended])
         if booked.strays:
             self._reduce_after_stray_fill()

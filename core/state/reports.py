@@ -71,6 +71,7 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
         vetoed=tuple(booking.vetoed),
         ended=tuple(booking.ended),
         firings=tuple(booking.firings),
+        transfers=tuple(booking.transfers),
     )
 
 
@@ -85,25 +86,38 @@ class _Booking:
         self.vetoed: list[tuple[OpenDecision, int]] = []
         self.ended: list[tuple[OpenDecision, int, int]] = []
         self.firings: list[Firing] = []
+        self.transfers: list[Fill] = []
 
     def book(self, row: tuple[Any, ...]) -> tuple[Any, ...]:
         """Book a row of REPORT_DTYPE, and return it as it was counted."""
         books = self._books
-        sequence, trade_id, quantity, price, fee, order, code = row
+        sequence, trade_id, quantity, _, _, order, _ = row
         name = order.decode(errors="replace")
         if name in books.stops.orders:
             self._book_stop(books.stops.orders[name], row)
         elif name in books.open_decisions:
             return self._book_order(books.open_decisions[name], row)
         elif name == TRANSFER and books.rules >= RULES_OF_OWN_UNITS:
-            _note_shortfall(books, trade_id, price)
-            stated = transfer_price_ticks(REPORT_STATES[code], lots=price, fee_quanta=fee)
-            _transfer(books, trade_id, price, -fee, price=stated if books.rules >= RULES_OF_PRICED_TRANSFERS else 0)
+            self._book_transfer(row)
         elif quantity > 0:
             self.strays.append(name)
         elif name == TOUCH and (firing := firing_of_touch(books, trade_id, sequence)) is not None:
             self._fire(firing)
         return row
+
+    def _book_transfer(self, row: tuple[Any, ...]) -> None:
+        books = self._books
+        _, at, _, lots, fee, _, code = row
+        if at >= books.portfolio.instruments:
+            return
+        _note_shortfall(books, at, lots)
+        price = _last_price(books, at)
+        if books.rules >= RULES_OF_PRICED_TRANSFERS:
+            price = transfer_price_ticks(REPORT_STATES[code], lots=lots, fee_quanta=fee) or price
+        books.results.transferred(books.portfolio.transfer(at, lots, -fee, price))
+        if lots and price > 1:
+            side = 1 if lots > 0 else -1
+            self.transfers.append(Fill(TRANSFER, 0, at, side, abs(lots), price, 0, books.decided_step.item(at)))
 
     def _book_order(self, decision: OpenDecision, row: tuple[Any, ...]) -> tuple[Any, ...]:
         books = self._books
@@ -161,19 +175,19 @@ class _Booking:
 
 def _note_shortfall(books: Books, instrument: int, lots: int) -> None:
     """Count a transfer of `lots` that is about to be booked, unless it only takes dust away."""
-    if not lots or not books.logs_stops or instrument >= books.portfolio.instruments:
+    if not lots or not books.logs_stops:
         return
     held = books.portfolio.positions.item(instrument)
     if lots > 0 or (held > 0 and not books.is_flat(instrument)):
         books.shortfalls.transferred(instrument, lots, held_after=held + lots)
 
 
-def _transfer(books: Books, instrument: int, lots: int, cash: int, *, price: int = 0) -> None:
-    if instrument < books.portfolio.instruments:
-        mark = price or int(books.marks[instrument])
-        if not mark and books.rules >= RULES_OF_WHOLE_ACCOUNT:
-            mark = round(books.portfolio.average_price(instrument))  # the price of a starting holding
-        books.results.transferred(books.portfolio.transfer(instrument, lots, cash, max(mark, 1)))
+def _last_price(books: Books, instrument: int) -> int:
+    """Return the last close in ticks; 1 if the instrument has no price yet."""
+    mark = int(books.marks[instrument])
+    if not mark and books.rules >= RULES_OF_WHOLE_ACCOUNT:
+        mark = round(books.portfolio.average_price(instrument))  # the price of a starting holding
+    return max(mark, 1)
 
 
 def value_deposits(books: Books, instruments: list[int]) -> None:
@@ -183,7 +197,7 @@ def value_deposits(books: Books, instruments: list[int]) -> None:
         if books.marks.item(at) > 1 and portfolio.average_price(at) == 1 and not portfolio.last_trade_id(at):
             lots = portfolio.positions.item(at)
             books.results.transferred(portfolio.transfer(at, -lots, 0, 1))
-            _transfer(books, at, lots, 0)
+            books.results.transferred(portfolio.transfer(at, lots, 0, _last_price(books, at)))
 
 
 def value_deposits_at(books: Books, prices: dict[int, int]) -> None:

@@ -79,13 +79,13 @@ def fire(books: StopBooks, firing: Firing) -> None:
 
 
 def count_losses(books: StopBooks, booked: Applied) -> None:
-    """Add the fills of the instruments whose stop has fired since their last close to `StopOrders.losses`."""
+    """Update `StopOrders.losses` for each instrument with a firing or a priced transfer since its last close."""
     losses = books.stops.losses
-    for firing in booked.firings:
-        at = firing.instrument
+    priced = [each for each in booked.transfers if books.marks.item(each.instrument) not in (0, each.price)]
+    for at in [each.instrument for each in booked.firings] + [each.instrument for each in priced]:
         if at not in losses or losses[at].after_step != books.decided_step[at]:
             losses[at] = BarLoss(at, after_step=books.decided_step.item(at), quanta=0)
-    for fill in booked.fills:
+    for fill in (*booked.fills, *priced):
         at = fill.instrument
         mark = books.marks.item(at)
         if mark and at in losses and losses[at].after_step == books.decided_step[at]:

@@ -40,7 +40,7 @@ class StopOrder(NamedTuple):
 
 
 class BarLoss(NamedTuple):
-    """What an instrument's fills have cost since its stop fired, compared with the close of `after_step`."""
+    """What an instrument's stops and transfers have cost within a bar, compared with the close of `after_step`."""
 
     instrument: int
     after_step: int
@@ -55,10 +55,10 @@ class StopOrders:
         self.fired = {each.instrument: each for each in fired}
         """Each instrument's latest firing."""
         self.losses: dict[int, BarLoss] = {}
-        """By instrument, the loss in the bar of that firing. The daily limit needs it if that bar begins a day."""
+        """By instrument, the latest loss within a bar. The daily limit needs it if that bar begins a day."""
 
     def __bool__(self) -> bool:
-        return bool(self.orders or self.fired)
+        return bool(self.orders or self.fired or self.losses)
 
     def fired_after(self, report: int) -> list[Firing]:
         return [each for each in self.fired.values() if each.report > report]

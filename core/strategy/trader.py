@@ -340,14 +340,14 @@ class Trader:
 
     def _open_day(self, time_ns: int, lap: int) -> None:
         account: Basis | Portfolio = self._state.portfolio
-        lost_at_stops = 0
-        if self._ensemble.is_own:
-            account = self._step_inputs().basis
-            # A stop that fired within this bar belongs to the new day, although the books already have its sale.
-            lost_at_stops = account.lost_at_stops(self._opening_books().step)
+        lost_within_bar = 0
+        if self._ensemble.is_own or self._state.stops.losses:
+            account = self._step_inputs().basis if self._ensemble.is_own else Basis.of(self._state)
+            # A sale within this bar belongs to the new day, although the books already have it.
+            lost_within_bar = account.lost_within_bar(self.step)
         self._planner.open_day(
             held_lots=account.positions.tolist(),
-            cash=account.cash + lost_at_stops,
+            cash=account.cash + lost_within_bar,
             history=self._steps.prices().closes,
             time_ns=time_ns,
             lap=lap,

@@ -90,7 +90,7 @@ def show_performance(session: Session, console: Console, last_step: int | None =
     if found.transfers:
         net = money(found.transferred, signed=True)
         text = f"transfers, such as deposits and trades by hand: {found.transfers:,}, worth {net}"
-        console.print(f"{text}; they count in equity, but not in profit or drawdown", highlight=False)
+        console.print(f"{text}; that amount counts in equity, but not in profit or drawdown", highlight=False)
     valued = f"open positions are valued at the close of step {found.step:,}"
     valued += f" ({market_time(step_time_ns(data, found.step), with_zone=True)})"
     if last_step < 0:

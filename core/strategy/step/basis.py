@@ -51,7 +51,7 @@ class Basis:
     """The instruments that `flatten` is closing."""
     last_report: int | None = None
     """None unless a stop can fire within the bar."""
-    stop_losses: tuple[BarLoss, ...] = ()
+    bar_losses: tuple[BarLoss, ...] = ()
 
     @classmethod
     def of(cls, state: SwarmState) -> Basis:
@@ -77,7 +77,7 @@ class Basis:
             parameters=state.parameters,
             closing=state.trading_change.closing if state.trading_change else (),
             last_report=state.last_report if state.has_stops_within_bar else None,
-            stop_losses=tuple(state.stops.losses.values()),
+            bar_losses=tuple(state.stops.losses.values()),
         )
 
     def average_prices(self) -> list[float]:
@@ -100,9 +100,9 @@ class Basis:
             return books
         return replace(books, remainders=tuple(remainders), expected_remainders=tuple(expected))
 
-    def lost_at_stops(self, step: int) -> int:
-        """Return the quanta that stops have lost within the bar of `step`, since the previous close."""
-        return sum(each.quanta for each in self.stop_losses if each.after_step == step - 1)
+    def lost_within_bar(self, step: int) -> int:
+        """Return the quanta that stops and transfers have lost within the bar of `step`, since the previous close."""
+        return sum(each.quanta for each in self.bar_losses if each.after_step == step - 1)
 
     def awaits_orders_before(self, step: int) -> bool:
         """Return whether an order of an earlier step is still under way, as it is while the gateway has a backlog."""

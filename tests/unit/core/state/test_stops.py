@@ -140,7 +140,7 @@ def test_a_partial_fill_is_dated_today_and_makes_the_rest_due():
 def test_the_loss_at_a_stop_belongs_to_the_bar_in_which_it_fired():
     position = Position()
     position.reported(position.rest_stop(), OrderState.FILLED, lots=100, price=940)
-    assert [Basis.of(position.state).lost_at_stops(step) for step in (1, 2)] == [6_000, 0]
+    assert [Basis.of(position.state).lost_within_bar(step) for step in (1, 2)] == [6_000, 0]
 
 
 def test_a_plan_from_before_the_firing_does_not_erase_it():
