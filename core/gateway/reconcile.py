@@ -133,6 +133,8 @@ class Reconciler:
         """The books to keep equal to the account. None under log versions 1 and 2, which have only one journal."""
         self.prices: TransferPrices | None = None
         """None on recorded prices, which do not move between two closes."""
+        self._seen_unbooked: dict[int, int] = {}
+        """By instrument, the newest trade that `prices` may still need. After a crash, such trades are read again."""
         self._left: Balances | None = None
         """The correction of `books` that this run has found and not booked; None until it has read the balances."""
         self._paid_aside_quanta = 0
@@ -396,7 +398,9 @@ class Reconciler:
         That includes the account's trades from before this journal was created.
         """
         count, seen = len(self._instruments), self._journal.seen_trades()
-        known = [max(self._journal.last_trade_id(i), seen.get(i, 0)) for i in range(count)]
+        known = [
+            max(self._journal.last_trade_id(i), seen.get(i, 0), self._seen_unbooked.get(i, 0)) for i in range(count)
+        ]
         fresh = [i for i in range(count) if not known[i] and i not in seen]
         if fresh and (self._lags or not self._has_baseline()) and isinstance(self._connector, AccountHistory):
             at_once = 1 if self._lags else _AT_ONCE
@@ -416,7 +420,14 @@ class Reconciler:
             await self._missed_trade(trade, bool(under_way and under_way()))
         newest = {i: max(t.trade.trade_id for t in trades) for i, trades in enumerate(found) if trades}
         if newest and not (under_way and under_way()):
-            self._journal.write(seen_trades=self._journal.seen_trades() | newest)
+            self._seen_unbooked |= newest
+            if self.prices is None or not self._has_baseline():
+                self._journal_seen_trades()
+
+    def _journal_seen_trades(self) -> None:
+        if self._seen_unbooked:
+            self._journal.write(seen_trades=self._journal.seen_trades() | self._seen_unbooked)
+            self._seen_unbooked = {}
 
     async def _missed_trade(self, found: AccountTrade, may_be_under_way: bool) -> None:
         order = self._journal.order_at_venue(found.instrument, found.venue_order_id)
@@ -588,6 +599,7 @@ class Reconciler:
         if self.prices is not None:
             self.prices.forget_trades()
         self._commit()
+        self._journal_seen_trades()
         self._left, self._paid_aside_quanta = _minus(gap, gap), self._ledger.paid_aside_quanta
         if self.books is not None:
             self.books.note_surplus(self._ledger.reported(self._expected()))
