@@ -105,6 +105,7 @@ class FinalBooks:
         self._booked_lots: Counter[str] = Counter()
         """The lots of each order that has not ended in the reports so far."""
         self._fractions = Holdings()
+        self._seen_trades: dict[int, int] = {}
         self._read_journal(sources)
         for report in sources.reports():
             self._read_report(report)
@@ -125,6 +126,7 @@ class FinalBooks:
             self._doubt_unmarked_entries(sources.books)
             return
         self._fractions = Holdings(journal.reader.value("rests", ()))
+        self._seen_trades = dict(journal.reader.value("seen_trades", ()))
         decisions = self._state.open_decisions
         self.unsent = {name for name, each in decisions.items() if each.generation >= journal.first_generation}
         beyond_log: dict[int, OrderRequest] = {}
@@ -395,6 +397,13 @@ class FinalBooks:
             adopted=max(Decimal(0), min(adopted_lots * self.scale.lots[at].step, position.amount)),
             distances=position.distances if state.logs_stops else None,
         )
+
+    def instrument_of(self, symbol: str) -> int:
+        return self._symbols.index(symbol)
+
+    def last_trade_id(self, at: int) -> int:
+        """Return the id of the account's newest trade that the session is known to have accounted for, or 0."""
+        return max(self._state.portfolio.last_trade_id(at), self._seen_trades.get(at, 0))
 
     def _mark(self, at: int) -> int:
         return int(self._state.marks[at]) or self._close_before_start(at)

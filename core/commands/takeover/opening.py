@@ -215,9 +215,11 @@ class Conversion:
         equity = self._portfolio.equity(closes) * self._scale.quantum.step
         loss = carried_loss(results, equity + lost_since) + lost_since
         account = self._portfolio.equity(closes) * self._data.spec.quantum
-        if round(loss, amount_decimals(account)) > 0:
-            lost = format_amount(loss, account)
-            self._inheritance.note(f"today's loss of {lost} counts towards the daily loss limit")
+        if equity > 0 and round(loss, amount_decimals(account)) > 0:
+            self._inheritance.note(
+                f"today's loss counts towards the daily loss limit: {loss / (equity + loss):.2%}, which is "
+                f"{format_amount(loss, account)} at this session's size"
+            )
         day_equity_quanta = self._scale.quantum.count_nearest(equity + loss)
         if day_equity_quanta <= 0:
             return opening

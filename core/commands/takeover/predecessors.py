@@ -16,7 +16,7 @@ from typing import Final
 from msgspec import structs
 
 from core.commands.takeover.adoption import end_text, stop_text
-from core.commands.takeover.books import FinalBooks, Restriction, read_books
+from core.commands.takeover.books import FinalBooks, Restriction, day_of, read_books
 from core.commands.takeover.inheritance import Legacy, figure, merged
 from core.commands.takeover.settling import OrderLookup
 from core.commands.takeover.stop_books import EndedStop, amounts_of
@@ -392,7 +392,35 @@ class Predecessors:
                 f"the daily loss of session {legacy.name} does not carry over: it lacks some of that day's prices"
             )
             return legacy
+        if books.day == day_of(round(time.time() * 1e3 + self._view.clock_skew_ms)):
+            result = replace(result, equity=result.equity - self._lost_on_missing_coins(earlier, legacy))
         return replace(legacy, day_results={books.day: result})
+
+    def _lost_on_missing_coins(self, earlier: _Earlier, legacy: Legacy) -> Decimal:
+        """Return what coins lost between the session's last close and their sale by hand or their withdrawal."""
+        missing = {}
+        for rules in self._view.symbols:
+            symbol = plain_symbol(rules.symbol)
+            if symbol in legacy.positions:
+                amount = legacy.positions[symbol].amount - self._view.holding(rules.base)
+                if amount > 0 and amount >= rules.quantity.step:
+                    missing[symbol] = amount
+        if not missing:
+            return Decimal(0)
+        try:
+            prices = asyncio.run(self._lookup(earlier).leaving_prices(missing))
+        except (ConnectorError, OSError):
+            prices = {}
+        loss = Decimal(0)
+        for symbol, amount in missing.items():
+            if price := prices.get(symbol):
+                loss += amount * (legacy.positions[symbol].close - price)
+            else:
+                self.warnings.append(
+                    f"the venue gave no price for the {symbol} that left the account, so the daily loss counts it at "
+                    f"the last close of session {legacy.name}"
+                )
+        return loss
 
     def _listed(self, earlier: _Earlier, symbols: set[str]) -> str:
         """List the session's positions in `symbols`, except dust and those whose asset has left the account."""

@@ -1,4 +1,4 @@
-"""Finds out at the venue how a stopped session's open orders ended.
+"""Finds out at the venue how a stopped session's open orders ended, and at what price its coins left the account.
 
 An ordinary order that still rests there is cancelled. A stop order never is: it protects a position that the new
 session may yet fail to take over.
@@ -9,14 +9,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from decimal import Decimal
 from typing import Final
 
 from core.commands.takeover.books import FinalBooks
 from core.gateway.adapters.factory import unchecked_connector
-from core.gateway.connector import Connector, RenamesOrders, RulesSource, VenueClock, VenueUpdate, remember_stop_at
+from core.gateway.connector import (
+    BookSource,
+    Connector,
+    RenamesOrders,
+    RulesSource,
+    VenueClock,
+    VenueUpdate,
+    remember_stop_at,
+)
 from core.gateway.doubts import SETTLE_MS
+from core.gateway.exits.pricing import band_ticks
 from core.gateway.settings import GatewaySettings
+from core.gateway.transfer_prices import TransferPrices
 from core.market.live.exchange_clock import ExchangeClock
 from core.model.orders import FINAL, OrderRequest
 from core.model.records import OrderState
@@ -26,6 +37,7 @@ from core.runtime.settings import Settings
 PAUSE_S: Final = 2.0
 PATIENCE_MS: Final = 30_000
 """How long the venue may take to end an order and list its trades."""
+PRICING_S_MAX: Final = 10.0
 
 
 class _NoStream:
@@ -49,6 +61,7 @@ class OrderLookup:
 
     def __init__(self, books: FinalBooks, settings: Settings, clock_skew_ms: float) -> None:
         self._books = books
+        self._band_bps = settings.price_band_bps
         self._clock = ExchangeClock()
         self._clock.heard(round(time.time() * 1e3 + clock_skew_ms))
         chosen = GatewaySettings(books.session.directory, recv_window_ms=5_000, clock=self._clock)
@@ -86,6 +99,21 @@ class OrderLookup:
     async def are_resting(self, requests: Sequence[OrderRequest]) -> bool:
         async with self._connected(requests):
             return all([_is_untouched(await self._connector.query(request)) for request in requests])
+
+    async def leaving_prices(self, missing: Mapping[str, Decimal]) -> dict[str, Decimal]:
+        """Return, by symbol, the price at which a gateway would book the `missing` amount; 0 if it is unknown."""
+        async with asyncio.timeout(PRICING_S_MAX), self._connected(()):
+            return {symbol: await self._leaving_price(symbol, amount) for symbol, amount in missing.items()}
+
+    async def _leaving_price(self, symbol: str, amount: Decimal) -> Decimal:
+        at = self._books.instrument_of(symbol)
+        book = await self._connector.depth(at, 1) if isinstance(self._connector, BookSource) else ((), ())
+        prices = TransferPrices(lambda _: book, lambda price: band_ticks(price, self._band_bps))
+        if last_id := self._books.last_trade_id(at):
+            for trade in await self._connector.trades_after(at, last_id):
+                prices.traded_by_hand(trade)
+        scale = self._books.scale
+        return prices.price_ticks(at, -scale.lots[at].count_nearest(amount)) * scale.ticks[at].step
 
     @contextlib.asynccontextmanager
     async def _connected(self, requests: Sequence[OrderRequest]) -> AsyncIterator[None]:

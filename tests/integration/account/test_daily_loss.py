@@ -12,11 +12,12 @@ pytestmark = pytest.mark.virtual
 
 BUYS_MORE = "Targets(ones, sizes=0.02 * 2**market.step)"
 FLAGS = {"reconcile_interval_s": 1, "daily_loss_fraction_max": 0.001}
+TWO_STEADY = {"AAA": steady, "BBB": steady}
 COINS_AND_CASH = ("withdraw AAA 90", "deposit AAA 300", "withdraw USDT 80000")
 
 
 def loss_taken_over(rig) -> float:
-    return float(re.findall(r"today's loss of (\S+) counts", rig.account.printed)[-1].replace(",", ""))
+    return float(re.findall(r"which is (\S+) at this session's size", rig.account.printed)[-1].replace(",", ""))
 
 
 async def transfer(rig, command: str) -> None:
@@ -90,39 +91,62 @@ def test_a_takeover_keeps_the_lost_fraction_after_a_transfer(tmp_path, monkeypat
     asyncio.run(trade())
 
 
-@pytest.mark.parametrize("is_replaced", [False, pytest.param(True, marks=pytest.mark.full)])
-def test_a_sale_by_hand_within_a_bar_keeps_its_loss(tmp_path, monkeypatch, is_replaced):
-    closes = {"AAA": steady, "BBB": steady}
+async def sell_in_a_dip(rig) -> float:
+    """Sell all AAA by hand at 85, and return the commission, which counts as a withdrawal."""
+    sold = await rig.account.balance("AAA")
+    rig.account.venue.control.inject("price AAAUSDT 85")
+    await rig.account.trade_by_hand("AAAUSDT", -sold)
+    rig.account.venue.control.inject("price AAAUSDT 100")
+    return 0.001 * float(sold) * 85
 
+
+async def await_booking(rig) -> None:
+    cash = await rig.held("USDT")
+    await until(lambda: rig.swarm.snapshot().cash == pytest.approx(cash), 30, rig.summary)
+
+
+@pytest.mark.parametrize(("step", "crashes"), [("1d", False), pytest.param("1h", True, marks=pytest.mark.full)])
+def test_a_sale_by_hand_within_a_bar_keeps_its_loss(tmp_path, monkeypatch, step, crashes):
     async def trade():
-        async with trading(tmp_path, monkeypatch, closes, BUYS_MORE, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, step=step, **FLAGS) as rig:
             held = await rig.held("BBB")
-            rig.account.venue.control.inject("price AAAUSDT 85")
-            sold = await rig.account.balance("AAA")
-            await rig.account.trade_by_hand("AAAUSDT", -sold)
-            rig.account.venue.control.inject("price AAAUSDT 100")
-            cash = await rig.held("USDT")
-            await until(lambda: rig.swarm.snapshot().cash == pytest.approx(cash), 30, rig.summary)
-            if is_replaced:
-                await rig.account.stop(rig.swarm)
-                rig.follow(await rig.account.start())
-                commission = 0.001 * float(sold) * 85  # The owner's commission counts as a withdrawal.
-                assert loss_taken_over(rig) == pytest.approx(CASH - cash - held * steady(1) - commission, abs=1)
-            else:
-                await rig.trade_bars()
-                assert await rig.held("BBB") == held
+            await sell_in_a_dip(rig)
+            if crashes:
+                await until(lambda: any("foreign trade" in each for each in rig.swarm.events()), 5, rig.summary)
+                await rig.account.crash(rig.swarm)
+                rig.follow(await rig.account.resume(rig.swarm.session))
+            await await_booking(rig)
+            await rig.trade_bars()
+            assert await rig.held("BBB") == held
+            await until(lambda: "daily loss" in [each.reason for each in rig.swarm.snapshot().changes], 5, "the veto")
+            assert rig.swarm.snapshot().results.drawdown > 400
+
+    asyncio.run(trade())
+
+
+@pytest.mark.parametrize("is_booked", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_the_loss_of_a_sale_by_hand_is_taken_over(tmp_path, monkeypatch, is_booked):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, **FLAGS) as rig:
+            commission = await sell_in_a_dip(rig)
+            if is_booked:
+                await await_booking(rig)
+            await rig.account.stop(rig.swarm)
+            rig.follow(await rig.account.start())
+            equity = await rig.held("USDT") + await rig.held("BBB") * steady(1)
+            assert loss_taken_over(rig) == pytest.approx(CASH - equity - commission, abs=1)
 
     asyncio.run(trade())
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("price", [85, 115])
-def test_deposited_coins_share_in_no_earlier_move_of_their_bar(tmp_path, monkeypatch, price):
+@pytest.mark.parametrize(("price", "step"), [(85, "1h"), (85, "1d"), (115, "1h")])
+def test_deposited_coins_share_in_no_earlier_move_of_their_bar(tmp_path, monkeypatch, price, step):
     closes = {"AAA": lambda bar: steady(bar) if bar < 2 else price, "BBB": steady}
     returns = "Targets(ones * (market.step > 1), sizes=0.1, rebalance=False, stop_loss=0.05)"
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, closes, returns, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, closes, returns, step=step, **FLAGS) as rig:
             rig.swarm.skip_to_close(before_s=20)
             rig.account.venue.control.inject(f"price AAAUSDT {price}")
             await transfer(rig, "deposit AAA 60")

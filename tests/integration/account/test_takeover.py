@@ -317,7 +317,7 @@ def test_a_halt_and_the_daily_loss_pass_through_a_session_that_never_came_up(tmp
             await account.create()
 
             third = await account.start(market=BOTH, daily_loss_fraction_max=0.005)
-            assert f"today's loss of {50_000 - equity:,.2f} counts" in account.printed
+            assert f"which is {50_000 - equity:,.2f} at this session's size" in account.printed
             assert third.snapshot().trading == TradingState.HALTED
             await third.client.change_trading(TradingState.ACTIVE, "")
             await account.trade_bars(third)
@@ -482,6 +482,6 @@ def test_the_daily_loss_adds_up_over_two_reboots(tmp_path: Path) -> None:
                 account.machine.suspend(120)
             await account.create()
             assert loss > 900
-            assert f"today's loss of {loss:,.2f} counts" in account.printed
+            assert f"which is {loss:,.2f} at this session's size" in account.printed
 
     asyncio.run(trade())
