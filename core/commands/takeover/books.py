@@ -74,10 +74,10 @@ class FinalBooks:
         self._state = genesis if sources.longest is None else sources.longest.state
 
         self.day: int | None = None
-        """The UTC day of the last decided bar; None on recorded prices."""
+        """The UTC day of the bar that follows the last decided one; None on recorded prices."""
         self._day_books: DayBooks | None = None
         if self._market is not None:
-            self.day = day_of(self._market.closing_ms(max(0, int(self._state.decided_step.max()))))
+            self.day = day_of(self._market.closing_ms(int(self._state.decided_step.max()) + 1))
             self._day_books = DayBooks(midnight_step=self._market.step_at(self.day * DAY_MS) - 1)
 
         self._held_lots: list[int] = genesis.portfolio.positions.tolist()
