@@ -588,13 +588,22 @@ class Reconciler:
     def _subjects(self) -> list[str]:
         return ["cash (quanta)", *(f"{name} (lots)" for name in self._instruments)]
 
+    def _transfer_price_ticks(self, at: int, lots: int) -> int:
+        if self.prices is None or not lots:
+            return 0
+        price = self.prices.price_ticks(at, lots)
+        if not price:
+            subject = f"{self._instruments[at]} (price of {lots:+} lots)"
+            self._tell(Difference("balance", subject, "absent", "has no usable quote", "booked at the last close"))
+        return price
+
     def _transfer(self, gap: Balances) -> None:
         """Report `gap` to the swarm, in one transaction with any staged starting balances."""
         # Cash that moved together with a holding belongs to that instrument, as after a manual trade.
         payer = next((at for at, lots in enumerate(gap.base_lots) if lots), 0)
         for at, lots in enumerate(gap.base_lots):
             if lots or (gap.cash_quanta and at == payer):
-                price = 0 if self.prices is None else self.prices.price_ticks(at, lots)
+                price = self._transfer_price_ticks(at, lots)
                 self._ledger.transfer(at, lots, gap.cash_quanta if at == payer else 0, price_ticks=price)
         if self.prices is not None:
             self.prices.forget_trades()

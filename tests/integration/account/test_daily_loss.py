@@ -5,12 +5,15 @@ import re
 
 import pytest
 
+from core.gateway.transfer_prices import TransferPrices
 from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, steady, trading
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
 
 BUYS_MORE = "Targets(ones, sizes=0.02 * 2**market.step)"
+FIRST_COMMISSIONS = 2 * 0.02 * CASH * 0.001
+"""What `BUYS_MORE` pays for two symbols after bar 0."""
 FLAGS = {"reconcile_interval_s": 1, "daily_loss_fraction_max": 0.001}
 TWO_STEADY = {"AAA": steady, "BBB": steady}
 COINS_AND_CASH = ("withdraw AAA 90", "deposit AAA 300", "withdraw USDT 80000")
@@ -124,17 +127,34 @@ def test_a_sale_by_hand_within_a_bar_keeps_its_loss(tmp_path, monkeypatch, step,
     asyncio.run(trade())
 
 
+@pytest.mark.parametrize("step", ["1d", pytest.param("1h", marks=pytest.mark.full)])
 @pytest.mark.parametrize("is_booked", [False, pytest.param(True, marks=pytest.mark.full)])
-def test_the_loss_of_a_sale_by_hand_is_taken_over(tmp_path, monkeypatch, is_booked):
+def test_the_loss_of_a_sale_by_hand_is_taken_over(tmp_path, monkeypatch, is_booked, step):
     async def trade():
-        async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, step=step, **FLAGS) as rig:
             commission = await sell_in_a_dip(rig)
             if is_booked:
                 await await_booking(rig)
             await rig.account.stop(rig.swarm)
             rig.follow(await rig.account.start())
             equity = await rig.held("USDT") + await rig.held("BBB") * steady(1)
-            assert loss_taken_over(rig) == pytest.approx(CASH - equity - commission, abs=1)
+            opening = CASH - FIRST_COMMISSIONS if step == "1d" else CASH
+            assert loss_taken_over(rig) == pytest.approx(opening - equity - commission, abs=1)
+
+    asyncio.run(trade())
+
+
+def test_the_user_is_told_when_coins_leave_without_a_price(tmp_path, monkeypatch):
+    monkeypatch.setattr(TransferPrices, "price_ticks", lambda *_: 0)
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, HOLD_WITH_STOP, **FLAGS) as rig:
+            await transfer(rig, "withdraw AAA 60")
+            await until(lambda: any("booked at the last close" in each for each in rig.swarm.events()), 5, rig.summary)
+            await rig.account.stop(rig.swarm)
+            rig.account.venue.control.inject("withdraw AAA 20")
+            rig.follow(await rig.account.start())
+            assert "the venue gave no price for the AAAUSDT" in rig.account.printed
 
     asyncio.run(trade())
 
