@@ -43,6 +43,11 @@ class TransferPrices:
         priced_lots = self._lots[key] + quoted_lots
         return round((self._value_quanta[key] + quoted_lots * middle) / priced_lots) if priced_lots else 0
 
+    def round_trip_loss_quanta(self, instrument: int) -> int:
+        """Return what the owner lost on the lots that were both bought and sold; 0 after a profit."""
+        lots = min(self._lots[instrument, 1], self._lots[instrument, -1])
+        return lots * max(0, self.price_ticks(instrument, lots) - self.price_ticks(instrument, -lots))
+
     def _middle_ticks(self, instrument: int) -> int:
         """Return 0 without a quote, or if its spread exceeds the price band, as that of an emptied book does."""
         bids, asks = self._book(instrument)

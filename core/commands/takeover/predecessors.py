@@ -393,11 +393,28 @@ class Predecessors:
             )
             return legacy
         if books.day == day_of(round(time.time() * 1e3 + self._view.clock_skew_ms)):
-            result = replace(result, equity=result.equity - self._lost_on_missing_coins(earlier, legacy))
+            missing = self._missing_amounts(legacy)
+            loss = self._lost_on_missing_coins(earlier, legacy, missing)
+            # A round trip at a loss leaves fewer coins or less cash. Otherwise the requests would only delay the start.
+            if missing or self._view.holding(self._view.symbols[0].quote) < books.cash:
+                loss += self._lost_on_round_trips(earlier, legacy)
+            result = replace(result, equity=result.equity - loss)
         return replace(legacy, day_results={books.day: result})
 
-    def _lost_on_missing_coins(self, earlier: _Earlier, legacy: Legacy) -> Decimal:
-        """Return what coins lost between the session's last close and their sale by hand or their withdrawal."""
+    def _lost_on_round_trips(self, earlier: _Earlier, legacy: Legacy) -> Decimal:
+        held = [symbol for symbol, position in legacy.positions.items() if position.amount]
+        if not held:
+            return Decimal(0)
+        try:
+            return asyncio.run(self._lookup(earlier).round_trip_loss(held))
+        except (ConnectorError, OSError):
+            self.warnings.append(
+                f"the venue did not list the trades since session {legacy.name}, so the daily loss leaves out any "
+                "coins that were sold and bought back by hand"
+            )
+            return Decimal(0)
+
+    def _missing_amounts(self, legacy: Legacy) -> dict[str, Decimal]:
         missing = {}
         for rules in self._view.symbols:
             symbol = plain_symbol(rules.symbol)
@@ -405,6 +422,10 @@ class Predecessors:
                 amount = legacy.positions[symbol].amount - self._view.holding(rules.base)
                 if amount > 0 and amount >= rules.quantity.step:
                     missing[symbol] = amount
+        return missing
+
+    def _lost_on_missing_coins(self, earlier: _Earlier, legacy: Legacy, missing: dict[str, Decimal]) -> Decimal:
+        """Return what coins lost between the session's last close and their sale by hand or their withdrawal."""
         if not missing:
             return Decimal(0)
         try:

@@ -29,6 +29,7 @@ from core.gateway.exits.pricing import band_ticks
 from core.gateway.settings import GatewaySettings
 from core.gateway.transfer_prices import TransferPrices
 from core.market.live.exchange_clock import ExchangeClock
+from core.market.live.source import Book
 from core.model.orders import FINAL, OrderRequest
 from core.model.records import OrderState
 from core.runtime.session import SessionError
@@ -108,12 +109,25 @@ class OrderLookup:
     async def _leaving_price(self, symbol: str, amount: Decimal) -> Decimal:
         at = self._books.instrument_of(symbol)
         book = await self._connector.depth(at, 1) if isinstance(self._connector, BookSource) else ((), ())
+        prices = await self._read_trades_by_hand(at, book)
+        scale = self._books.scale
+        return prices.price_ticks(at, -scale.lots[at].count_nearest(amount)) * scale.ticks[at].step
+
+    async def round_trip_loss(self, symbols: Sequence[str]) -> Decimal:
+        """Return what the owner has lost by selling and buying `symbols` since the session's last known trades."""
+        loss_quanta = 0
+        async with asyncio.timeout(PRICING_S_MAX), self._connected(()):
+            for at in map(self._books.instrument_of, symbols):
+                prices = await self._read_trades_by_hand(at, book=((), ()))
+                loss_quanta += prices.round_trip_loss_quanta(at)
+        return loss_quanta * self._books.scale.quantum.step
+
+    async def _read_trades_by_hand(self, at: int, book: Book) -> TransferPrices:
         prices = TransferPrices(lambda _: book, lambda price: band_ticks(price, self._band_bps))
         if last_id := self._books.last_trade_id(at):
             for trade in await self._connector.trades_after(at, last_id):
                 prices.traded_by_hand(trade)
-        scale = self._books.scale
-        return prices.price_ticks(at, -scale.lots[at].count_nearest(amount)) * scale.ticks[at].step
+        return prices
 
     @contextlib.asynccontextmanager
     async def _connected(self, requests: Sequence[OrderRequest]) -> AsyncIterator[None]:

@@ -2,9 +2,12 @@
 
 import asyncio
 import re
+from decimal import Decimal
+from unittest.mock import AsyncMock
 
 import pytest
 
+from core.commands.takeover.settling import OrderLookup
 from core.gateway.transfer_prices import TransferPrices
 from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, steady, trading
 from tests.support.waiting import until
@@ -144,8 +147,26 @@ def test_the_loss_of_a_sale_by_hand_is_taken_over(tmp_path, monkeypatch, is_book
     asyncio.run(trade())
 
 
+@pytest.mark.parametrize("bought_back", [Decimal(1), pytest.param(Decimal("0.5"), marks=pytest.mark.full)])
+def test_a_round_trip_by_hand_between_sessions_blocks_purchases(tmp_path, monkeypatch, bought_back):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, **FLAGS) as rig:
+            await rig.account.stop(rig.swarm)
+            held = await rig.held("BBB")
+            sold = await rig.account.balance("AAA")
+            await sell_in_a_dip(rig)
+            await rig.account.trade_by_hand("AAAUSDT", Decimal(int(sold * bought_back)))
+            rig.follow(await rig.account.start())
+            assert loss_taken_over(rig) == pytest.approx(15 * float(sold), rel=0.03)
+            await rig.trade_bars(3)
+            assert await rig.held("BBB") <= held
+
+    asyncio.run(trade())
+
+
 def test_the_user_is_told_when_coins_leave_without_a_price(tmp_path, monkeypatch):
     monkeypatch.setattr(TransferPrices, "price_ticks", lambda *_: 0)
+    monkeypatch.setattr(OrderLookup, "round_trip_loss", AsyncMock(side_effect=TimeoutError))
 
     async def trade():
         async with trading(tmp_path, monkeypatch, {"AAA": steady}, HOLD_WITH_STOP, **FLAGS) as rig:
@@ -155,6 +176,7 @@ def test_the_user_is_told_when_coins_leave_without_a_price(tmp_path, monkeypatch
             rig.account.venue.control.inject("withdraw AAA 20")
             rig.follow(await rig.account.start())
             assert "the venue gave no price for the AAAUSDT" in rig.account.printed
+            assert "the venue did not list the trades" in rig.account.printed
 
     asyncio.run(trade())
 
