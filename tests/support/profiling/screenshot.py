@@ -19,7 +19,7 @@ from core.profiling.session import create_program_session, log_file, log_tail
 from tests.support.hosts.sandbox import in_sandbox
 from tests.support.paths import REPOSITORY
 from tests.support.profiling.known_programs import FREQTRADE, FREQTRADE_TRY, environment_of, freqtrade_market
-from tests.support.tui.screenshots import SIZE, file_name, font_files, to_png, warnings_on
+from tests.support.tui.screenshots import SIZE, file_name, font_files, require_font, to_png, warnings_on
 from tui.app import MonitorApp
 
 CYCLES = 16
@@ -57,6 +57,7 @@ async def take(folder: Path, programs: Path) -> str:
 def main(folder: Path) -> None:
     from tests.support.profiling.screenshot import take  # The sandbox cannot import it from `__main__`.
 
+    require_font()
     os.environ["TZ"] = "UTC"
     with tempfile.TemporaryDirectory() as name:
         svg = in_sandbox(take, Path(name) / "work", environment_of("freqtrade", Path(name)))

@@ -2,7 +2,7 @@
 
 It needs an idle machine. Without names, it takes every picture that a page uses, except freqtrade's, which
 `tests.support.profiling.screenshot` takes. A picture with an unintended warning is not written, and the command fails.
-Pictures are rendered by resvg in Fira Code or, without that font, in the machine's own monospace.
+Pictures are rendered by resvg in Fira Code, which must be installed.
 """
 
 from __future__ import annotations
@@ -291,6 +291,11 @@ def font_files(family: str = "Fira Code") -> list[str]:
     return sorted(line.rstrip(": ") for line in listed.stdout.splitlines() if line.strip())
 
 
+def require_font() -> None:
+    if not font_files():
+        sys.exit("the pictures would have no text: install Fira Code (Debian: fonts-firacode and fontconfig)")
+
+
 def to_png(svg: str, fonts: list[str], zoom: float = 1.0) -> bytes:
     """Render without the network: web fonts are cut out, the family is the installed one."""
     svg = re.sub(r"@font-face\s*\{.*?\}", "", svg, flags=re.DOTALL)
@@ -320,8 +325,6 @@ def write_gif(frames: list[str], fonts: list[str], file: Path) -> None:
 def take_all(wanted: Collection[str], folder: Path) -> list[str]:
     """Write the wanted pictures into the absolute path `folder`. Return the names of those that showed a warning."""
     fonts = font_files()
-    if not fonts:
-        print("Fira Code is not installed (Debian: fonts-firacode); PNGs use the machine's monospace", file=sys.stderr)
     folder.mkdir(parents=True, exist_ok=True)
     spoiled: list[str] = []
     for names, scene in SCENES.items():
@@ -341,6 +344,7 @@ def main() -> None:
     arguments = parser.parse_args()
     if unknown := [name for name in arguments.names if name not in used]:
         parser.error(f"cannot take the picture {unknown[0]!r}; choose from {' '.join(used)}")
+    require_font()
     folder = arguments.folder.absolute()
     os.environ["TZ"] = "UTC"  # the same times of day wherever the pictures are made
     time.tzset()
