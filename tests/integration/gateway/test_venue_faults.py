@@ -110,14 +110,14 @@ def kill_venue_often(directory: Path, times: int, seed: int) -> None:
         index = 1
         async with running_gateway(directory, port, **SOON_OVER) as trader:
             for life_s in lives(directory, times, seed):
-                trading = asyncio.create_task(trade_from(trader, index))
+                restarted = asyncio.Event()
+                trading = asyncio.create_task(trade_until(restarted, trader, index))
                 await asyncio.sleep(life_s)
                 venue.kill()
                 venue = Process("venue", directory, port)
                 await asyncio.to_thread(venue.ready)
-                await trader.settled()
-                trading.cancel()
-                await asyncio.gather(trading, return_exceptions=True)
+                restarted.set()
+                await trading
                 await trader.settled()
                 index = last_index(directory)
             await trader.settled()
@@ -128,8 +128,8 @@ def kill_venue_often(directory: Path, times: int, seed: int) -> None:
     assert taken > 8 * times
 
 
-async def trade_from(trader: Trader, index: int) -> None:
-    while True:
+async def trade_until(end: asyncio.Event, trader: Trader, index: int) -> None:
+    while not end.is_set():
         await ask(trader, index)
         index += 1
 
