@@ -189,7 +189,7 @@ class Lifecycle:
     async def close(self) -> None:
         if self.trader.models and not self.parts.prices.is_live:
             await finish_step(self.parts.state, self.leader)
-        await finish_placements(self.parts.state, self.leader)
+        await finish_placements(self.parts.state, self.leader, self.parts.prices)
         self.observer.stop_leading()
         self.fits.stop()
         await self.background.close()

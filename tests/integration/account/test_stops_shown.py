@@ -9,7 +9,7 @@ from rich.console import Console
 
 from core.commands.hosts.status import read_status
 from core.commands.hosts.stop import stop
-from tests.support.agreement.rig import RAFT, trading
+from tests.support.agreement.rig import BYZANTINE, RAFT, trading
 from tests.support.tui.positions import drawn
 from tests.support.waiting import until
 from tui.widgets.orders.closed_trades import ClosedTradesPanel
@@ -43,5 +43,22 @@ def test_a_fill_is_shown_and_stop_waits_for_a_placement(tmp_path: Path, monkeypa
             assert last.venue == "connected"
             assert last.stop_checks["BBBUSDT"].cover == "resting"
             assert [text for text in rig.alerts if "stop" in text] == ["the stop loss of AAAUSDT fired within the bar"]
+
+    asyncio.run(trade())
+
+
+@pytest.mark.parametrize("toggles", [RAFT, pytest.param(BYZANTINE, marks=pytest.mark.full)])
+def test_followers_that_lag_behind_a_purchase_stay_for_its_stop(tmp_path, monkeypatch, toggles):
+    closes = {"AAA": lambda bar: 59 if bar < 2 else 61}
+    output = io.StringIO()
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, closes, ABOVE_60, toggles, link="delay=120ms") as rig:
+            leader = rig.nodes[rig.leader]
+            await rig.close_bar()
+            await until(lambda: leader._state.open_decisions, what="the purchase", every_s=0.001)
+            await stop(rig.swarm.session, Console(file=output, width=200))
+            assert f"AAAUSDT: a stop order for {await rig.held():.10g} at " in output.getvalue()
+            assert "rests at the venue" in output.getvalue()
 
     asyncio.run(trade())
