@@ -42,7 +42,7 @@ def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Interv
     if not whole.size or cycle.leader not in nodes or any(each.since_ns > whole.min() for each in trace.activity):
         return {}
     first_ns, last_ns = int(whole.min()), int(whole.max())
-    rows = {each.node: [np.frombuffer(each.intervals, np.int64).reshape(-1, 3)] for each in trace.activity}
+    rows = {each.node: [_overlapping(each.intervals, first_ns, last_ns)] for each in trace.activity}
     for work in trace.work:
         if work.node in nodes and work.end_ns > first_ns and work.start_ns < last_ns:
             rows[work.node].append(np.array([(HANDLING, work.start_ns, work.end_ns)]))
@@ -68,6 +68,13 @@ def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Interv
         name: list(zip(starts[parts == k].tolist(), ends[parts == k].tolist(), strict=True))
         for k, name in enumerate(PARTS)
     }
+
+
+def _overlapping(packed: bytes, first_ns: int, last_ns: int) -> NDArray[np.int64]:
+    """Return the rows of (kind, start, end) that touch a cycle. A trace covers many, and sorting them all is costly."""
+    rows = np.frombuffer(packed, np.int64).reshape(-1, 3)
+    touching: NDArray[np.int64] = rows[(rows[:, 2] >= first_ns) & (rows[:, 1] <= last_ns)]
+    return touching
 
 
 def _covered(edges: NDArray[np.int64], intervals: NDArray[np.int64]) -> NDArray[np.bool_]:
