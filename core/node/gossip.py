@@ -37,6 +37,8 @@ RESTING_ROUNDS: Final = 2
 """A resting follower starts an exchange once in this many rounds of a second."""
 RESTING_LIVE_S: Final = 5.0
 """Replaces `LIVE_S` on long bars, so that a resting peer counts as alive between its exchanges."""
+SUMMARY_ROUNDS: Final = 8
+"""Holdings and memory are published once in this many rounds. They only inform, and each peer verifies every change."""
 _HASH_BYTES: Final = 16
 _MEMORY: Final = struct.Struct("<Q16s")
 
@@ -141,6 +143,8 @@ class NodeGossip:
         """Gossip with random peers. At rest, gossip only with the leader, which passes on the news of the others."""
         for round_number in itertools.count():
             self._publish()
+            if round_number % SUMMARY_ROUNDS == 0:
+                self._publish_summaries()
             self._compare()
             leader = current_leader() if QUIET.is_resting else None
             for send in self._gossip.tick(time.monotonic()):
@@ -155,10 +159,12 @@ class NodeGossip:
         # The timestamp changes the value every time, which distinguishes an idle node from a dead one.
         liveness = (self._step(), self._state.applied_index, newest, (time.time_ns(), NEWEST_RULES))
         self._gossip.publish(Topic.LIVENESS, msgpack.packb(liveness))
-        self._gossip.publish(Topic.HOLDINGS, self._holdings)
-        self._gossip.publish(Topic.MEMORY, _MEMORY.pack(*self._memory()))
         if self._strategy:
             self._gossip.publish(Topic.STRATEGY, self._strategy)
+
+    def _publish_summaries(self) -> None:
+        self._gossip.publish(Topic.HOLDINGS, self._holdings)
+        self._gossip.publish(Topic.MEMORY, _MEMORY.pack(*self._memory()))
 
     def _compare(self) -> None:
         for entry in self._gossip.entries():

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from itertools import count
 from types import SimpleNamespace
 
 import msgpack
 import pytest
 
 from core.market.live.quiet_period import QuietPeriod
-from core.node.gossip import HASH_EVERY_ENTRIES, NodeGossip, Topic
+from core.node.gossip import HASH_EVERY_ENTRIES, SUMMARY_ROUNDS, NodeGossip, Topic
 from core.state.machine import SwarmState
 from net.consensus.gossip import gossip_bytes
 from net.messages import EntryKind, GossipDelta, GossipEntry, GossipMessage
@@ -80,6 +81,26 @@ def test_peers_are_heard_of_and_equal_states_are_no_news() -> None:
     (news,) = pair.nodes[0].news()
     assert (news.node, news.step, news.applied_index, news.lessons) == (1, 77, 2 * HASH_EVERY_ENTRIES + 1, 5)
     assert pair.told == []
+
+
+def test_the_size_of_a_growing_memory_reaches_the_peers_once_in_several_rounds(monkeypatch):
+    pair = Pair()
+    lessons = count()
+    pair.nodes[1]._memory = lambda: (next(lessons), b"m" * 16)
+    published = []
+    clock = SimpleNamespace(monotonic=lambda: 100.0 + len(published), time_ns=time.time_ns)
+    monkeypatch.setattr("core.node.gossip.time", clock)
+
+    async def next_round(seconds):
+        pair.nodes[0]._gossip.tick(clock.monotonic())  # It handles only a few messages per round.
+        published.append(pair.nodes[0].news()[0].lessons)
+        if len(published) > SUMMARY_ROUNDS:
+            raise asyncio.CancelledError
+
+    monkeypatch.setattr("core.node.gossip.QUIET.sleep", next_round)
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(pair.nodes[1].run())
+    assert published == [0] * SUMMARY_ROUNDS + [1]
 
 
 def test_a_peer_says_which_rules_it_knows_and_one_that_does_not_knows_the_first(
