@@ -29,7 +29,7 @@ from tui.view import ProfileShown, View
 
 NOTE_S = 5.0
 NEWS_NS = 300_000_000
-"""Delay after a key's response until snapshots reflect the change. Nodes push their status ten times per second."""
+"""Delay after a key's response until snapshots reflect the change. The leader reports it with its next push."""
 
 
 class PlainLines(LineFilter):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import time
 from collections import Counter, deque
@@ -56,6 +57,9 @@ RECORDS_KEPT = 4_096
 RECORDS_PER_MESSAGE = 400
 EVENTS_KEPT = 500
 SAME_TIME_S = 0.01
+BUSY_STATUS_GAP_S = 1.5 * PUSH_INTERVAL_S
+"""While every push has cycles, only every second one has a status. A monitor draws four times per second, and a
+status costs several times as much as the cycles."""
 READY_LAG_ENTRIES_MAX = 256
 
 
@@ -84,6 +88,8 @@ class NodeTelemetry:
         self._next_event: dict[int, int] = {}
         self._told: tuple[tuple[EventRow, ...], Application] | None = None
         self._told_s = 0.0
+        self._busy_status_s: dict[int, float] = {}
+        """When each subscriber last got a status together with cycles."""
         self._schedule = PushSchedule(self._push, leads, lambda: len(self._told[1].body) if self._told else 0)
 
     def start(self) -> None:
@@ -116,17 +122,21 @@ class NodeTelemetry:
         """
         self._schedule.add(operator, interval_s)
         self._older_readers.discard(operator)
+        self._busy_status_s.pop(operator, None)
         self._next_cycle[operator] = from_cycle
         self._next_event[operator] = last_heard(self._events, events_after_ns)
 
     def unsubscribe(self, operator: int) -> None:
         self._schedule.remove(operator)
         self._next_cycle.pop(operator, None)
+        self._busy_status_s.pop(operator, None)
         self._older_readers.discard(operator)
 
     def add_cycle(self, record: CycleRecord) -> None:
         if record.cycle == 1:  # Until this record arrives, a monitor has no figures to show.
             self._schedule.push_soon()
+        if self._records and record.toggles != self._records[-1].toggles:  # Somebody waits to see a key's effect.
+            self._busy_status_s.clear()
         self._records.append(record)
         drop_old_records(self._records)
 
@@ -157,9 +167,14 @@ class NodeTelemetry:
         return True
 
     def _push(self, operator: int) -> None:
-        self._push_cycles(operator)
+        has_cycles = self._push_cycles(operator)
         since = self._next_event[operator]
         events = tuple(event for number, event in self._events if number > since)
+        if has_cycles:
+            now_s = time.monotonic()
+            if not events and now_s - self._busy_status_s.get(operator, -math.inf) < BUSY_STATUS_GAP_S:
+                return
+            self._busy_status_s[operator] = now_s
         if self._wire.send(operator, self._status_with(events)) and self._events:
             self._next_event[operator] = self._events[-1][0]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from itertools import pairwise
+from itertools import count, pairwise
 from typing import Any
 
 import pytest
@@ -92,6 +92,33 @@ def test_who_is_told_the_same_at_the_same_time_costs_no_second_report(monkeypatc
     telemetry._push(OPERATOR)
     telemetry._push(OPERATOR + 1)
     assert (len(reports), wire.events()) == (2, [])
+
+
+def test_a_busy_leader_sends_all_cycles_at_once_and_a_status_with_every_second_push(monkeypatch):
+    now_s = 100.0
+    monkeypatch.setattr("core.node.telemetry.time.monotonic", lambda: now_s)
+    wire = Wire()
+    telemetry = NodeTelemetry("node 0", wire, status)
+    telemetry.subscribe(OPERATOR, 1, 0)
+    model = FakeSession(seed=5, cycles=1).snapshot().cycles[0]
+    numbers = count(1)
+    both = [Telemetry.CYCLES, Telemetry.STATUS]
+
+    def push(record):
+        nonlocal now_s
+        now_s += PUSH_INTERVAL_S
+        wire.sent.clear()
+        if record is not None:
+            telemetry.add_cycle(replace(record, cycle=next(numbers)))
+        telemetry._push(OPERATOR)
+        return [message.kind for message in wire.sent]
+
+    assert [push(model) for _ in range(3)] == [both, [Telemetry.CYCLES], both]
+    telemetry.event(Severity.INFO, "news")
+    assert push(model) == both, "an event does not wait"
+    switched = replace(model, toggles=replace(model.toggles, batching=not model.toggles.batching))
+    assert push(switched) == both, "nor does a change of the toggles"
+    assert push(None) == [Telemetry.STATUS], "nor the status after the last cycle"
 
 
 def test_who_stops_says_the_last_of_it() -> None:
