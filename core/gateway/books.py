@@ -61,6 +61,15 @@ class SwarmBooks:
             tuple(change(*amounts, settings.keeps_holdings) for amounts in each),
         )
 
+    def share_of(self, result_quanta: int, cash_change_quanta: int) -> int:
+        """Return the swarm's share in the result of trades by hand, given the `correction` of its cash.
+
+        Cash that the user keeps aside takes every profit, and pays a loss as far as it reaches.
+        """
+        if not self._settings.keeps_cash:
+            return result_quanta
+        return min(0, max(result_quanta, cash_change_quanta))
+
     def note_surplus(self, journal: Balances) -> None:
         """Record the surplus that `correction` leaves out although the user has not asked to keep it."""
         books, settings = self.balances(), self._settings

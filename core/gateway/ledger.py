@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -58,6 +58,8 @@ class OrderLedger:
         self._costs: list[Cost] = []
         self._baseline: Balances | None = None
         """The staged starting balances. They are written with the transfers that explain them, or not at all."""
+        self._seen_trades: Mapping[int, int] | None = None
+        """The staged `OrderJournal.seen_trades`. They are written with the result of those trades, or not at all."""
         self.paid_aside_quanta = 0
         """The value of the commissions in a third asset that this process has booked. They cost the account no cash."""
         self._sequence = journal.last_sequence()
@@ -158,6 +160,11 @@ class OrderLedger:
             lots = 0
             cash_quanta += value_quanta
         self._report_without_order(TRANSFER, instrument, price=lots, fee=-cash_quanta)
+
+    def stage_result(self, instrument: int, profit_quanta: int, seen_trades: Mapping[int, int]) -> None:
+        """Stage the result of trades by hand, if `may_price_transfers`. `seen_trades` must cover those trades."""
+        self._report_without_order(TRANSFER, instrument, price=0, fee=-profit_quanta, state=PRICED_TRANSFER)
+        self._seen_trades = seen_trades
 
     def touch(self, instrument: int, level_ticks: int) -> None:
         """Stage a report that the price has reached a watched stop."""
@@ -346,8 +353,18 @@ class OrderLedger:
             return []
         baseline, costs = self._baseline, self._costs
         rests = self._holdings.rests if costs or baseline is not None else None
-        self._journal.write(self._dirty.values(), self._reports, fence, baseline, decided, costs=costs, rests=rests)
+        self._journal.write(
+            self._dirty.values(),
+            self._reports,
+            fence,
+            baseline,
+            decided,
+            seen_trades=self._seen_trades,
+            costs=costs,
+            rests=rests,
+        )
         told, self._reports, self._costs, self._baseline = self._reports, [], [], None
+        self._seen_trades = None
         self._latest += told
         if len(self._latest) > 2 * REPORTS_KEPT:
             del self._latest[:-REPORTS_KEPT]

@@ -17,6 +17,7 @@ Each difference is shown and resolved by one of these rules:
   starting balances (its baseline), and reported to the swarm. Positions are the balances of the instruments.
 - The report is the difference between the account and the swarm's books (`SwarmBooks`), not the journal. It is
   therefore booked exactly once, even if a journal is lost together with a report that the log had not committed.
+- On a live market, the part of that difference that trades by hand have won or lost is reported as their result.
 
 An order that awaits its response is left alone. A venue's balance is adopted only after two comparisons in a row, with
 no order in flight, have found the same difference. At an exchange the two must be further apart than its balances may
@@ -74,6 +75,8 @@ _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
+_BALANCED_AT: Final = "balanced_at_trades"
+"""The journal's value with each instrument's last trade of ours when the books last matched the account."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -398,9 +401,9 @@ class Reconciler:
         That includes the account's trades from before this journal was created.
         """
         count, seen = len(self._instruments), self._journal.seen_trades()
-        known = [
-            max(self._journal.last_trade_id(i), seen.get(i, 0), self._seen_unbooked.get(i, 0)) for i in range(count)
-        ]
+        # A trade by hand may precede our newest fill, but not one that was there when the books last matched.
+        ours = self._journal.read_value(_BALANCED_AT) or self._own_last_trades()
+        known = [max(ours[i], seen.get(i, 0), self._seen_unbooked.get(i, 0)) for i in range(count)]
         fresh = [i for i in range(count) if not known[i] and i not in seen]
         if fresh and (self._lags or not self._has_baseline()) and isinstance(self._connector, AccountHistory):
             at_once = 1 if self._lags else _AT_ONCE
@@ -411,6 +414,14 @@ class Reconciler:
                     known[instrument] = trade_id
             self._journal.write(seen_trades=seen | {i: known[i] for i in fresh})
         return known
+
+    def _own_last_trades(self) -> list[int]:
+        return [self._journal.last_trade_id(at) for at in range(len(self._instruments))]
+
+    @property
+    def _books_results(self) -> bool:
+        """Whether the result of trades by hand is reported as profit or loss."""
+        return self.prices is not None and self._ledger.may_price_transfers()
 
     async def _missed_trades(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
         """Book late fills of orders that were already final, and report trades of orders that are not ours."""
@@ -435,6 +446,10 @@ class Reconciler:
             return  # made before this journal began, perhaps by an earlier gateway
         if order is None and may_be_under_way:
             return  # it may belong to an order that awaits its response; if not, the balances will differ
+        if order is None and self._books_results:
+            if self._journal.trade_owner(found.instrument, found.trade.trade_id) is not None:
+                return  # our own fill, listed without the id of its order
+            self._seen_unbooked[found.instrument] = found.trade.trade_id
         if order is None:
             trade, name = found.trade, self._instruments[found.instrument]
             text = f"{trade.quantity_lots} lots at {trade.price_ticks} ticks, order {found.venue_order_id}"
@@ -477,7 +492,9 @@ class Reconciler:
         If orders or fills keep arriving during the query, nothing is recorded this time.
         """
         count = len(self._instruments)
-        if not isinstance(self._connector, AccountHistory):
+        # An earlier gateway may have booked the result of any trade by hand so far, so these must count as seen.
+        follows_lost_journal = self._books_results and self._journal.last_sequence() > 0
+        if follows_lost_journal or not isinstance(self._connector, AccountHistory):
             await self._missed_trades(known, under_way)
         for _ in range(_BALANCE_TRIES):
             was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
@@ -597,18 +614,36 @@ class Reconciler:
             self._tell(Difference("balance", subject, "absent", "has no usable quote", "booked at the last close"))
         return price
 
+    def _stage_results(self, cash_quanta: int) -> int:
+        """Stage the results of the trades by hand, and return the rest of the change in cash, which is a transfer."""
+        if self.prices is None or self.books is None or not self._books_results:
+            return cash_quanta
+        for at in range(len(self._instruments)):
+            profit = self.books.share_of(self.prices.result_quanta(at), cash_quanta)
+            fits_reports = abs(profit) + abs(cash_quanta) < 2**63
+            if profit and fits_reports:
+                self._ledger.stage_result(at, profit, self._journal.seen_trades() | self._seen_unbooked)
+                cash_quanta -= profit
+        return cash_quanta
+
+    def _journal_balanced_trades(self) -> None:
+        if self._books_results and (ours := self._own_last_trades()) != self._journal.read_value(_BALANCED_AT):
+            self._journal.write(values={_BALANCED_AT: ours})
+
     def _transfer(self, gap: Balances) -> None:
         """Report `gap` to the swarm, in one transaction with any staged starting balances."""
+        cash_quanta = self._stage_results(gap.cash_quanta)
         # Cash that moved together with a holding belongs to that instrument, as after a manual trade.
         payer = next((at for at, lots in enumerate(gap.base_lots) if lots), 0)
         for at, lots in enumerate(gap.base_lots):
-            if lots or (gap.cash_quanta and at == payer):
+            if lots or (cash_quanta and at == payer):
                 price = self._transfer_price_ticks(at, lots)
-                self._ledger.transfer(at, lots, gap.cash_quanta if at == payer else 0, price_ticks=price)
+                self._ledger.transfer(at, lots, cash_quanta if at == payer else 0, price_ticks=price)
         if self.prices is not None:
             self.prices.forget_trades()
         self._commit()
         self._journal_seen_trades()
+        self._journal_balanced_trades()
         self._left, self._paid_aside_quanta = _minus(gap, gap), self._ledger.paid_aside_quanta
         if self.books is not None:
             self.books.note_surplus(self._ledger.reported(self._expected()))

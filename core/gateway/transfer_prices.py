@@ -1,4 +1,4 @@
-"""Finds the price at which coins entered or left the account, which may be far from the last close. No I/O."""
+"""Finds the price at which coins entered or left the account, and what trades by hand have won or lost. No I/O."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ class TransferPrices:
         self._lots: Counter[tuple[int, int]] = Counter()
         """What the owner has traded since the last correction of the books, by instrument and side."""
         self._value_quanta: Counter[tuple[int, int]] = Counter()
+        self._fee_quanta: Counter[int] = Counter()
+        """The commissions of those trades, by instrument."""
 
     def traded_by_hand(self, found: AccountTrade) -> None:
         trade = found.trade
@@ -28,10 +30,12 @@ class TransferPrices:
         self._last_trade_ids[found.instrument] = trade.trade_id
         self._lots[found.instrument, found.side] += trade.quantity_lots
         self._value_quanta[found.instrument, found.side] += trade.quantity_lots * trade.price_ticks
+        self._fee_quanta[found.instrument] += trade.fee_quanta
 
     def forget_trades(self) -> None:
         self._lots.clear()
         self._value_quanta.clear()
+        self._fee_quanta.clear()
 
     def price_ticks(self, instrument: int, lots: int) -> int:
         """Return the average price of a change by `lots`; 0 if it is unknown."""
@@ -43,10 +47,19 @@ class TransferPrices:
         priced_lots = self._lots[key] + quoted_lots
         return round((self._value_quanta[key] + quoted_lots * middle) / priced_lots) if priced_lots else 0
 
-    def round_trip_loss_quanta(self, instrument: int) -> int:
-        """Return what the owner lost on the lots that were both bought and sold; 0 after a profit."""
-        lots = min(self._lots[instrument, 1], self._lots[instrument, -1])
-        return lots * max(0, self.price_ticks(instrument, lots) - self.price_ticks(instrument, -lots))
+    def result_quanta(self, instrument: int) -> int:
+        """Return the owner's profit on the lots that were both bought and sold, less the commissions of all trades.
+
+        Each side counts at its average price, at which `price_ticks` also values the lots that remain.
+        """
+        bought = self._lots[instrument, 1]
+        sold = self._lots[instrument, -1]
+        profit = 0
+        if matched := min(bought, sold):
+            proceeds = self._value_quanta[instrument, -1] * matched // sold
+            cost = self._value_quanta[instrument, 1] * matched // bought
+            profit = proceeds - cost
+        return profit - self._fee_quanta[instrument]
 
     def _middle_ticks(self, instrument: int) -> int:
         """Return 0 without a quote, or if its spread exceeds the price band, as that of an emptied book does."""

@@ -53,7 +53,7 @@ RULES_OF_PLANS: Final = 6
 RULES_OF_STOPS: Final = 6
 """The first version that replicates the distances of stops, and what leaves a position without a sale."""
 RULES_OF_PRICED_TRANSFERS: Final = 6
-"""The first version that books transferred coins at the price that the gateway reports."""
+"""The first version that books transferred coins at the gateway's price, and the result of trades by hand as profit."""
 NEWEST_RULES: Final = 6
 """The newest version that this release supports; new sessions start with it."""
 

@@ -83,6 +83,8 @@ class Transfer:
     cash_quanta: int
     price_ticks: int = 0
     """The price of a `PRICED_TRANSFER`. With 0, the lots are valued at the close of `step`."""
+    is_result: bool = False
+    """True if the cash is the profit or loss of trades by hand."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -257,6 +259,10 @@ class _Replay:
         if self._steps is not None:
             self._follow(self._steps, transfer.step)
             price = int(self._steps.closes_of(transfer.step)[at])
+        if transfer.is_result:
+            self._portfolio.realise(at, transfer.cash_quanta)
+            self._average[at].realised += transfer.cash_quanta
+            return
         price = transfer.price_ticks or price
         self._transferred += self._portfolio.transfer(at, lots, transfer.cash_quanta, max(price, 1))
         if not transfer.price_ticks:  # A priced transfer has a second report, which counts for both.

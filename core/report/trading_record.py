@@ -21,7 +21,7 @@ from core.gateway.storage.rows import JOURNAL_NAME, cost_of
 from core.market.events import MarketData
 from core.market.feed import Feed
 from core.model.market_time import step_time_ns
-from core.model.orders import STOP_PREFIX, TRANSFER, transfer_price_ticks
+from core.model.orders import STOP_PREFIX, TRANSFER, is_result_by_hand, transfer_price_ticks
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.report.orders.sources import NODES, Report, complete_reports, order_sources
@@ -110,7 +110,8 @@ def _events(reports: Iterable[Report], data: MarketData, cash: int, last_step: i
         if report.name == TRANSFER:
             when = _step_at(data, report.ts_ns, first=max(step, 0), last=last_step)
             price = transfer_price_ticks(report.state, lots=report.price_ticks, fee_quanta=report.fee_quanta)
-            yield Transfer(when, report.instrument, report.price_ticks, -report.fee_quanta, price)
+            is_result = is_result_by_hand(report.state, lots=report.price_ticks)
+            yield Transfer(when, report.instrument, report.price_ticks, -report.fee_quanta, price, is_result)
         if not report.lots or report.terms is None:
             continue
         at, side, lots, limit_ticks, decided = report.terms

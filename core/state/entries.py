@@ -641,7 +641,8 @@ class Applied:
     firings: tuple[Firing, ...] = ()
     """The fills of stop orders and the touches that one payload booked; not summed over `parts`."""
     transfers: tuple[Fill, ...] = ()
-    """The coins that one payload transferred, as fills at their booked price; not summed over `parts`."""
+    """The coins that one payload transferred, as fills at their booked price; not summed over `parts`.
+    The result of trades by hand is a fill without lots or price, whose fee is the loss."""
 
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:

@@ -321,6 +321,11 @@ class Portfolio:
         self.starting_cash += worth
         return worth
 
+    def realise(self, instrument: int, profit: int) -> None:
+        """Book `profit` quanta of cash, negative for a loss, from trades that leave the open lots as they are."""
+        self.cash += profit
+        self.realised[instrument] += profit
+
     def last_trade_id(self, instrument: int) -> int:
         """Return the highest trade id booked for an instrument; 0 if there is none."""
         return max(self._seen[instrument], default=0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import compress
 from typing import Any, Final, Protocol
 
-from core.model.orders import TOUCH, TRANSFER, transfer_price_ticks
+from core.model.orders import TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
 from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
 from core.model.rules import (
@@ -109,6 +109,10 @@ class _Booking:
         books = self._books
         _, at, _, lots, fee, _, code = row
         if at >= books.portfolio.instruments:
+            return
+        if books.rules >= RULES_OF_PRICED_TRANSFERS and is_result_by_hand(REPORT_STATES[code], lots=lots):
+            books.portfolio.realise(at, -fee)
+            self.transfers.append(Fill(TRANSFER, 0, at, 1, 0, 0, fee, books.decided_step.item(at)))
             return
         _note_shortfall(books, at, lots)
         price = _last_price(books, at)

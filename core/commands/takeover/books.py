@@ -26,7 +26,7 @@ from core.gateway.storage.rows import Cost, cost_row, order_of
 from core.market.errors import MarketDataError
 from core.market.live.market_file import NAME, read_steps
 from core.market.symbols import plain_symbol
-from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, OrderRequest, transfer_price_ticks
+from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, OrderRequest, is_result_by_hand, transfer_price_ticks
 from core.model.proposals import is_absent
 from core.model.records import OrderState
 from core.model.scale import scale_of
@@ -220,6 +220,11 @@ class FinalBooks:
             return
         if report.name == TRANSFER:
             lots = report.price_ticks
+            if is_result_by_hand(report.state, lots=lots):
+                self._count_transfer(report, is_priced=True)
+                if not is_logged:
+                    self._state.portfolio.realise(at, -report.fee_quanta)
+                return
             if lots:
                 self._changed_ms[at] = report.ts_ns // 1_000_000
             price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)

@@ -114,12 +114,12 @@ class OrderLookup:
         return prices.price_ticks(at, -scale.lots[at].count_nearest(amount)) * scale.ticks[at].step
 
     async def round_trip_loss(self, symbols: Sequence[str]) -> Decimal:
-        """Return what the owner has lost by selling and buying `symbols` since the session's last known trades."""
+        """Return what the owner has lost on round trips and commissions since the session's last known trades."""
         loss_quanta = 0
         async with asyncio.timeout(PRICING_S_MAX), self._connected(()):
             for at in map(self._books.instrument_of, symbols):
                 prices = await self._read_trades_by_hand(at, book=((), ()))
-                loss_quanta += prices.round_trip_loss_quanta(at)
+                loss_quanta += max(0, -prices.result_quanta(at))
         return loss_quanta * self._books.scale.quantum.step
 
     async def _read_trades_by_hand(self, at: int, book: Book) -> TransferPrices:

@@ -250,7 +250,13 @@ TRANSFER: Final = "transfer"
 
 PRICED_TRANSFER: Final = S.PARTIALLY_FILLED
 """The state of a TRANSFER report that exchanges its lots for their value, and so states their price. The next report
-transfers the rest as cash. In any other state, the lots count at the last close."""
+transfers the rest as cash. In any other state, the lots count at the last close. A report in this state without lots
+is no deposit or withdrawal: its cash is the profit or loss of trades by hand."""
+
+
+def is_result_by_hand(state: str, *, lots: int) -> bool:
+    """Return whether the cash of a TRANSFER report is a profit or loss."""
+    return not lots and state == PRICED_TRANSFER
 
 
 def transfer_price_ticks(state: str, *, lots: int, fee_quanta: int) -> int:

@@ -9,6 +9,9 @@ import pytest
 
 from core.commands.takeover.settling import OrderLookup
 from core.gateway.transfer_prices import TransferPrices
+from core.report.trading_record import performance_of
+from core.report.verify import verify
+from core.runtime.session.market import market_data
 from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, steady, trading
 from tests.support.waiting import until
 
@@ -97,13 +100,12 @@ def test_a_takeover_keeps_the_lost_fraction_after_a_transfer(tmp_path, monkeypat
     asyncio.run(trade())
 
 
-async def sell_in_a_dip(rig) -> float:
-    """Sell all AAA by hand at 85, and return the commission, which counts as a withdrawal."""
+async def sell_in_a_dip(rig) -> None:
+    """Sell all AAA by hand at 85."""
     sold = await rig.account.balance("AAA")
     rig.account.venue.control.inject("price AAAUSDT 85")
     await rig.account.trade_by_hand("AAAUSDT", -sold)
     rig.account.venue.control.inject("price AAAUSDT 100")
-    return 0.001 * float(sold) * 85
 
 
 async def await_booking(rig) -> None:
@@ -135,14 +137,56 @@ def test_a_sale_by_hand_within_a_bar_keeps_its_loss(tmp_path, monkeypatch, step,
 def test_the_loss_of_a_sale_by_hand_is_taken_over(tmp_path, monkeypatch, is_booked, step):
     async def trade():
         async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, step=step, **FLAGS) as rig:
-            commission = await sell_in_a_dip(rig)
+            await sell_in_a_dip(rig)
             if is_booked:
                 await await_booking(rig)
             await rig.account.stop(rig.swarm)
             rig.follow(await rig.account.start())
             equity = await rig.held("USDT") + await rig.held("BBB") * steady(1)
             opening = CASH - FIRST_COMMISSIONS if step == "1d" else CASH
-            assert loss_taken_over(rig) == pytest.approx(opening - equity - commission, abs=1)
+            assert loss_taken_over(rig) == pytest.approx(opening - equity, abs=1)
+
+    asyncio.run(trade())
+
+
+@pytest.mark.parametrize(
+    ("step", "crashes"),
+    [("1h", False), *(pytest.param(*each, marks=pytest.mark.full) for each in (("1h", True), ("1d", False)))],
+)
+def test_a_round_trip_by_hand_within_a_session_is_a_loss(tmp_path, monkeypatch, step, crashes):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, step=step, **FLAGS) as rig:
+            rig.begin_fault()
+            cash = await rig.held("USDT")
+            sold = await rig.account.balance("AAA")
+            await sell_in_a_dip(rig)
+            await rig.account.trade_by_hand("AAAUSDT", sold)
+            lost = cash - await rig.held("USDT")
+            if crashes:
+                await until(lambda: any("foreign trade" in each for each in rig.swarm.events()), 5, rig.summary)
+                await rig.account.crash(rig.swarm)
+                rig.follow(await rig.account.resume(rig.swarm.session))
+            await await_booking(rig)
+            await rig.trade_bars()
+            assert len(rig.orders()) == 2, "the swarm has added an order to the two by hand"
+            await until(lambda: "daily loss" in [each.reason for each in rig.swarm.snapshot().changes], 5, "the veto")
+            assert rig.swarm.snapshot().results.drawdown == pytest.approx(lost, rel=0.02)
+            assert not any(node._state.shortfalls.drained for node in rig.nodes.values())
+            if step == "1d":  # The day has ended, so there is no loss to take over.
+                return
+
+            session = rig.swarm.session
+            await rig.account.stop(rig.swarm)
+            settings = session.settings()
+            data = market_data(session, settings)
+            found, _ = performance_of(session, settings, data)
+            assert (found.transfers, found.transferred) == (0, 0)
+            assert found.drawdown * data.spec.quantum == pytest.approx(lost, rel=0.02)
+            assert verify(session).findings == []
+
+            rig.account.venue.control.inject("withdraw USDT 1")  # The takeover then looks for trades by hand.
+            rig.follow(await rig.account.start())
+            assert loss_taken_over(rig) == pytest.approx(lost, rel=0.02)
 
     asyncio.run(trade())
 

@@ -30,3 +30,22 @@ def test_trades_by_hand_come_before_the_quote(book, lots, price):
     for _ in range(2):  # A reconciliation that meets an order reads the same trades again.
         prices.traded_by_hand(AccountTrade(2, 0, -1, VenueTrade(2, 10, 800, 0, 0)))
     assert prices.price_ticks(0, lots) == price
+
+
+@pytest.mark.parametrize(
+    ("trades", "result"),
+    [
+        pytest.param([(-10, 800), (10, 1_000)], -2_000, id="bought back dearer"),
+        pytest.param([(10, 800), (-10, 1_000)], 2_000, id="sold at a profit"),
+        pytest.param([(-10, 800), (4, 1_000)], -800, id="partly bought back"),
+        pytest.param([(1, 800), (2, 801), (-3, 800)], -2, id="average between two ticks"),
+        pytest.param([(-10, 800)], 0, id="only sold"),
+    ],
+)
+def test_the_result_is_that_of_the_matched_lots_less_all_commissions(trades, result):
+    prices = TransferPrices(lambda at: QUOTE, band_ticks=lambda price: price // 100)
+    for trade_id, (lots, price) in enumerate(trades):
+        prices.traded_by_hand(AccountTrade(1, 0, 1 if lots > 0 else -1, VenueTrade(trade_id, abs(lots), price, 7, 0)))
+    assert (prices.result_quanta(0), prices.result_quanta(1)) == (result - 7 * len(trades), 0)
+    prices.forget_trades()
+    assert prices.result_quanta(0) == 0

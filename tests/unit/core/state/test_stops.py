@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.model.orders import TOUCH, InvalidOrder, initialise
+from core.model.orders import PRICED_TRANSFER, TOUCH, TRANSFER, InvalidOrder, initialise
 from core.model.proposals import Reason, Side, bar_rows
 from core.model.records import OrderState
 from core.model.stops import Distances
@@ -141,6 +141,24 @@ def test_the_loss_at_a_stop_belongs_to_the_bar_in_which_it_fired():
     position = Position()
     position.reported(position.rest_stop(), OrderState.FILLED, lots=100, price=940)
     assert [Basis.of(position.state).lost_within_bar(step) for step in (1, 2)] == [6_000, 0]
+
+
+@pytest.mark.parametrize(("rules", "loss"), [(6, 1_500), (5, 0)])
+def test_a_loss_by_hand_belongs_to_its_bar_and_leaves_the_position_alone(rules, loss):
+    state = Position().state
+    state.rules = rules
+    portfolio = state.portfolio
+    cash = portfolio.cash
+    paid_in = portfolio.starting_cash
+    row = (state.last_report + 1, 0, 0, 0, 1_500, TRANSFER, REPORT_STATES.index(PRICED_TRANSFER))
+    current = state.generations.current
+    reports = ReportBatch(np.array([row], REPORT_DTYPE), b"", generation=current.number, gateway=current.gateway)
+    assert not state._apply_reports(reports).problem
+    assert (portfolio.cash, portfolio.realised[0]) == (cash - 1_500, -loss)
+    assert portfolio.starting_cash == paid_in - 1_500 + loss
+    assert [Basis.of(state).lost_within_bar(step) for step in (1, 2)] == [loss, 0]
+    assert (portfolio.positions[0], portfolio.average_price(0)) == (100, 1_000)
+    assert not state.shortfalls
 
 
 def test_a_plan_from_before_the_firing_does_not_erase_it():

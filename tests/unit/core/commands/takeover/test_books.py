@@ -5,7 +5,7 @@ from unittest import mock
 import pytest
 
 from core.commands.takeover.books import FinalBooks
-from core.model.orders import TRANSFER
+from core.model.orders import PRICED_TRANSFER, TRANSFER
 from core.report.orders.sources import Report
 from core.runtime.session import create_session
 from core.runtime.session.market import market_data
@@ -40,3 +40,19 @@ def test_a_deposit_is_booked_once(tmp_path, is_logged):
     (position,) = books.positions().values()
     assert position.amount == 7 * books.scale.lots[0].step
     assert books.cash == (cash_before + 500) * books.scale.quantum.step
+
+
+@pytest.mark.parametrize("is_logged", [False, True])
+def test_a_loss_by_hand_is_booked_once(tmp_path, is_logged):
+    settings = Settings()
+    session = create_session(settings, tmp_path / "session")
+    state = session_genesis(session, settings, market_data(session, settings).spec)
+    cash_before = state.portfolio.cash
+    if is_logged:
+        state.portfolio.realise(0, -500)
+        state.last_report = 1
+    loss = Report(1, TRANSFER, PRICED_TRANSFER, 0, 0, 0, 500, instrument=0, side=0, source=0, terms=None)
+    sources = mock.Mock(longest=mock.Mock(state=state), current=None, books=[], settled=(), reports=lambda: [loss])
+    books = FinalBooks(session, sources)
+    assert books.cash == (cash_before - 500) * books.scale.quantum.step
+    assert state.portfolio.starting_cash == cash_before

@@ -1,0 +1,207 @@
+"""The result of trades by hand reaches the log as profit or loss, exactly once."""
+
+import asyncio
+import itertools
+import sqlite3
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from core.gateway.books import SwarmBooks
+from core.gateway.connector import AccountTrade, Balances, VenueTrade, VenueUpdate
+from core.gateway.journal import OrderJournal
+from core.gateway.ledger import OrderLedger
+from core.gateway.reconcile import Reconciler
+from core.gateway.settings import GatewaySettings
+from core.gateway.transfer_prices import TransferPrices
+from core.model.orders import (
+    TRANSFER,
+    OrderRequest,
+    TimeInForce,
+    initialise,
+    is_result_by_hand,
+    move,
+    transfer_price_ticks,
+)
+from core.model.records import OrderState
+from core.model.scale import MarketScale
+from core.state.portfolio import Portfolio
+
+SCALE = MarketScale.of(["KO"], "0.01", "1")
+CASH = 100_000
+FEE = 5
+LOSS = 10 * 15 + 2 * FEE
+"""What `Account.round_trip` costs."""
+
+
+class Account:
+    """An account with one earlier trade, whose balances never lag."""
+
+    replays = True
+
+    def __init__(self, cash=CASH):
+        self.cash = cash
+        self.lots = 10
+        self.trades = [AccountTrade(1, 0, 1, VenueTrade(1, 10, 100, FEE, 0))]
+
+    def trade(self, lots, price, order_id=1):
+        trade = VenueTrade(len(self.trades) + 1, abs(lots), price, FEE, 0)
+        self.trades.append(AccountTrade(order_id, 0, 1 if lots > 0 else -1, trade))
+        self.lots += lots
+        self.cash -= lots * price + FEE
+        return trade
+
+    def round_trip(self):
+        self.trade(-10, 85)
+        self.trade(10, 100)
+
+    async def open_orders(self):
+        return []
+
+    async def newest_trade_id(self, instrument):
+        return len(self.trades)
+
+    async def trades_after(self, instrument, trade_id):
+        return self.trades[trade_id:]
+
+    async def balances(self):
+        return Balances(self.cash, (self.lots,))
+
+
+class Gateway:
+    """A gateway that has just started. Its books are the starting portfolio and every journalled report."""
+
+    def __init__(self, journal, account, *, earlier=(), keeps_cash=False, has_rules_6=True):
+        self._journal = journal
+        self._earlier = earlier
+        self.ledger = OrderLedger(journal)
+        self.ledger.may_price_transfers = lambda: has_rules_6
+        settings = GatewaySettings(Path(), starts_with_account=True, keeps_cash=keeps_cash)
+        self._reconciler = Reconciler(
+            account, self.ledger, journal, SCALE.instruments, lambda _: None, self.ledger.commit, lambda: 0
+        )
+        self._reconciler.books = SwarmBooks(self._books, SCALE, settings)
+        self._reconciler.prices = TransferPrices(lambda _: ([(99, 1)], [(101, 1)]), lambda _: 5)
+
+    def reports(self):
+        return [*self._earlier, *self._journal.reports_since(len(self._earlier), 99)]
+
+    def _books(self):
+        books = Portfolio(1, CASH)
+        books.transfer(0, 10, 0, 100)
+        for report in self.reports():
+            lots = report.last_price_ticks
+            if report.client_order_id != TRANSFER:
+                books.cash -= report.last_quantity * report.last_price_ticks + report.fee_quanta
+                books.positions[0] += report.last_quantity
+            elif is_result_by_hand(report.state, lots=lots):
+                books.realise(0, -report.fee_quanta)
+            else:
+                price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)
+                books.transfer(0, lots, -report.fee_quanta, price or 100)
+        return books
+
+    def reconcile(self):
+        """Reconcile once, and return the session's realised profit and its net transfers."""
+        asyncio.run(self._reconciler.run())
+        books = self._books()
+        return books.realised[0], books.starting_cash - CASH - 10 * 100
+
+
+@contextmanager
+def started(folder, account, **options):
+    with closing(OrderJournal(folder, "NORMAL")) as journal:
+        gateway = Gateway(journal, account, **options)
+        gateway.reconcile()
+        yield gateway
+
+
+@pytest.mark.parametrize("deposit", [0, LOSS, 5_000, -5_000])
+def test_a_round_trip_is_a_loss_whatever_is_deposited_with_it(tmp_path, deposit):
+    account = Account()
+    with started(tmp_path, account) as gateway:
+        account.round_trip()
+        account.cash += deposit
+        gateway.reconcile()
+        account.cash += 1
+        assert gateway.reconcile() == (-LOSS, deposit + 1)
+
+
+def test_the_lots_that_are_not_bought_back_leave_at_their_price(tmp_path):
+    account = Account()
+    with started(tmp_path, account) as gateway:
+        account.trade(-10, 85)
+        account.trade(4, 100)
+        assert gateway.reconcile() == (-LOSS, 0)
+
+
+def test_older_rules_book_a_transfer(tmp_path):
+    account = Account()
+    with started(tmp_path, account, has_rules_6=False) as gateway:
+        account.round_trip()
+        assert gateway.reconcile() == (0, -LOSS)
+
+
+@pytest.mark.parametrize(("kept", "lost"), [(1_000, 0), (100, LOSS - 100), (0, LOSS)])
+def test_kept_cash_pays_for_a_loss_first(tmp_path, kept, lost):
+    account = Account(CASH + kept)
+    with started(tmp_path, account, keeps_cash=True) as gateway:
+        account.round_trip()
+        assert gateway.reconcile() == (-lost, 0)
+        account.trade(10, 85)
+        account.trade(-10, 100)
+        assert gateway.reconcile() == (-lost, 0)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("listed_order_id", [77, 0])
+def test_a_later_fill_of_the_swarm_hides_no_round_trip(tmp_path, restarts, listed_order_id):
+    account = Account()
+    with started(tmp_path, account) as gateway:
+        account.round_trip()
+        request = OrderRequest("tt-a", 0, 1, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
+        gateway.ledger.stage(move(initialise(request), OrderState.SUBMITTED))
+        trade = account.trade(3, 100, listed_order_id)
+        gateway.ledger.absorb(VenueUpdate("tt-a", 77, 0, OrderState.FILLED, 3, (trade,), "", 0))
+        gateway.ledger.commit()
+        if not restarts:
+            gateway.reconcile()
+    with started(tmp_path, account) as gateway:
+        assert gateway.reconcile() == (-LOSS, 0)
+
+
+@pytest.mark.parametrize("transaction", [1, 2])
+def test_a_loss_is_booked_once_after_a_crash_at_any_transaction(tmp_path, transaction):
+    account = Account()
+    with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
+        gateway = Gateway(journal, account)
+        gateway.reconcile()
+        write = journal.write
+        count = itertools.count(1)
+
+        def crashing(*arguments, **named):
+            write(*arguments, **named)
+            if next(count) == transaction:
+                raise sqlite3.OperationalError("the process ends")
+
+        journal.write = crashing
+        account.round_trip()
+        with suppress(sqlite3.OperationalError):
+            gateway.reconcile()
+    account.cash += 1
+    with started(tmp_path, account) as gateway:
+        assert gateway.reconcile() == (-LOSS, 1)
+
+
+def test_a_gateway_with_a_new_journal_does_not_book_a_loss_again(tmp_path):
+    account = Account()
+    with started(tmp_path / "first", account) as gateway:
+        account.round_trip()
+        gateway.reconcile()
+        earlier = gateway.reports()
+    with closing(OrderJournal(tmp_path / "second", "NORMAL")) as journal:
+        journal.write(seen_trades={0: 1}, values={"reports_before": len(earlier)})  # as `open_journal` does
+    with started(tmp_path / "second", account, earlier=earlier) as gateway:
+        account.round_trip()
+        assert gateway.reconcile() == (-2 * LOSS, 0)
