@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from typing import Final
 
@@ -19,6 +18,11 @@ FIRST_PAUSE_S: Final = 1.0
 """The initial pause between two fetches of the rules. It doubles while orders are rejected under unchanged rules."""
 SOONER_SHARE: Final = 1 / 6
 """After a failure, or while an instrument is not trading, the rules are fetched after this share of the interval."""
+HALT_WAIT_MIN_S: Final = 5.0
+"""The first wait after a halt was found. Each later one is as long as the halt has lasted, up to `SOONER_SHARE`.
+
+A position has no stop until the halt's end is noticed, and the nodes may never learn of a short halt.
+"""
 
 
 class RulesWatch:
@@ -30,6 +34,8 @@ class RulesWatch:
         self._on_error = on_error
         self._wanted = asyncio.Event()
         self._has_failed = False
+        self._unchanged_s = 0.0
+        """How long this watch has waited since the rules last changed."""
         self._logged_halts: set[int] = set()
         self._unchecked_halts: set[int] = set()
         """The logged halts that are newer than the latest attempt to read the rules."""
@@ -66,6 +72,7 @@ class RulesWatch:
         if not found or found == before:
             return False
         self.current = found
+        self._unchanged_s = 0.0
         self.on_change(before)
         return True
 
@@ -88,11 +95,19 @@ class RulesWatch:
         The wait is shortened if a fetch is requested, the last one failed, or a symbol is found to be suspended.
         """
         for _ in range(round(1 / SOONER_SHARE)):
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._interval_s * SOONER_SHARE):
+            wait_s = self._interval_s * SOONER_SHARE
+            if self._has_halt():
+                wait_s = min(wait_s, max(HALT_WAIT_MIN_S, self._unchanged_s))
+            try:
+                async with asyncio.timeout(wait_s):
                     await self._wanted.wait()
-            if self._wanted.is_set() or self._has_failed or any(rules.status for rules in self.current):
+            except TimeoutError:
+                self._unchanged_s += wait_s
+            if self._wanted.is_set() or self._has_failed or self._has_halt():
                 return
+
+    def _has_halt(self) -> bool:
+        return any(rules.status for rules in self.current)
 
     async def _read(self, is_connected: Callable[[], bool]) -> bool:
         try:

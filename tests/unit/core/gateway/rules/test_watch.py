@@ -17,6 +17,7 @@ from core.market.symbol_rules import UNLISTED
 from core.model.records import OrderState, VenueState
 from tests.support.gateway.fake_connector import FakeTrader, authority, request
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
+from tests.support.simulation.virtual_network import run_virtually
 from tests.support.waiting import until
 
 TENS = [{"filterType": "LOT_SIZE", "minQty": "10", "stepSize": "10"}]
@@ -184,3 +185,29 @@ def test_a_halt_that_the_connection_brings_is_read_again_sooner(monkeypatch: pyt
         running.cancel()
 
     asyncio.run(work())
+
+
+@pytest.mark.parametrize(("halt_s", "noticed_s"), [(4, 6), (30, 41), (1_000, 1_061)])
+def test_the_end_of_a_short_halt_is_noticed_soon_even_where_the_rules_are_costly_to_read(halt_s, noticed_s):
+    readings_s = []
+
+    class Source:
+        rules_interval_factor = 10.0
+        rules = ()
+
+        async def read_rules(self):
+            readings_s.append(asyncio.get_running_loop().time())
+            status = "BREAK" if readings_s[-1] - readings_s[0] < halt_s else "TRADING"
+            self.rules = (watch.SymbolRules("S0", status, "S0", "USD"),)
+
+    async def work():
+        rules = RulesWatch(Source(), 60, pytest.fail)
+        rules.read_soon()
+        running = asyncio.create_task(rules.run(lambda: True))
+        while len(readings_s) < 2 or rules.is_halted(0):
+            await asyncio.sleep(1)
+        running.cancel()
+
+    run_virtually(work())
+    assert readings_s[-1] - readings_s[0] == pytest.approx(noticed_s, rel=0.1)
+    assert len(readings_s) <= 7 + halt_s / 100
