@@ -116,6 +116,10 @@ class OrderGuard:
         self.stop_gaps = StopGaps()
         self._verified: dict[tuple[int, int], Committed] = {}
 
+    def mark_ticks(self, instrument: int) -> int:
+        """Return the instrument's price in the latest checked decision; 0 if there was none."""
+        return int(self._marks[instrument])
+
     def start_from(self, handover: Handover) -> None:
         """Reset the portfolio, prices and decided steps to the state that the voters signed for this gateway."""
         self.generation = handover.generation.number

@@ -264,10 +264,9 @@ class GatewayProcess:
         if self._has_outside_venue:
             record_left_stops(self._session, self._feed.check_stops(), is_connected=is_connected)
             if self._failover.active is not None:  # A standby does not know the positions.
-                spec = self._parts.spec
-                held = spec.quantity(self._parts.guard.portfolio.positions).tolist()
-                record_unprotected(self._session, dict(zip(spec.symbols, held, strict=True)), self._feed.check_stops())
-                if not any(held) and not self._failover.active.gateway.open_orders():
+                held = self._failover.active.positions_without_dust()
+                record_unprotected(self._session, held, self._feed.check_stops())
+                if not held and not self._failover.active.gateway.open_orders():
                     record_flat(self._session)
         await self._timekeeping.aclose()
         if self._paper_rules is not None:

@@ -8,7 +8,7 @@ import time
 from rich.console import Console
 from rich.text import Text
 
-from core.model.records import VenueState
+from core.model.records import StopState, VenueState
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.exit_problems import read_exit_problems
 from core.runtime.left_stops import (
@@ -99,7 +99,8 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
         if (report := client.last_gateway_report) is not None:
             lines = describe_left_stops(report.stop_checks, is_connected=report.venue == VenueState.CONNECTED)
             if stored_account(session, {}) is not None:
-                held = {row.instrument: row.quantity for row in client.snapshot().positions}
+                rows = client.snapshot().positions
+                held = {row.instrument: row.quantity for row in rows if row.stop is not StopState.DUST}
                 lines += describe_unprotected(held, report.stop_checks)
             _print_warnings(lines if left else with_other_positions(lines), console)
     await stop_session(session)  # wait for this host's supervisor, so that `start` can follow at once

@@ -20,6 +20,7 @@ from core.gateway.order_desk import OrderDesk
 from core.gateway.order_history import OrderHistories
 from core.gateway.parts import GatewayParts
 from core.gateway.resolution import Resolutions
+from core.gateway.rules.grids import OrderGrids
 from core.gateway.rules.watch import RulesWatch
 from core.gateway.sending.funds import Funds
 from core.gateway.stops.desk import StopDesk
@@ -201,6 +202,23 @@ class ActiveGateway:
             order = self.gateway.order(each.request.client_order_id)
             if order is None or order.state is not OrderState.DENIED:
                 feed.sent(each.request)
+
+    def positions_without_dust(self) -> dict[str, float]:
+        """Return quantities by symbol. A position that only a falling price has made too small to sell is included."""
+        spec = self._parts.spec
+        portfolio = self._parts.guard.portfolio
+        grids = OrderGrids(spec, self.gateway.rules)
+        quantities = spec.quantity(portfolio.positions).tolist()
+        held = {}
+        for at, lots in enumerate(map(abs, portfolio.positions.tolist())):
+            grid = grids.of(at)
+            mark_ticks = self._parts.guard.mark_ticks(at)
+            if not mark_ticks:  # The value is unknown, so only the quantity can be too small.
+                grid = grid._replace(value_min_quanta=0)
+            price_ticks = max(round(portfolio.average_price(at)), mark_ticks)
+            if grid.reaches_minimums(lots - lots % grid.order_lots, price_ticks):
+                held[spec.symbols[at]] = quantities[at]
+        return held
 
     def reports_message(self, sequence: int) -> Application:
         """Return a message with the signed execution reports after number `sequence`.

@@ -12,21 +12,30 @@ from rich.console import Console
 from core.commands.hosts.stop import stop
 from core.runtime.left_stops import read_left_open
 from tests.support.agreement.rig import LONG_ABOVE_98, falling, trading
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
 
 
-@pytest.mark.parametrize("position", ["open", "closed"])
+@pytest.mark.parametrize("position", ["open", "closed", "dust"])
 @pytest.mark.full
 def test_only_an_open_position_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], position: str
 ) -> None:
     async def main() -> None:
-        async with trading(tmp_path, monkeypatch, {"AAA": falling}, LONG_ABOVE_98) as rig:
+        exchange = ("--inject", "min-value AAAUSDT 500")
+        closes = {"AAA": falling}
+        async with trading(
+            tmp_path, monkeypatch, closes, LONG_ABOVE_98, exchange=exchange, reconcile_interval_s=1
+        ) as rig:
             expected = [f"still open, with no stop order at the venue: {await rig.held():g} AAAUSDT"]
-            if position == "closed":
+            if position != "open":
                 await rig.trade_bars()
                 expected = []
+            if position == "dust":
+                await rig.account.trade_by_hand("AAAUSDT", 8)
+                await rig.account.trade_by_hand("AAAUSDT", -6)
+                await until(lambda: rig.swarm.client.snapshot().positions[0].quantity == 2, what="the booking")
             session = rig.swarm.session
             assert read_left_open(session, 0) is None
             output = io.StringIO()
