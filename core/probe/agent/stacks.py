@@ -29,7 +29,6 @@ Frame = namedtuple("Frame", "f_code f_globals f_lineno id")
 
 _CALL = methodcaller("__call__")
 _FIELDS = attrgetter(*Frame._fields[:3])
-_CODE = attrgetter("f_code")
 _NEW_FRAME = partial(tuple.__new__, Frame)
 
 
@@ -48,8 +47,12 @@ def _without_collections(read: Callable[[], T]) -> T:
 
 def _tops() -> Iterator[dict[int, FrameType]]:
     """Yield the threads' innermost frames once; never while there are subinterpreters, which have their own locks."""
+    return map(_CALL, () if _has_subinterpreters() else (sys._current_frames,))
+
+
+def _has_subinterpreters() -> bool:
     interpreters = sys.modules.get("_interpreters") or sys.modules.get("_xxsubinterpreters")
-    return map(_CALL, () if interpreters and len(interpreters.list_all()) > 1 else (sys._current_frames,))
+    return interpreters is not None and len(interpreters.list_all()) > 1
 
 
 def _upwards(top: Iterable[Any]) -> Iterator[FrameType]:
@@ -72,10 +75,14 @@ def stack_of(thread: int) -> list[Frame]:
     return _without_collections(_copier(_upwards(map(methodcaller("get", thread), _tops()))))
 
 
-def is_running(thread: int, code: CodeType) -> bool:
-    """Return whether a thread's innermost frame runs `code`. This costs much less than `stack_of`."""
-    codes = map(_CODE, filter(None, map(methodcaller("get", thread), _tops())))
-    return code in _without_collections(partial(list, codes))
+def code_reader(thread: int) -> Callable[[], CodeType | None]:
+    """Return a function that returns the code of a thread's innermost frame, or None if that is unknown.
+
+    It costs much less than `stack_of`, also because its chain of iterators is built only once.
+    """
+    tops = map(methodcaller("get", thread), iter(sys._current_frames, None))
+    read = partial(next, map(getattr, tops, repeat("f_code"), repeat(None)))
+    return lambda: None if _has_subinterpreters() else _without_collections(read)
 
 
 def stack_from(top: FrameType | None) -> list[Frame]:

@@ -15,6 +15,9 @@ SILENCE_NS: Final = 17_000_000
 """The watchdog wakes this long after the event loop's last progress."""
 STEP_NS: Final = 5_000_000
 """The timer is moved only by at least this much, to save system calls."""
+PROMPT_NS: Final = 2_000_000
+"""A wait that begins this soon after the last one was due ends by the timer's own period, and so this much early.
+Setting the timer again would be a fifth of an idle tick's cost."""
 SLEEP_MAX_NS: Final = 1_000_000_000
 """The watchdog is never postponed for longer. Each wake costs processor time, even if it finds nothing."""
 
@@ -28,7 +31,7 @@ class Alarm:
         self._descriptor: int = library.timerfd_create(time.CLOCK_MONOTONIC, os.O_CLOEXEC) if has_timers else -1
         self._library = library
         self._times = (ctypes.c_long * 4)()
-        """A `struct itimerspec`: the period, which stays zero, and the delay, each in seconds and nanoseconds."""
+        """A `struct itimerspec`: the period and the delay, each in seconds and nanoseconds."""
         self._due_ns = self._latest_ns = 0
         self._process_ns: int | None = None
 
@@ -42,7 +45,11 @@ class Alarm:
             return None
         now_ns, delay_ns = time.perf_counter_ns(), int(seconds * 1e9)
         self._process_ns = None
-        self._set(now_ns, delay_ns)
+        if delay_ns == self._times[1] and 0 <= now_ns - self._due_ns < PROMPT_NS:
+            self._due_ns += delay_ns
+        else:
+            self._times[1] = delay_ns
+            self._set(now_ns, delay_ns)
         self._latest_ns = now_ns + SLEEP_MAX_NS
         os.read(self._descriptor, 8)
         self._latest_ns = 0

@@ -6,9 +6,10 @@ import asyncio
 import sys
 import threading
 import time
+from functools import lru_cache
 from typing import Final
 
-from core.probe.agent.stacks import is_running
+from core.probe.agent.stacks import code_reader
 from core.probe.agent.waits import Places, Wait
 from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, ThreadLog, Watch, clock_of
 
@@ -21,6 +22,7 @@ class LoopWatch(Watch):
     def __init__(self, places: Places) -> None:
         super().__init__(places, keeps_files=True)
         self._taking = threading.Lock()
+        self._code_reader = lru_cache(maxsize=1)(code_reader)
 
     def take_collections(self) -> None:
         """Record the finished collections. The event loop may call this too, so the watchdog need not wake for them."""
@@ -37,7 +39,7 @@ class LoopWatch(Watch):
         """
         now_ns, process_ns, _ = self._looked
         is_overdue = now_ns - loop.read_ns > OVERDUE_NS
-        if not (is_overdue and _HAS_THREAD_CLOCKS and is_running(loop.id, _IDLE_CODE)):
+        if not (is_overdue and _HAS_THREAD_CLOCKS and self._code_reader(loop.id)() is _IDLE_CODE):
             return False
         cpu_ns = time.clock_gettime_ns(clock_of(loop.native_id))
         _, _, last_cpu_ns, queue_ns, wakeups, last_process_ns = loop.last[:6]

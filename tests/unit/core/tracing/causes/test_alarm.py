@@ -48,3 +48,19 @@ def test_the_watchdog_wakes_despite_constant_progress():
         alarm.postpone(time.perf_counter_ns(), 0)
         watchdog.join(0.001)
     assert not watchdog.is_alive()
+
+
+@pytest.mark.parametrize(
+    ("late_ns", "seconds", "is_set_again"), [(1_000, 0.01, False), (module.PROMPT_NS, 0.01, True), (1_000, 0.02, True)]
+)
+def test_only_a_prompt_wait_of_the_same_length_leaves_the_timer_running(monkeypatch, late_ns, seconds, is_set_again):
+    now_ns = 10**9
+    monkeypatch.setattr(module.time, "perf_counter_ns", lambda: now_ns)
+    alarm = Alarm()
+    alarm.wait(0.01)
+    now_ns += 10_000_000 + late_ns
+    settings = []
+    set_timer = alarm._set
+    monkeypatch.setattr(alarm, "_set", lambda *times: settings.append(set_timer(*times)))
+    assert alarm.wait(seconds) is None
+    assert bool(settings) == is_set_again
