@@ -20,8 +20,8 @@ from net.transport.endpoint import Endpoint
 
 LEARN_INTERVAL_S = 1.0
 """How often a node checks its links and requests missing proofs. Despite the name, it does not pace learning."""
-LESSONS_INTERVAL_S = 0.25
-"""How often closed trades are stored. A whole second's trades block the event loop for 10 ms."""
+LESSONS_INTERVAL_S = 0.5
+"""How often closed trades are stored. Each write has a fixed cost, but a second's trades block the loop for 10 ms."""
 ALONE_INTERVALS = 30
 """A node that is connected to under half of its peers for this many `LEARN_INTERVAL_S` dials every node in the roster,
 because those peers may have been replaced."""
