@@ -128,6 +128,8 @@ class RoundSampler(LogFollower):
         self._captures: dict[SampleId, _Capture] = {}
         """The kept samples, oldest first."""
         self._open: list[_Capture] = []
+        self._has_old_samples = False
+        """Whether a sample has begun since the old ones were dropped. Freeing their events would delay its orders."""
         self._unanswered: _Capture | None = None
         """The newest sample, until the next message arrives."""
         self._requests: deque[tuple[int, int, int]] = deque(maxlen=16)
@@ -208,6 +210,8 @@ class RoundSampler(LogFollower):
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         if self._open:
             self.add(EntryApplied(time.perf_counter_ns(), entry, applied))
+        if self._has_old_samples and not applied.accepted:
+            self._drop_old_samples()
 
     def leader_changed(self, leader: int, term: int) -> None:
         """Sample the election that has just ended, if any: an epoch's first leader is usually appointed."""
@@ -276,6 +280,8 @@ class RoundSampler(LogFollower):
             self._paused_until_ns = time.perf_counter_ns() + pause_ns
 
     def _begin(self, sample_id: SampleId, batch: Batch | None, events: list[Event]) -> None:
+        if self._has_old_samples:
+            self._drop_old_samples()
         self.is_paused = False
         state = self._state
         _, term = self._epoch_and_term()
@@ -298,7 +304,10 @@ class RoundSampler(LogFollower):
             is_stray=self._leader is not None and sample_id.leader not in (self._leader, self._node),
             has_fault=self._has_fault(),
         )
-        self._drop_old_samples()
+        self._has_old_samples = True
+        self._note_open_samples()
+
+    def _note_open_samples(self) -> None:
         self._open = [each for each in self._captures.values() if each.full_at_ns is None]
 
     def _drop_old_samples(self) -> None:
@@ -314,6 +323,8 @@ class RoundSampler(LogFollower):
             room[group] = room.get(group, SAMPLES_KEPT_OF_OTHER_PROCEDURE) - 1
             if room[group] < 0:
                 del self._captures[header.id]
+        self._has_old_samples = False
+        self._note_open_samples()
 
     # Reading
 
@@ -328,6 +339,8 @@ class RoundSampler(LogFollower):
         return application(Channel.CONTROL, Control.REPLY, body, request_id=request.request_id)
 
     def _look_up(self, wanted: RoundsRequest) -> RoundsResponse:
+        if self._has_old_samples:
+            self._drop_old_samples()
         now_ns = time.perf_counter_ns()
         if wanted.sample is None:
             own = (each.header for each in self._captures.values() if each.header.id.leader == self._node)

@@ -144,6 +144,18 @@ def test_samples_are_bounded_and_a_repeated_request_begins_none(hosts: Hosts) ->
     assert hosts.read_an_hour_later().latest.is_cut
 
 
+def test_old_samples_are_freed_even_if_nobody_reads_them_and_nothing_is_committed(hosts: Hosts) -> None:
+    tracemalloc.start()
+    try:
+        for number in range(1, 101):
+            hosts.send(0, 1, request(number, second=number))
+            hosts.samplers[0].received(3, replace(OPINION, body=bytes(SAMPLE_BYTES_MAX // 20)))
+        held_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held_bytes < 2 * SAMPLE_BYTES_MAX
+
+
 def test_a_malformed_request_is_refused(hosts: Hosts) -> None:
     assert asyncio.run(hosts.ask(0, Control.ROUNDS, {"sample": 3}, 1))["refused"]
 
