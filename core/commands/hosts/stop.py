@@ -103,6 +103,8 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
                 held = {row.instrument: row.quantity for row in rows if row.stop is not StopState.DUST}
                 lines += describe_unprotected(held, report.stop_checks)
             _print_warnings(lines if left else with_other_positions(lines), console)
+        elif stored_account(session, {}) is not None:
+            _print_warnings([_NO_STOP_LISTED], console)
     await stop_session(session)  # wait for this host's supervisor, so that `start` can follow at once
     _print_warnings(read_exit_problems(session, began_ns), console)
     print_undelivered(session, console)

@@ -9,18 +9,32 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from core.client.link import SwarmLink
 from core.commands.hosts.stop import stop
 from core.runtime.left_stops import read_left_open
+from core.runtime.session import Session
 from tests.support.agreement.rig import LONG_ABOVE_98, falling, trading
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
 
 
+def stop_as_if_on_several_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the command read the positions from the members' reports. The supervisor still ends the members."""
+
+    async def hear_members(link, say) -> list[str]:
+        await until(lambda: link.snapshot().gateway_connected and link.has_heard_linked, what="the reports")
+        return []
+
+    monkeypatch.setattr(Session, "is_remote", lambda session: True)
+    monkeypatch.setattr("core.client.remote.stop.stop_members", hear_members)
+
+
 @pytest.mark.parametrize("position", ["open", "closed", "dust"])
+@pytest.mark.parametrize("hosts", ["one", "several"])
 @pytest.mark.full
 def test_only_an_open_position_is_reported(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], position: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], position: str, hosts: str
 ) -> None:
     async def main() -> None:
         exchange = ("--inject", "min-value AAAUSDT 500")
@@ -38,9 +52,27 @@ def test_only_an_open_position_is_reported(
                 await until(lambda: rig.swarm.client.snapshot().positions[0].quantity == 2, what="the booking")
             session = rig.swarm.session
             assert read_left_open(session, 0) is None
+            if hosts == "several":
+                stop_as_if_on_several_hosts(monkeypatch)
+                expected += ["no other stop acts while the swarm is stopped"] if expected else []
             output = io.StringIO()
             await stop(session, Console(file=output, width=200))
             lines = (capsys.readouterr().err + output.getvalue()).splitlines()
             assert lines == [*expected, f"{session.directory.name}: stopped"]
+
+    asyncio.run(main())
+
+
+@pytest.mark.full
+def test_several_hosts_warn_if_no_gateway_has_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async def main() -> None:
+        async with trading(tmp_path, monkeypatch, {"AAA": falling}, LONG_ABOVE_98) as rig:
+            stop_as_if_on_several_hosts(monkeypatch)
+            monkeypatch.setattr(SwarmLink, "last_gateway_report", None)
+            output = io.StringIO()
+            await stop(rig.swarm.session, Console(file=output, width=200))
+            assert "any open position stays at the venue" in capsys.readouterr().err + output.getvalue()
 
     asyncio.run(main())
