@@ -379,7 +379,7 @@ def swarm_cycle_from_dict(values: dict[str, Any]) -> CycleRecord:
 
 
 def report_message(report: NodeReport | GatewayReport) -> Application:
-    """Build a status message for monitors. It is encoded directly for speed, as each monitor gets ten per second."""
+    """Build a status message for monitors. It is encoded directly for speed: each gets up to ten per second."""
     kind = Telemetry.STATUS if isinstance(report, NodeReport) else Telemetry.GATEWAY
     return Application(Channel.TELEMETRY, kind, 0, 0, 0, b"", _REPORTS.encode(report))
 
