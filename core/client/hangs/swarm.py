@@ -118,6 +118,8 @@ class SwarmHangs:
         if is_repeat or not is_plausible:
             return
         hang = replace(hang, process=process, stack=printable_places(hang.stack[:PLACES_KEPT]))
+        if hang.cause is CycleCause.UNKNOWN and self._was_stopped_during(hang):
+            hang = replace(hang, cause=CycleCause.STOPPED)  # A node cannot see that it was stopped itself.
         self._kept.pop((process, hang.started_ns), None)
         if len(self._kept) >= HANGS_KEPT:
             del self._kept[min(self._kept, key=lambda key: self._kept[key].ms)]
@@ -127,3 +129,13 @@ class SwarmHangs:
             # Nodes repeat past hangs. With the hang's own time, a restarted recorder recognises the event.
             age_ns = round(min(1e6 * hang.ms, time.time_ns() - hang.started_ns))
             self._add_events([EventRow(hang.started_ns + age_ns, Severity.INFO, "monitor", hang_text(hang))])
+
+    def _was_stopped_during(self, hang: Hang) -> bool:
+        """Return whether the hang's process was seen stopped for most of the hang."""
+        for known in self._kept.values():
+            if known.process == hang.process and known.cause is CycleCause.STOPPED:
+                offset_ms = (known.started_ns - hang.started_ns) / 1e6
+                shared_ms = min(hang.ms, offset_ms + known.ms) - max(0.0, offset_ms)
+                if shared_ms > hang.ms / 2:
+                    return True
+        return False

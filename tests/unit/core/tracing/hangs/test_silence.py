@@ -10,6 +10,7 @@ import pytest
 from core.client.hangs.frozen import Freeze, SilentProcess
 from core.client.hangs.swarm import SwarmHangs
 from core.client.hangs.words import hang_text
+from core.model.hangs import Hang, HangState
 from core.model.node_status import Duty
 from core.model.traced_cycles import CycleCause
 from core.tracing.hangs.remote_stacks import RemoteFrame
@@ -49,3 +50,27 @@ def test_a_strategy_that_keeps_the_interpreter_lock_is_computing(monkeypatch: py
     hangs.hear(1, MagicMock(status=MagicMock(pid=PID, duty=Duty.LEADING), hangs=()), 0.0)
     hangs.look(2.0, 1.5, "session", faulty=())
     assert [each.cause for each in hangs.hangs] == [CycleCause.COMPUTING]
+
+
+@pytest.mark.parametrize(
+    ("node", "later_s", "length_s", "cause"),
+    [
+        pytest.param(1, 0, 5, CycleCause.STOPPED, id="the same time"),
+        pytest.param(1, 0, 60, CycleCause.UNKNOWN, id="a much longer hang"),
+        pytest.param(1, 10, 5, CycleCause.UNKNOWN, id="a later hang"),
+        pytest.param(2, 0, 5, CycleCause.UNKNOWN, id="another node"),
+    ],
+)
+def test_a_cycle_that_hung_while_its_node_was_stopped_has_that_cause(
+    node: int, later_s: int, length_s: int, cause: CycleCause, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("core.client.hangs.swarm.is_alive", lambda pid, marker: True)
+    monkeypatch.setattr(SilentProcess, "look", lambda self, thread: Freeze(CycleCause.STOPPED, ()))
+    hangs = SwarmHangs(lambda events: None)
+    status = MagicMock(pid=PID, duty=Duty.LEADING)
+    hangs.hear(1, MagicMock(status=status, hangs=()), 0.0)
+    hangs.look(4.0, 1.5, "session", faulty=())
+    started_ns = hangs.hangs[0].started_ns + later_s * 10**9 + 1
+    reported = Hang(f"node-{node}", 104, started_ns, 1e3 * length_s, CycleCause.UNKNOWN, state=HangState.FAILED)
+    hangs.hear(node, MagicMock(status=status, hangs=(reported,)), 70.0)
+    assert [each.cause for each in hangs.hangs if each.cycle == 104] == [cause]
