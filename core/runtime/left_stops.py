@@ -41,8 +41,17 @@ def record_left_stops(session: Session, checks: Mapping[str, StopCheck], *, is_c
 
 def describe_unprotected(held: Mapping[str, float], checks: Mapping[str, StopCheck]) -> list[str]:
     """Return a line that names the positions without a check, if there are any. `held` has quantities by symbol."""
-    bare = [f"{quantity:,.10g} {symbol}" for symbol, quantity in held.items() if quantity and symbol not in checks]
-    return [plain(f"still open, with no stop order at the venue: {', '.join(bare)}")] if bare else []
+    bare = {symbol: quantity for symbol, quantity in held.items() if quantity and symbol not in checks}
+    return [f"still open, with no stop order at the venue: {_listed(bare)}"] if bare else []
+
+
+def describe_unchecked(held: Mapping[str, float]) -> list[str]:
+    """Return a line that names the positions, if there are any, when no gateway has reported on their stops."""
+    return [f"still open by the nodes' books, but no gateway has confirmed it: {_listed(held)}"] if held else []
+
+
+def _listed(held: Mapping[str, float]) -> str:
+    return plain(", ".join(f"{quantity:,.10g} {symbol}" for symbol, quantity in held.items()))
 
 
 def record_unprotected(session: Session, held: Mapping[str, float], checks: Mapping[str, StopCheck]) -> None:

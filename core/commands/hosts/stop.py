@@ -13,6 +13,7 @@ from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.exit_problems import read_exit_problems
 from core.runtime.left_stops import (
     describe_left_stops,
+    describe_unchecked,
     describe_unprotected,
     read_left_open,
     with_other_positions,
@@ -96,22 +97,21 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
     began_ns = time.time_ns()
     async with linked(session, past_cycles=False) as client:
         left = await stop_members(client, lambda line: console.print(Text(plain(line))))
+        has_account = stored_account(session, {}) is not None
+        rows = client.snapshot().positions
+        held = {row.instrument: row.quantity for row in rows if row.quantity and row.stop is not StopState.DUST}
         if (report := client.last_gateway_report) is not None:
             lines = describe_left_stops(report.stop_checks, is_connected=report.venue == VenueState.CONNECTED)
-            if stored_account(session, {}) is not None:
-                rows = client.snapshot().positions
-                held = {row.instrument: row.quantity for row in rows if row.stop is not StopState.DUST}
+            if has_account:
                 lines += describe_unprotected(held, report.stop_checks)
             _print_warnings(lines if left else with_other_positions(lines), console)
-        elif stored_account(session, {}) is not None:
-            _print_warnings([_NO_STOP_LISTED], console)
+        elif has_account:
+            _print_warnings([*describe_unchecked(held), _NO_STOP_LISTED], console)
     await stop_session(session)  # wait for this host's supervisor, so that `start` can follow at once
     _print_warnings(read_exit_problems(session, began_ns), console)
     print_undelivered(session, console)
     if left:
-        print_error(
-            f"{', '.join(left)} may still be running; repeat this command, or stop them on their hosts", console
-        )
+        print_error(f"{', '.join(left)} may still be running; repeat this command, or stop each on its host", console)
     else:
         console.print(f"{session.directory.name}: stopped", highlight=False)
     return not left

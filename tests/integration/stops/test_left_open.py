@@ -73,6 +73,8 @@ def test_several_hosts_warn_if_no_gateway_has_reported(
             monkeypatch.setattr(SwarmLink, "last_gateway_report", None)
             output = io.StringIO()
             await stop(rig.swarm.session, Console(file=output, width=200))
-            assert "any open position stays at the venue" in capsys.readouterr().err + output.getvalue()
+            printed = capsys.readouterr().err + output.getvalue()
+            assert "no gateway has confirmed it: 100 AAAUSDT" in printed
+            assert "any open position stays at the venue" in printed
 
     asyncio.run(main())
