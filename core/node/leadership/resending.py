@@ -69,7 +69,7 @@ class Resender:
         """Give `decisions` to the gateway in groups. Raises GatewayAwayError."""
         epoch, term = self._agreement.place()
         if not self.trouble:
-            text = f"{len(decisions)} earlier decisions have no order result yet; sending them to the gateway"
+            text = f"sending the gateway the earlier decisions that have no order result yet: {len(decisions)}"
             self._event(Severity.INFO, text)
         # A Byzantine leader can leave too many orders for one round trip each. The venue still gets them one by one.
         toggles = Toggles(parallel_orders=self._state.toggles.consensus is Consensus.BFT)
