@@ -21,6 +21,8 @@ LAST_ORDERS_WAIT_S: Final = 0.003
 """Once the queue is empty, the write waits at most this long for the parallel orders that left it last."""
 EARLY_RUNS_MAX: Final = 2
 """Reconciliations in a row that may come early to settle a difference. More would strain the venue's rate limit."""
+PAUSED_INTERVAL_S_MAX: Final = 30.0
+"""The longest time between reconciliations while entries wait for one, whatever the settings say."""
 RECONNECT_WAIT_S: Final = 2.0
 """How long a requested reconnect waits for the responses to orders in flight, which it would put in doubt."""
 RECONNECT_POLL_S: Final = 0.02
@@ -142,8 +144,11 @@ class VenueLink:
 
     async def _reconcile_until_lost(self) -> None:
         """Reconcile periodically and on request, while trading. Raises ConnectorError if the venue does not respond."""
-        interval_s, early = self._settings.reconcile_interval_s, 0
+        early = 0
         while not self._is_lost:
+            interval_s = self._settings.reconcile_interval_s
+            if self._reconciler.awaits_trade_by_hand:
+                interval_s = min(interval_s or PAUSED_INTERVAL_S_MAX, PAUSED_INTERVAL_S_MAX)
             retry_s = self._reconciler.retry_s
             early = early + 1 if retry_s and early < EARLY_RUNS_MAX else 0
             with contextlib.suppress(TimeoutError):

@@ -26,7 +26,7 @@ from core.gateway.rules.paper import PaperRules
 from core.gateway.sending.end_times import EndTimes
 from core.gateway.sending.halts import objecting_to_halts
 from core.model.orders import STOP_PREFIX, ExecutionReport, OrderRequest
-from core.model.orders.ends import Cause, cause_of
+from core.model.orders.ends import UNBOOKED_TRADE, Cause, cause_of
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
 from core.state.entries import DecisionBatch
@@ -252,7 +252,7 @@ class OrderDesk:
         if is_between_bars:  # priced at this gateway's own quotes, whose age the deadline limits
             self._exit_entries.append(committed.entry.index)
         elif self._quotes is not None:
-            denials = self._quotes.denials(fresh) | denials
+            denials = self._paused_entries(fresh, self._quotes) | self._quotes.denials(fresh) | denials
         sendable = [request for request in fresh if request.client_order_id not in denials]
         try:
             # The denials share the sync of the other orders, which would otherwise wait for two.
@@ -264,6 +264,19 @@ class OrderDesk:
         finally:
             if denials:
                 self._journal_denials(names)
+
+    def logged(self, last_report: int) -> None:
+        """Record the leader's statement that the log has the reports up to number `last_report`."""
+        if (pause := self._gateway.reconciler.entry_pause) is not None:
+            pause.logged(last_report)
+
+    def _paused_entries(self, requests: list[OrderRequest], quotes: LiveQuotes) -> dict[str, str]:
+        """Return the denials of one step's entries, if the nodes may not have known of a trade by hand."""
+        pause = self._gateway.reconciler.entry_pause
+        if pause is None or not pause.applies(quotes.since_close_ms(requests[0].step) / 1e3):
+            return {}
+        exits = self._guard.exits_among(requests)
+        return {each.client_order_id: UNBOOKED_TRADE for each in requests if each.client_order_id not in exits}
 
     def _journal_denials(self, names: list[str]) -> None:
         """Commit if a denial of these orders is still staged. No other failed write may refuse orders that left."""

@@ -80,6 +80,7 @@ class Placement:
         self._on_difference = on_difference
         self._on_error = on_error
         self._on_answer = on_answer
+        self._reconcile_soon = reconcile_soon
         self.reconciler: Reconciler | None = None
         """Queries the venue for the state of orders. It must be set before the first order is sent."""
         self.doubts = DoubtWatch(connector, ledger, self, reconcile_soon, on_error)
@@ -488,6 +489,8 @@ class Placement:
                 return  # The next reconciliation reports the order, or its trades, once.
             if update.client_order_id.startswith(PREFIX):  # A frozen gateway hears of its successor's orders.
                 what = f"its id suggests that another gateway sent it; {what}"
+            elif update.cumulative_quantity:
+                self._pause_entries()
             self._on_difference(Difference("foreign order", update.client_order_id, "absent", update.state, what))
         except RefusedTransition as error:
             name = update.client_order_id
@@ -495,6 +498,14 @@ class Placement:
         else:
             if missing is not None and self.is_connected():
                 self._ask_after(missing)
+
+    def _pause_entries(self) -> None:
+        pause = None if self.reconciler is None else self.reconciler.entry_pause
+        if pause is None:
+            return
+        if not pause.awaits_comparison:  # A reconciliation for each fill would use up the venue's rate limit.
+            self._reconcile_soon()
+        pause.streamed()
 
     def commit(self) -> None:
         """Journal the staged changes, publish their reports, and resolve the outcomes that waited for them."""

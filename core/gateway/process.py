@@ -372,6 +372,7 @@ class GatewayProcess:
         elif kind == OrderKind.REPORTS_SINCE and active is not None:
             sequence = ReportsSince.decode(body).sequence
             self._check_journal(sender, sequence)
+            active.desk.logged(sequence)
             self._endpoint.send(sender, active.reports_message(sequence))
         elif kind == OrderKind.EXITS_DUE:
             self._exits.reported(sender, ExitsDue.decode(body))

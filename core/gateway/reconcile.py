@@ -50,6 +50,7 @@ from core.gateway.doubts import DoubtWatch
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
+from core.gateway.sending.entry_pause import EntryPause
 from core.gateway.transfer_prices import TransferPrices
 from core.model.orders import (
     FINAL,
@@ -136,6 +137,8 @@ class Reconciler:
         """The books to keep equal to the account. None under log versions 1 and 2, which have only one journal."""
         self.prices: TransferPrices | None = None
         """None on recorded prices, which do not move between two closes."""
+        self.entry_pause: EntryPause | None = None
+        """None on recorded prices, where nobody trades by hand."""
         self._seen_unbooked: dict[int, int] = {}
         """By instrument, the newest trade that `prices` may still need. After a crash, such trades are read again."""
         self._left: Balances | None = None
@@ -174,9 +177,18 @@ class Reconciler:
         `under_way` returns the ids of the orders that await a response. It is None for a new connection.
         """
         self._left, self._was_busy = None, False
+        began_s = time.monotonic()
         await self._run(under_way)
+        left = self._left_without_fees()
         if self.books is not None:
-            self.books.compared(self._left_without_fees(), time.monotonic())
+            self.books.compared(left, time.monotonic())
+        if self.entry_pause is not None and not self._watched():
+            self.entry_pause.compared(began_s, do_books_differ=left is not None and any(_columns(left)))
+
+    @property
+    def awaits_trade_by_hand(self) -> bool:
+        """Whether the owner has made a trade that the books may still lack."""
+        return self.entry_pause is not None and self.entry_pause.awaits_comparison
 
     def _left_without_fees(self) -> Balances | None:
         """Return the unbooked difference without fees in a third asset, whose growth would hide a lasting amount."""
@@ -190,7 +202,9 @@ class Reconciler:
     @property
     def retry_s(self) -> float:
         """How soon a comparison can settle the difference that the last one left open; 0 if it left none."""
-        return _BUSY_RETRY_S if self._was_busy else HISTORY_LAG_MS_MAX / 1e3 * (self._suspected is not None)
+        if self._was_busy:
+            return _BUSY_RETRY_S
+        return HISTORY_LAG_MS_MAX / 1e3 if self._suspected is not None or self.awaits_trade_by_hand else 0.0
 
     async def _read_balances(self) -> Balances | None:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
@@ -457,6 +471,8 @@ class Reconciler:
             self._tell(Difference("foreign trade", f"{name} {trade.trade_id}", "absent", text, what))
             if self.prices is not None:
                 self.prices.traded_by_hand(found)
+            if self.entry_pause is not None:
+                self.entry_pause.listed()
             return
         current = self._ledger.get(order.request.client_order_id)
         if current is not None and found.trade.trade_id not in current.trade_ids:
@@ -642,6 +658,8 @@ class Reconciler:
         if self.prices is not None:
             self.prices.forget_trades()
         self._commit()
+        if self.entry_pause is not None and (cash_quanta or any(_columns(gap))):
+            self.entry_pause.booked(self._journal.last_sequence())
         self._journal_seen_trades()
         self._journal_balanced_trades()
         self._left, self._paid_aside_quanta = _minus(gap, gap), self._ledger.paid_aside_quanta

@@ -66,6 +66,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (DENIED, "gateway: no quote"): ("the venue had no recent quote", ""),
     (DENIED, "gateway: filter"): ("price, quantity or value broke a rule of the exchange", ""),
     (DENIED, "gateway: stop fired"): ("the position's stop fired after the order was decided", ""),
+    (DENIED, "gateway: trade by hand"): ("a trade by hand was not booked yet, so the day's loss was unknown", ""),
     (DENIED, "gateway: other"): ("the gateway denied the order; the order's row shows why", ""),
     (DENIED, "venue: balance"): ("the account could not pay for the order", "starting_cash, account"),
     (DENIED, "venue: filter"): ("price, quantity or value broke a rule of the venue", "lot_sizes"),

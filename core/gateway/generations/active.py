@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -22,6 +23,7 @@ from core.gateway.parts import GatewayParts
 from core.gateway.resolution import Resolutions
 from core.gateway.rules.grids import OrderGrids
 from core.gateway.rules.watch import RulesWatch
+from core.gateway.sending.entry_pause import EntryPause
 from core.gateway.sending.funds import Funds
 from core.gateway.stops.desk import StopDesk
 from core.gateway.storage.rows import REPORTS_BEFORE
@@ -149,6 +151,9 @@ class ActiveGateway:
         if parts.quotes is not None:
             self.gateway.reconciler.prices = TransferPrices(
                 parts.quotes.books.book, lambda price: band_ticks(price, parts.guard.limits.price_band_bps)
+            )
+            self.gateway.reconciler.entry_pause = EntryPause(
+                time.monotonic, has_separate_funds=parts.settings.keeps_cash and parts.settings.keeps_holdings
             )
             self.gateway.ledger.may_price_transfers = lambda: parts.guard.rules >= RULES_OF_PRICED_TRANSFERS
         parts.feed.check_books = lambda: books.check

@@ -36,6 +36,8 @@ LACKS_CASH: Final = "too little cash"
 """Follows `NEVER_REACHED` in the reason for a purchase that was not sent for lack of cash. See also `cash_cut`."""
 STOP_FIRED: Final = "the position's stop fired after this order was decided"
 """The reason for a denial. It follows `NEVER_REACHED` if the order was already in the gateway's queue."""
+UNBOOKED_TRADE: Final = "a trade by hand was not booked yet, so the day's loss was unknown"
+"""The reason for denying an entry (`core.gateway.sending.entry_pause`)."""
 CANCELLED_BY_GATEWAY: Final = "the gateway asked to cancel it"
 """Prefix of a stop order's reason, from the gateway's first request to cancel the order."""
 CANCELLED_BY_OWNER: Final = "cancelled at the exchange, not by this swarm"
@@ -46,6 +48,7 @@ RESTED_BEFORE: Final = "it rested at the venue under an earlier gateway"
 _GATEWAY: Final = {
     BREAKS_RULE: "filter",
     STOP_FIRED: "stop fired",
+    UNBOOKED_TRADE: "trade by hand",
     "old prices": "old prices",
     "no fresh quote": "no quote",
     "too far from the venue's quote": "price band",

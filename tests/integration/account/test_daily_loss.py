@@ -113,6 +113,34 @@ async def await_booking(rig) -> None:
     await until(lambda: rig.swarm.snapshot().cash == pytest.approx(cash), 30, rig.summary)
 
 
+async def lose_on_a_round_trip(rig, asset: str) -> float:
+    """Buy 40 coins by hand at 115, sell them at 100, and return the loss."""
+    cash = await rig.held("USDT")
+    for price, amount in ((115, 40), (100, -40)):
+        rig.account.venue.control.inject(f"price {asset}USDT {price}")
+        await rig.account.trade_by_hand(f"{asset}USDT", amount)
+    return cash - await rig.held("USDT")
+
+
+@pytest.mark.ci_cases("0.25-30")
+@pytest.mark.parametrize(("limit", "interval_s"), [(0.25, 30), (0.25, 0), (0.001, 30)])
+def test_only_exits_are_sent_until_a_trade_by_hand_is_booked(tmp_path, monkeypatch, limit, interval_s):
+    swaps_at_bar_2 = "Targets(np.array([market.step < 2, market.step >= 2]) * 1.0, sizes=0.1, rebalance=False)"
+    flags = {"daily_loss_fraction_max": limit, "reconcile_interval_s": interval_s}
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, swaps_at_bar_2, **flags) as rig:
+            await lose_on_a_round_trip(rig, "AAA")
+            await rig.trade_bars()
+            assert (await rig.held("AAA"), await rig.held("BBB")) == (0, 0)
+            await await_booking(rig)
+            assert "gateway: trade by hand" in [each.reason for each in rig.swarm.snapshot().changes]
+            await rig.trade_bars(2)
+            assert (await rig.held("BBB") > 0) == (limit == 0.25), rig.summary()
+
+    asyncio.run(trade())
+
+
 @pytest.mark.parametrize(("step", "crashes"), [("1d", False), pytest.param("1h", True, marks=pytest.mark.full)])
 def test_a_sale_by_hand_within_a_bar_keeps_its_loss(tmp_path, monkeypatch, step, crashes):
     async def trade():

@@ -589,7 +589,13 @@ class CcxtConnector:
 
     def _pass_on(self, order: Row) -> None:
         name, symbol = self._seen.identify(order, self._name_of(order))
-        if self._handler is None or not name or symbol not in self._messages.symbols:
+        if self._handler is None or symbol not in self._messages.symbols:
+            return
+        if not name:
+            # Some exchanges give an order by hand no client id. Before its response, an order of ours may look alike.
+            if order.get("filled") and not self._placing:
+                foreign = self._dialect.order({**order, "symbol": symbol})
+                self._handler.updated(self._messages.update(foreign, str(order["id"])))
             return
         update = self._update({**order, "symbol": symbol}, name)
         if update.state in FINAL and order.get("filled") is None:
