@@ -34,6 +34,8 @@ PROCESSING_MS_MAX: Final = 10_000
 """How long an exchange may work on a request that it received in time; Binance documents this bound."""
 HISTORY_LAG_MS_MAX: Final = 5_000
 """How long an order may exist before lookups find it: their results come from caches and databases."""
+LATEST_TRADES: Final = -1
+"""The argument of `Connector.trades_after` for a caller that knows no trade id."""
 DEADLINE_PASSED: Final = "its deadline passed before it could be sent; the setting order_lifetime_s allows more time"
 
 _INCONCLUSIVE: Final = re.compile(
@@ -243,7 +245,10 @@ class Connector(Protocol):
         """Return every open order of the account. Raises ConnectorError."""
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        """Return the account's trades with an id above `trade_id`, oldest first. Raises ConnectorError."""
+        """Return the account's trades with an id above `trade_id`, oldest first. Raises ConnectorError.
+
+        For `LATEST_TRADES`, the newest page of a long history is enough.
+        """
 
     async def balances(self) -> Balances | None:
         """Return the account's balances, or None if the venue does not report them. Raises ConnectorError."""

@@ -17,7 +17,18 @@ from core.gateway.holdings import EarlierBooks, Holdings
 from core.gateway.journal import Cost, OrderJournal
 from core.gateway.open_stops import OpenStops, stop_reason
 from core.gateway.trade_numbers import number_by_time
-from core.model.orders import FINAL, PRICED_TRANSFER, TOUCH, TRANSFER, ExecutionReport, Order, OrderRequest, fill, move
+from core.model.orders import (
+    BOOKED_BY_HAND,
+    FINAL,
+    PRICED_TRANSFER,
+    TOUCH,
+    TRANSFER,
+    ExecutionReport,
+    Order,
+    OrderRequest,
+    fill,
+    move,
+)
 from core.model.orders.ends import cash_cut
 from core.model.records import OrderState as S
 from core.state.generations import CountedFills
@@ -161,9 +172,13 @@ class OrderLedger:
             cash_quanta += value_quanta
         self._report_without_order(TRANSFER, instrument, price=lots, fee=-cash_quanta)
 
-    def stage_result(self, instrument: int, profit_quanta: int, seen_trades: Mapping[int, int]) -> None:
-        """Stage the result of trades by hand, if `may_price_transfers`. `seen_trades` must cover those trades."""
+    def stage_result(self, instrument: int, profit_quanta: int) -> None:
+        """Stage the result of trades by hand, if `may_price_transfers`."""
         self._report_without_order(TRANSFER, instrument, price=0, fee=-profit_quanta, state=PRICED_TRANSFER)
+
+    def stage_booked_by_hand(self, instrument: int, trade_id: int, seen_trades: Mapping[int, int]) -> None:
+        """Stage a report that trades by hand are booked up to `trade_id`. `seen_trades` must cover those trades."""
+        self._report_without_order(BOOKED_BY_HAND, instrument, price=trade_id, fee=0)
         self._seen_trades = seen_trades
 
     def touch(self, instrument: int, level_ticks: int) -> None:

@@ -89,3 +89,5 @@ class GatewayParts:
     """The fee for which a purchase on a spot account must leave cash, in millionths of its value."""
     stops_wanted: dict[int, StopsWanted] = field(default_factory=dict)
     """The latest report of each connected node. It may arrive before this gateway becomes active."""
+    by_hand_logged_since_ms: int = 0
+    """The exchange's time since which the log records the trades by hand that it books; 0 if that is unknown."""

@@ -41,7 +41,7 @@ from core.market.spec import MarketSpec
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
 from core.model.records import Severity, VenueState
-from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_WHOLE_ACCOUNT
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_PRICED_TRANSFERS, RULES_OF_WHOLE_ACCOUNT
 from core.model.scale import scale_of
 from core.model.toggles import LinkToggles, parse_toggles
 from core.protocols.credentials import load_credentials
@@ -136,6 +136,7 @@ class GatewayProcess:
             quotes=self._quotes,
             paper_rules=self._paper_rules,
             fee_ppm=reserved_fee_ppm(settings, listed_fee_ppm),
+            by_hand_logged_since_ms=_by_hand_logged_since_ms(session, settings),
         )
         self._failover = Failover(
             parts, self._switch, lambda: make_connector(session, settings, scale_of(data.spec), chosen)
@@ -459,6 +460,12 @@ def _quote_source(session: Session, settings: Settings) -> MarketSource:
     if settings.venue_address:
         return source_for(market, Pause(session.pause_file))
     return source_of("binance", lambda: ",".join(own_venue_urls(session)), market.traded)
+
+
+def _by_hand_logged_since_ms(session: Session, settings: Settings) -> int:
+    if settings.market and settings.rules >= RULES_OF_PRICED_TRANSFERS:
+        return live_market(session).opened_ms
+    return 0
 
 
 def _gateway_settings(settings: Settings, folder: Path, clock: ExchangeClock | None = None) -> GatewaySettings:

@@ -17,7 +17,8 @@ Each difference is shown and resolved by one of these rules:
   starting balances (its baseline), and reported to the swarm. Positions are the balances of the instruments.
 - The report is the difference between the account and the swarm's books (`SwarmBooks`), not the journal. It is
   therefore booked exactly once, even if a journal is lost together with a report that the log had not committed.
-- On a live market, the part of that difference that trades by hand have won or lost is reported as their result.
+- On a live market, the part of that difference that trades by hand have won or lost is reported as their result. The
+  log records the newest such trade, so that a gateway with a new journal books what its predecessor has not.
 
 An order that awaits its response is left alone. A venue's balance is adopted only after two comparisons in a row, with
 no order in flight, have found the same difference. At an exchange the two must be further apart than its balances may
@@ -35,6 +36,7 @@ from typing import Final
 from core.gateway.books import SwarmBooks, is_rounding
 from core.gateway.connector import (
     HISTORY_LAG_MS_MAX,
+    LATEST_TRADES,
     AccountHistory,
     AccountTrade,
     Answer,
@@ -139,6 +141,8 @@ class Reconciler:
         """None on recorded prices, which do not move between two closes."""
         self.entry_pause: EntryPause | None = None
         """None on recorded prices, where nobody trades by hand."""
+        self.by_hand_logged_since_ms = 0
+        """`GatewayParts.by_hand_logged_since_ms` if this gateway has a predecessor; otherwise 0."""
         self._seen_unbooked: dict[int, int] = {}
         """By instrument, the newest trade that `prices` may still need. After a crash, such trades are read again."""
         self._left: Balances | None = None
@@ -423,11 +427,31 @@ class Reconciler:
             at_once = 1 if self._lags else _AT_ONCE
             for first in range(0, len(fresh), at_once):
                 part = fresh[first : first + at_once]
-                newest = await asyncio.gather(*map(self._connector.newest_trade_id, part))
+                newest = await asyncio.gather(*map(self._newest_earlier_trade_id, part))
                 for instrument, trade_id in zip(part, newest, strict=True):
                     known[instrument] = trade_id
             self._journal.write(seen_trades=seen | {i: known[i] for i in fresh})
         return known
+
+    async def _newest_earlier_trade_id(self, instrument: int) -> int:
+        """Return the id after which to read the trades of an instrument, if neither journal nor log has any."""
+        assert isinstance(self._connector, AccountHistory)
+        if not self._inherits_trades_by_hand:
+            return await self._connector.newest_trade_id(instrument)
+        trades = [each.trade for each in await self._connector.trades_after(instrument, LATEST_TRADES)]
+        earlier = [each.trade_id for each in trades if each.ts_ns < self.by_hand_logged_since_ms * 1_000_000]
+        before_page = max(0, trades[0].trade_id - 1) if trades else 0
+        return max(earlier, default=before_page)
+
+    @property
+    def _inherits_trades_by_hand(self) -> bool:
+        """Whether a new journal can tell which trades by hand an earlier gateway has left unbooked."""
+        return self.by_hand_logged_since_ms > 0 and isinstance(self._connector, AccountHistory)
+
+    @property
+    def _skips_trades_by_hand(self) -> bool:
+        """Whether the trades so far must count as seen, because they may be in the books already."""
+        return not self._has_baseline() and not self._inherits_trades_by_hand
 
     def _own_last_trades(self) -> list[int]:
         return [self._journal.last_trade_id(at) for at in range(len(self._instruments))]
@@ -442,11 +466,13 @@ class Reconciler:
         found = await asyncio.gather(*(self._connector.trades_after(i, trade_id) for i, trade_id in enumerate(known)))
         self._commit()  # write the venue ids of orders acknowledged meanwhile to the journal
         for trade in (trade for trades in found for trade in trades):
-            await self._missed_trade(trade, bool(under_way and under_way()))
+            # A trade that is numbered by time is listed again with the others of its millisecond.
+            is_listed_again = trade.trade.trade_id < known[trade.instrument]
+            await self._missed_trade(trade, may_be_known=is_listed_again or bool(under_way and under_way()))
         newest = {i: max(t.trade.trade_id for t in trades) for i, trades in enumerate(found) if trades}
         if newest and not (under_way and under_way()):
             self._seen_unbooked |= newest
-            if self.prices is None or not self._has_baseline():
+            if self.prices is None or self._skips_trades_by_hand:
                 self._journal_seen_trades()
 
     def _journal_seen_trades(self) -> None:
@@ -454,12 +480,12 @@ class Reconciler:
             self._journal.write(seen_trades=self._journal.seen_trades() | self._seen_unbooked)
             self._seen_unbooked = {}
 
-    async def _missed_trade(self, found: AccountTrade, may_be_under_way: bool) -> None:
+    async def _missed_trade(self, found: AccountTrade, *, may_be_known: bool) -> None:
         order = self._journal.order_at_venue(found.instrument, found.venue_order_id)
-        if order is None and not self._has_baseline():
+        if order is None and self._skips_trades_by_hand:
             return  # made before this journal began, perhaps by an earlier gateway
-        if order is None and may_be_under_way:
-            return  # it may belong to an order that awaits its response; if not, the balances will differ
+        if order is None and may_be_known:
+            return  # It may be booked, or belong to an order that awaits its response. If not, the balances differ.
         if order is None and self._books_results:
             if self._journal.trade_owner(found.instrument, found.trade.trade_id) is not None:
                 return  # our own fill, listed without the id of its order
@@ -508,9 +534,8 @@ class Reconciler:
         If orders or fills keep arriving during the query, nothing is recorded this time.
         """
         count = len(self._instruments)
-        # An earlier gateway may have booked the result of any trade by hand so far, so these must count as seen.
         follows_lost_journal = self._books_results and self._journal.last_sequence() > 0
-        if follows_lost_journal or not isinstance(self._connector, AccountHistory):
+        if follows_lost_journal or self._inherits_trades_by_hand or not isinstance(self._connector, AccountHistory):
             await self._missed_trades(known, under_way)
         for _ in range(_BALANCE_TRIES):
             was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
@@ -544,6 +569,8 @@ class Reconciler:
             held, what = venue.base_lots[at], "fractions of a lot from before this journal began were added"
             self._tell(Difference("balance", f"{self._instruments[at]} (lots)", str(held - lots), str(held), what))
             self._ledger.transfer(at, lots, 0)
+        if self.books is not None and not any(_columns(self._correction(self.books, venue))):
+            self._close_trades_by_hand()  # The session's starting balances include them.
         self._commit()
         # Without prices, the next reconciliation books a changed position, after the first cycle has brought them.
         if self.books is not None and (self.books.has_prices or not any(self._correction(self.books, venue).base_lots)):
@@ -638,9 +665,18 @@ class Reconciler:
             profit = self.books.share_of(self.prices.result_quanta(at), cash_quanta)
             fits_reports = abs(profit) + abs(cash_quanta) < 2**63
             if profit and fits_reports:
-                self._ledger.stage_result(at, profit, self._journal.seen_trades() | self._seen_unbooked)
+                self._ledger.stage_result(at, profit)
                 cash_quanta -= profit
         return cash_quanta
+
+    def _close_trades_by_hand(self) -> None:
+        """Stage that the books have every trade by hand that has been found."""
+        if self.prices is None:
+            return
+        if self._books_results:
+            for at, trade_id in self.prices.last_trade_ids().items():
+                self._ledger.stage_booked_by_hand(at, trade_id, self._journal.seen_trades() | self._seen_unbooked)
+        self.prices.forget_trades()
 
     def _journal_balanced_trades(self) -> None:
         if self._books_results and (ours := self._own_last_trades()) != self._journal.read_value(_BALANCED_AT):
@@ -655,8 +691,7 @@ class Reconciler:
             if lots or (cash_quanta and at == payer):
                 price = self._transfer_price_ticks(at, lots)
                 self._ledger.transfer(at, lots, cash_quanta if at == payer else 0, price_ticks=price)
-        if self.prices is not None:
-            self.prices.forget_trades()
+        self._close_trades_by_hand()
         self._commit()
         if self.entry_pause is not None and (cash_quanta or any(_columns(gap))):
             self.entry_pause.booked(self._journal.last_sequence())

@@ -64,7 +64,7 @@ REPORT_DTYPE: Final = np.dtype(
         ("state", "u1"),  # index into REPORT_STATES
     ]
 )
-"""One execution report of the gateway (85 bytes). In a TRANSFER or a TOUCH (`core.model.orders`), `trade_id` is the
+"""One execution report of the gateway (85 bytes). In those `WITHOUT_ORDER` (`core.model.orders`), `trade_id` is the
 instrument."""
 
 register_layout(PROPOSAL_LAYOUT, PROPOSAL_DTYPE)

@@ -89,6 +89,8 @@ class Generations:
     """Instrument by client order id of the open orders whose fate is unknown. These instruments are not traded."""
     counted: dict[str, CountedFills] = field(default_factory=dict)
     """The fills that the log has booked for each open order, so that the next gateway does not report them again."""
+    booked_by_hand: dict[int, int] = field(default_factory=dict)
+    """By instrument, the id of the newest trade by hand that the log has booked. Empty before log version 6."""
 
     def appoint(self, candidacy: Candidacy, index: int, open_orders: Iterable[tuple[str, int]]) -> str:
         """Apply the appointment in entry `index`; return why it changes nothing, or an empty string.
@@ -119,11 +121,12 @@ class Generations:
         """Return plain values for snapshots and the state hash."""
         counted = [(name, list(fills.items())) for name, fills in self.counted.items()]
         generations = astuple(self.current), astuple(self.previous)
-        return sorted(self.keys.items()), *generations, list(self.in_doubt.items()), counted
+        row = sorted(self.keys.items()), *generations, list(self.in_doubt.items()), counted
+        return *row, *sorted(self.booked_by_hand.items())
 
     @classmethod
     def from_row(cls, row: Any) -> Generations:
         """Undo `to_row`. Raises ValueError or TypeError for invalid values."""
-        keys, current, previous, in_doubt, counted = row
+        keys, current, previous, in_doubt, counted, *by_hand = row
         fills = {name: {trade_id: (lots, price) for trade_id, (lots, price) in each} for name, each in counted}
-        return cls(dict(keys), Generation(*current), Generation(*previous), dict(in_doubt), fills)
+        return cls(dict(keys), Generation(*current), Generation(*previous), dict(in_doubt), fills, dict(by_hand))

@@ -97,7 +97,7 @@ def encode_handover(state: SwarmState, epoch: int) -> bytes:
         positions=tuple(portfolio.positions.tolist()),
         marks=tuple(state.marks.tolist()),
         decided_steps=tuple(state.decided_step.tolist()),
-        last_trade_ids=tuple(map(portfolio.last_trade_id, range(portfolio.instruments))),
+        last_trade_ids=tuple(map(state.last_trade_id, range(portfolio.instruments))),
         orders=_inherited_orders(state),
         orders_filled=filled,
         orders_unfilled=sum(state.orders_closed.values()) - filled - state.orders_closed.get(OrderState.DENIED, 0),

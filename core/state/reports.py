@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import compress
 from typing import Any, Final, Protocol
 
-from core.model.orders import TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
+from core.model.orders import BOOKED_BY_HAND, TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
 from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
 from core.model.rules import (
@@ -91,7 +91,7 @@ class _Booking:
     def book(self, row: tuple[Any, ...]) -> tuple[Any, ...]:
         """Book a row of REPORT_DTYPE, and return it as it was counted."""
         books = self._books
-        sequence, trade_id, quantity, _, _, order, _ = row
+        sequence, trade_id, quantity, price, _, order, _ = row
         name = order.decode(errors="replace")
         if name in books.stops.orders:
             self._book_stop(books.stops.orders[name], row)
@@ -103,7 +103,13 @@ class _Booking:
             self.strays.append(name)
         elif name == TOUCH and (firing := firing_of_touch(books, trade_id, sequence)) is not None:
             self._fire(firing)
+        elif name == BOOKED_BY_HAND and books.rules >= RULES_OF_PRICED_TRANSFERS:
+            self._note_booked_by_hand(instrument=trade_id, last_trade_id=price)
         return row
+
+    def _note_booked_by_hand(self, *, instrument: int, last_trade_id: int) -> None:
+        if instrument < self._books.portfolio.instruments:
+            self._books.generations.booked_by_hand[instrument] = last_trade_id
 
     def _book_transfer(self, row: tuple[Any, ...]) -> None:
         books = self._books

@@ -408,7 +408,7 @@ class FinalBooks:
 
     def last_trade_id(self, at: int) -> int:
         """Return the id of the account's newest trade that the session is known to have accounted for, or 0."""
-        return max(self._state.portfolio.last_trade_id(at), self._seen_trades.get(at, 0))
+        return max(self._state.last_trade_id(at), self._seen_trades.get(at, 0))
 
     def _mark(self, at: int) -> int:
         return int(self._state.marks[at]) or self._close_before_start(at)

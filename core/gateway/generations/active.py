@@ -29,7 +29,7 @@ from core.gateway.stops.desk import StopDesk
 from core.gateway.storage.rows import REPORTS_BEFORE
 from core.gateway.transfer_prices import TransferPrices
 from core.model.messages import OrderKind
-from core.model.orders import TOUCH, TRANSFER, ExecutionReport, Order, initialise
+from core.model.orders import WITHOUT_ORDER, ExecutionReport, Order, initialise
 from core.model.orders.ends import LATE_VETOES
 from core.model.orders.rules import InstrumentRules, differences
 from core.model.records import OrderState, Severity, VenueState
@@ -155,6 +155,8 @@ class ActiveGateway:
             self.gateway.reconciler.entry_pause = EntryPause(
                 time.monotonic, has_separate_funds=parts.settings.keeps_cash and parts.settings.keeps_holdings
             )
+            if handover.predecessor.number:
+                self.gateway.reconciler.by_hand_logged_since_ms = parts.by_hand_logged_since_ms
             self.gateway.ledger.may_price_transfers = lambda: parts.guard.rules >= RULES_OF_PRICED_TRANSFERS
         parts.feed.check_books = lambda: books.check
         self.gateway.ledger.on_late_fill = lambda order, lots: parts.feed.event(
@@ -234,7 +236,7 @@ class ActiveGateway:
         values = [
             (
                 report.sequence,
-                report.instrument if report.client_order_id in (TRANSFER, TOUCH) else report.trade_id,
+                report.instrument if report.client_order_id in WITHOUT_ORDER else report.trade_id,
                 report.last_quantity,
                 report.last_price_ticks or LATE_VETOES.get(report.reason, 0),
                 report.fee_quanta,

@@ -85,6 +85,8 @@ class LiveMarket:
     notional_min: float
     """Minimum value of an order, in the quote currency."""
     facts: dict[str, Any] = field(default_factory=dict)
+    opened_ms: int = 0
+    """When the session was created, in exchange time; 0 for a session of release 0.5 or earlier."""
 
     @property
     def step_ms(self) -> int:

@@ -87,20 +87,21 @@ async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
         listings = await source.listings(choice.symbols)
         if check_streams := getattr(source, "check_streams", None):
             await check_streams()
-        start_ms = (await source.clock_ms() - BEHIND_MS) // step_ms * step_ms
+        opened_ms = await source.clock_ms()
     finally:
         await source.close()
     market = LiveMarket(
         exchange=choice.exchange,
         address=address,
         step=step,
-        start_ms=start_ms,
+        start_ms=(opened_ms - BEHIND_MS) // step_ms * step_ms,
         traded=_traded(listings, wanted),
         quote=listings[0].quote,
         maker_ppm=max(each.maker_ppm for each in listings),
         taker_ppm=max(each.taker_ppm for each in listings),
         notional_min=max(each.notional_min for each in listings),
         facts=source.facts,
+        opened_ms=opened_ms,
     )
     source = source_for(market)
     try:

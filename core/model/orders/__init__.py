@@ -248,6 +248,13 @@ TRANSFER: Final = "transfer"
 """Used as the client order id in a report of a balance change that none of our orders caused. In such a report,
 `last_price_ticks` is the change in lots and `fee_quanta` is the decrease in cash."""
 
+BOOKED_BY_HAND: Final = "booked by hand"
+"""Used as the client order id in a report that the books have an instrument's trades by hand up to the trade id in
+`last_price_ticks`. A gateway with a new journal books only the later ones."""
+
+WITHOUT_ORDER: Final = frozenset({TOUCH, TRANSFER, BOOKED_BY_HAND})
+"""The names of the reports that belong to no order."""
+
 PRICED_TRANSFER: Final = S.PARTIALLY_FILLED
 """The state of a TRANSFER report that exchanges its lots for their value, and so states their price. The next report
 transfers the rest as cash. In any other state, the lots count at the last close. A report in this state without lots

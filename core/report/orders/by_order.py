@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from core.model.orders import STOP_PREFIX, TOUCH, TRANSFER
+from core.model.orders import STOP_PREFIX, WITHOUT_ORDER
 from core.report.orders.sources import FINAL_STATES, Report, Terms
 from core.venue.events import (
     AccountOpened,
@@ -128,7 +128,7 @@ def reported_orders(reports: Iterable[Report]) -> Iterator[tuple[str, Reported]]
     """Accumulate reports into one record per order. A late fill after the order's end yields a further record."""
     open_orders: dict[str, Reported] = {}
     for report in reports:
-        if report.name in (TRANSFER, TOUCH):
+        if report.name in WITHOUT_ORDER:
             continue
         order = open_orders.pop(report.name, None) or Reported(report.terms, [], [])
         order.state, order.reason, order.sequence = report.state, report.reason, report.sequence

@@ -25,7 +25,7 @@ from msgspec.structs import asdict
 
 from core.gateway.storage.reader import JournalReader
 from core.gateway.storage.rows import JOURNAL_NAME, SET_ASIDE_NOTE, Row
-from core.model.orders import FINAL, TOUCH, TRANSFER, OrderRequest
+from core.model.orders import FINAL, WITHOUT_ORDER, OrderRequest
 from core.model.records import OrderState
 from core.node.history import HISTORY_FOLDER, EntryOrders, HistoryFile, history_files
 from core.report.node_book import NodeBook, replay_node
@@ -272,7 +272,7 @@ class OrderSources:
                 name, state = encoded.decode(errors="replace"), _STATE_NAMES[code]
                 terms = open_orders.pop(name, None) if state in FINAL_STATES else open_orders.get(name)
                 instrument, side = (0, 0) if terms is None else terms[:2]
-                if name in (TRANSFER, TOUCH):
+                if name in WITHOUT_ORDER:
                     instrument, trade_id = trade_id, 0
                 yield Report(sequence, name, state, trade_id, lots, price, fee, instrument, side, NODES, terms)
 

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from core.commands.takeover.settling import OrderLookup
+from core.gateway.journal import set_aside
 from core.gateway.transfer_prices import TransferPrices
 from core.report.trading_record import performance_of
 from core.report.verify import verify
@@ -267,5 +268,34 @@ def test_deposited_coins_share_in_no_earlier_move_of_their_bar(tmp_path, monkeyp
             await rig.trade_bars()
             assert await rig.held("BBB") > 0, rig.summary()
             assert await rig.held("AAA") >= 60, rig.summary()
+
+    asyncio.run(trade())
+
+
+HOLDS_ONLY_AAA = "Targets(np.array([1.0, 0.0]), sizes=0.02 * 2**market.step)"
+
+
+@pytest.mark.ci_cases("BBB-True")
+@pytest.mark.parametrize(("asset", "has_booked_one"), [("BBB", True), ("BBB", False), ("AAA", True), ("AAA", False)])
+def test_a_gateway_with_a_new_journal_books_each_loss_by_hand_once(tmp_path, monkeypatch, asset, has_booked_one):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, HOLDS_ONLY_AAA, **FLAGS) as rig:
+            session = rig.swarm.session
+            held = await rig.held()
+            lost = 0.0
+            if has_booked_one:
+                lost += await lose_on_a_round_trip(rig, asset)
+                await await_booking(rig)
+            await rig.account.crash(rig.swarm)
+            lost += await lose_on_a_round_trip(rig, asset)
+            rig.account.venue.control.inject("deposit USDT 1000")
+            set_aside(session.directory / "gateway", "replaced")
+            rig.follow(await rig.account.resume(session))
+            await rig.trade_bars()
+            await await_booking(rig)
+            await rig.trade_bars(2)
+            assert await rig.held() == held
+            assert rig.swarm.snapshot().results.drawdown == pytest.approx(lost, rel=0.02)
+        assert verify(session).findings == []
 
     asyncio.run(trade())

@@ -39,6 +39,7 @@ from core.gateway.adapters.ccxt.stops import ORDER_LIMITS, CcxtStops
 from core.gateway.adapters.ccxt.stream import SeenOrders, deliver_orders, is_delivering, wait_until_subscribed
 from core.gateway.connector import (
     HISTORY_LAG_MS_MAX,
+    LATEST_TRADES,
     PROCESSING_MS_MAX,
     SKEW_MS_MAX,
     AccountTrade,
@@ -451,8 +452,9 @@ class CcxtConnector:
             first = first_number_after(trade_id)
             newer = [each for each in await self._newest_trades() if each.trade.trade_id >= first]
             return [each for each in newer if each.instrument == instrument and each.trade.trade_id != trade_id]
+        has_pages = self._venue.exchange.startswith("binance") and trade_id != LATEST_TRADES
         while True:
-            params: dict[str, object] = {"fromId": trade_id + 1} if self._venue.exchange.startswith("binance") else {}
+            params: dict[str, object] = {"fromId": trade_id + 1} if has_pages else {}
             page: list[AccountTrade] = await self._ask(partial(self._my_trades, symbol=symbol, params=params))
             first = first_number_after(trade_id)
             found += [each for each in page if each.trade.trade_id >= first and each.trade.trade_id != trade_id]

@@ -43,10 +43,11 @@ class Account:
     def __init__(self, cash=CASH):
         self.cash = cash
         self.lots = 10
+        self.now_ms = 0
         self.trades = [AccountTrade(1, 0, 1, VenueTrade(1, 10, 100, FEE, 0))]
 
     def trade(self, lots, price, order_id=1):
-        trade = VenueTrade(len(self.trades) + 1, abs(lots), price, FEE, 0)
+        trade = VenueTrade(len(self.trades) + 1, abs(lots), price, FEE, self.now_ms * 1_000_000)
         self.trades.append(AccountTrade(order_id, 0, 1 if lots > 0 else -1, trade))
         self.lots += lots
         self.cash -= lots * price + FEE
@@ -63,7 +64,7 @@ class Account:
         return len(self.trades)
 
     async def trades_after(self, instrument, trade_id):
-        return self.trades[trade_id:]
+        return self.trades[max(0, trade_id) :]
 
     async def balances(self):
         return Balances(self.cash, (self.lots,))
@@ -72,7 +73,7 @@ class Account:
 class Gateway:
     """A gateway that has just started. Its books are the starting portfolio and every journalled report."""
 
-    def __init__(self, journal, account, *, earlier=(), keeps_cash=False, has_rules_6=True):
+    def __init__(self, journal, account, *, earlier=(), keeps_cash=False, has_rules_6=True, logged_since_ms=0):
         self._journal = journal
         self._earlier = earlier
         self.ledger = OrderLedger(journal)
@@ -81,6 +82,7 @@ class Gateway:
         self._reconciler = Reconciler(
             account, self.ledger, journal, SCALE.instruments, lambda _: None, self.ledger.commit, lambda: 0
         )
+        self._reconciler.by_hand_logged_since_ms = logged_since_ms
         self._reconciler.books = SwarmBooks(self._books, SCALE, settings)
         self._reconciler.prices = TransferPrices(lambda _: ([(99, 1)], [(101, 1)]), lambda _: 5)
 
@@ -192,6 +194,25 @@ def test_a_loss_is_booked_once_after_a_crash_at_any_transaction(tmp_path, transa
     account.cash += 1
     with started(tmp_path, account) as gateway:
         assert gateway.reconcile() == (-LOSS, 1)
+
+
+def test_a_standby_books_the_unbooked_trades_of_its_session_only(tmp_path):
+    account = Account(CASH + LOSS)
+    account.round_trip()
+    account.now_ms = 2_000
+    account.round_trip()
+    account.cash -= 5_000
+    with started(tmp_path, account, logged_since_ms=1_000) as gateway:
+        assert gateway.reconcile() == (-LOSS, -5_000)
+
+
+def test_a_standby_books_no_trade_that_the_starting_balances_include(tmp_path):
+    account = Account(CASH + LOSS)
+    account.now_ms = 2_000
+    account.round_trip()
+    with started(tmp_path, account, logged_since_ms=1_000) as gateway:
+        account.cash += 1
+        assert gateway.reconcile() == (0, 1)
 
 
 def test_a_gateway_with_a_new_journal_does_not_book_a_loss_again(tmp_path):
