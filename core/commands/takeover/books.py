@@ -406,9 +406,10 @@ class FinalBooks:
     def instrument_of(self, symbol: str) -> int:
         return self._symbols.index(symbol)
 
-    def last_trade_id(self, at: int) -> int:
-        """Return the id of the account's newest trade that the session is known to have accounted for, or 0."""
-        return max(self._state.last_trade_id(at), self._seen_trades.get(at, 0))
+    def last_trade_id(self, at: int) -> int | None:
+        """Return the id of the newest trade that the session accounted for: 0 if there was none, None if unknown."""
+        newest = max(self._state.last_trade_id(at), self._seen_trades.get(at, 0))
+        return newest if newest or at in self._seen_trades else None
 
     def _mark(self, at: int) -> int:
         return int(self._state.marks[at]) or self._close_before_start(at)

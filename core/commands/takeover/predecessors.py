@@ -395,22 +395,23 @@ class Predecessors:
         if books.day == day_of(round(time.time() * 1e3 + self._view.clock_skew_ms)):
             missing = self._missing_amounts(legacy)
             loss = self._lost_on_missing_coins(earlier, legacy, missing)
-            # A round trip at a loss leaves fewer coins or less cash. Otherwise the requests would only delay the start.
-            if missing or self._view.holding(self._view.symbols[0].quote) < books.cash:
-                loss += self._lost_on_round_trips(earlier, legacy)
+            if missing or self._may_have_lost_cash(books.cash, legacy.capital):  # The requests delay the start.
+                loss += self._lost_on_round_trips(earlier, symbols)
             result = replace(result, equity=result.equity - loss)
         return replace(legacy, day_results={books.day: result})
 
-    def _lost_on_round_trips(self, earlier: _Earlier, legacy: Legacy) -> Decimal:
-        held = [symbol for symbol, position in legacy.positions.items() if position.amount]
-        if not held:
-            return Decimal(0)
+    def _may_have_lost_cash(self, booked: Decimal, capital: Decimal) -> bool:
+        """Return whether trades by hand may have cost the swarm cash. A deposit can hide that, unless it is kept."""
+        cash = self._view.holding(self._view.symbols[0].quote)
+        return cash < booked if capital else cash != booked
+
+    def _lost_on_round_trips(self, earlier: _Earlier, symbols: set[str]) -> Decimal:
         try:
-            return asyncio.run(self._lookup(earlier).round_trip_loss(held))
+            return asyncio.run(self._lookup(earlier).round_trip_loss(sorted(symbols)))
         except (ConnectorError, OSError):
             self.warnings.append(
-                f"the venue did not list the trades since session {legacy.name}, so the daily loss leaves out any "
-                "coins that were sold and bought back by hand"
+                f"the venue did not list the trades since session {earlier.swarm.name}, so the daily loss leaves out "
+                "any round trip by hand"
             )
             return Decimal(0)
 

@@ -116,15 +116,16 @@ class OrderLookup:
     async def round_trip_loss(self, symbols: Sequence[str]) -> Decimal:
         """Return what the owner has lost on round trips and commissions since the session's last known trades."""
         loss_quanta = 0
-        async with asyncio.timeout(PRICING_S_MAX), self._connected(()):
+        async with asyncio.timeout(PRICING_S_MAX) as timeout, self._connected(()):
             for at in map(self._books.instrument_of, symbols):
+                timeout.reschedule(asyncio.get_running_loop().time() + PRICING_S_MAX)
                 prices = await self._read_trades_by_hand(at, book=((), ()))
                 loss_quanta += max(0, -prices.result_quanta(at))
         return loss_quanta * self._books.scale.quantum.step
 
     async def _read_trades_by_hand(self, at: int, book: Book) -> TransferPrices:
         prices = TransferPrices(lambda _: book, lambda price: band_ticks(price, self._band_bps))
-        if last_id := self._books.last_trade_id(at):
+        if (last_id := self._books.last_trade_id(at)) is not None:
             for trade in await self._connector.trades_after(at, last_id):
                 prices.traded_by_hand(trade)
         return prices

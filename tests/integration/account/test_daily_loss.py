@@ -19,6 +19,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.virtual
 
 BUYS_MORE = "Targets(ones, sizes=0.02 * 2**market.step)"
+HOLDS_ONLY_AAA = "Targets(np.array([1.0, 0.0]), sizes=0.02 * 2**market.step)"
 FIRST_COMMISSIONS = 2 * 0.02 * CASH * 0.001
 """What `BUYS_MORE` pays for two symbols after bar 0."""
 FLAGS = {"reconcile_interval_s": 1, "daily_loss_fraction_max": 0.001}
@@ -272,7 +273,16 @@ def test_deposited_coins_share_in_no_earlier_move_of_their_bar(tmp_path, monkeyp
     asyncio.run(trade())
 
 
-HOLDS_ONLY_AAA = "Targets(np.array([1.0, 0.0]), sizes=0.02 * 2**market.step)"
+def test_a_takeover_counts_a_round_trip_in_a_flat_symbol_despite_a_deposit(tmp_path, monkeypatch):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, HOLDS_ONLY_AAA, **FLAGS) as rig:
+            await rig.account.stop(rig.swarm)
+            lost = await lose_on_a_round_trip(rig, "BBB")
+            rig.account.venue.control.inject("deposit USDT 1000")
+            rig.follow(await rig.account.start())
+            assert loss_taken_over(rig) == pytest.approx(lost, rel=0.03)
+
+    asyncio.run(trade())
 
 
 @pytest.mark.ci_cases("BBB-True")
