@@ -231,6 +231,16 @@ def test_a_stream_update_that_overtakes_the_response_follows_it(
     connected("bybit", work)
 
 
+def test_the_fill_of_an_order_by_hand_is_passed_on_although_it_has_no_client_id() -> None:
+    async def work(exchange: StandIn) -> None:
+        exchange.usual.add("")
+        exchange.usual.unsent[0]["data"][0] |= {"orderStatus": "Filled", "cumExecQty": "0.01", "leavesQty": "0"}
+        exchange.usual.push()
+        assert [(each.client_order_id, each.cumulative_quantity) for each in exchange.updates] == [(ORDER_ID, 1_000)]
+
+    connected("bybit", work)
+
+
 @pytest.mark.parametrize(
     ("prices", "values"),
     [(["600", "800"], ["4.5", "6"]), (["600", None], ["4.5", "4.5"]), ([None, "400"], ["12", "3"])],
