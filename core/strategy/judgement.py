@@ -127,13 +127,23 @@ def _day_of(time_ns: int, lap: int) -> tuple[int, int]:
     return lap, (time_ns - 1) // _DAY_NS
 
 
-def scaled_opening_equity(opening: int, transferred: int, *, equity: int, last_equity: int | None) -> int:
-    """Return the day's opening equity after a bar's net transfers, from the equity at its close and the one before."""
-    # The time of a transfer within its bar is unknown. A deposit counts at the start and a withdrawal at the end,
-    # so that the bar's result is never measured against the smaller account.
-    before = equity - transferred
-    if transferred > 0 and last_equity is not None:
-        before = last_equity
+def scaled_opening_equity(opening: int, transferred: int, *, equity: int, cash: int, last_equity: int | None) -> int:
+    """Return the day's opening equity after a bar's net transfers.
+
+    `equity` and `cash` are those at the bar's close, and `last_equity` is the equity at the close before.
+    """
+    # The time of a transfer within its bar is unknown. A withdrawal counts at the end and a deposit at the start,
+    # so that the bar's result is not measured against less than was at stake.
+    if transferred < 0 or last_equity is None:
+        return _scaled(opening, transferred, before=equity - transferred)
+    # But a deposit that is still cash had no part in a loss, and must not dilute it.
+    has_lost = equity - transferred < last_equity
+    idle = min(transferred, max(cash, 0)) if has_lost else 0
+    opening = _scaled(opening, transferred - idle, before=last_equity)
+    return _scaled(opening, idle, before=equity - idle)
+
+
+def _scaled(opening: int, transferred: int, *, before: int) -> int:
     if before > 0 and opening > 0:
         return opening * (before + transferred) // before
     return opening + transferred
@@ -174,13 +184,13 @@ class PreTradeRisk:
         self._paid_in = paid_in
         self._last_equity = None
 
-    def follow_transfers(self, *, paid_in: int, equity: int) -> None:
+    def follow_transfers(self, *, paid_in: int, equity: int, cash: int) -> None:
         """Scale the day's opening equity, so that new deposits and withdrawals leave the lost fraction unchanged."""
         if equity <= 0:  # Scaling to nothing would forget the loss, so this waits for the next deposit.
             return
         if self._paid_in is not None and paid_in != self._paid_in:
             self._day_equity = scaled_opening_equity(
-                self._day_equity, paid_in - self._paid_in, equity=equity, last_equity=self._last_equity
+                self._day_equity, paid_in - self._paid_in, equity=equity, cash=cash, last_equity=self._last_equity
             )
         self._paid_in = paid_in
         self._last_equity = equity

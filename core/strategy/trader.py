@@ -336,7 +336,8 @@ class Trader:
         if self._is_live and self._state.rules >= RULES_OF_WHOLE_ACCOUNT:
             portfolio = self._state.portfolio
             paid_in = paid_in_quanta(portfolio, self.marks)
-            self._planner.risk.follow_transfers(paid_in=paid_in, equity=portfolio.equity(self.marks))
+            equity = portfolio.equity(self.marks)
+            self._planner.risk.follow_transfers(paid_in=paid_in, equity=equity, cash=portfolio.cash)
 
     def _open_day(self, time_ns: int, lap: int) -> None:
         account: Basis | Portfolio = self._state.portfolio

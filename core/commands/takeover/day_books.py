@@ -92,7 +92,9 @@ class DayBooks:
             equity = cash + _value(lots, {**marks, **closes, **closes_at(step + 1)})
             if equity > 0:
                 last_equity = cash - changes.cash_quanta + _value(before, {**marks, **closes})
-                opening = scaled_opening_equity(opening, transferred, equity=equity, last_equity=last_equity or None)
+                opening = scaled_opening_equity(
+                    opening, transferred, equity=equity, cash=cash, last_equity=last_equity or None
+                )
                 transferred = 0
         # A withdrawal that emptied the account is left out, because it would leave no fraction.
         equity = cash + _value(lots, marks) - transferred

@@ -42,11 +42,23 @@ class LastingRisk(PreTradeRisk):
         if stored is not None and not self.begins_day(stored.time_ns, lap):
             super().open_day(time_ns, lap, stored.equity_quanta, paid_in=stored.paid_in_quanta)
         elif stored is None or stored.time_ns < time_ns:
-            self._write(_Day(int(time_ns), int(equity), paid_in))
+            if stored is not None:
+                self._leave_out_deposits(since=stored)
+            self._write(_Day(int(time_ns), int(self._day_equity), self._paid_in))
 
-    def follow_transfers(self, *, paid_in: int, equity: int) -> None:
+    def _leave_out_deposits(self, since: _Day) -> None:
+        """Open the day without the deposits of its first bar, so that `follow_transfers` counts them like any other."""
+        if self._paid_in is None or since.paid_in_quanta is None:
+            return
+        deposited = self._paid_in - since.paid_in_quanta
+        if 0 < deposited < self._day_equity:
+            self._day_equity -= deposited
+            self._paid_in -= deposited
+            self._last_equity = self._day_equity
+
+    def follow_transfers(self, *, paid_in: int, equity: int, cash: int) -> None:
         known = self._paid_in
-        super().follow_transfers(paid_in=paid_in, equity=equity)
+        super().follow_transfers(paid_in=paid_in, equity=equity, cash=cash)
         if self._paid_in == known:
             return
         stored = self._read()

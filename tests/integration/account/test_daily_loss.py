@@ -52,13 +52,14 @@ def test_a_withdrawal_blocks_no_purchase(tmp_path, monkeypatch, restarts):
     asyncio.run(trade())
 
 
-def test_a_deposit_hides_no_loss(tmp_path, monkeypatch):
+@pytest.mark.parametrize("step", ["1d", pytest.param("1h", marks=pytest.mark.full)])
+def test_a_deposit_hides_no_loss(tmp_path, monkeypatch, step):
     closes = {"AAA": lambda bar: steady(bar) if bar < 2 else 95}
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, closes, BUYS_MORE, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, closes, BUYS_MORE, step=step, **FLAGS) as rig:
             held = await rig.held()
-            await transfer(rig, "deposit USDT 10000")
+            await transfer(rig, "deposit USDT 200000")
             await rig.trade_bars()
             assert await rig.held() == held
             await until(lambda: "daily loss" in [each.reason for each in rig.swarm.snapshot().changes], 5, "the veto")

@@ -47,14 +47,14 @@ def test_transfers_keep_the_lost_fraction_through_a_restart(tmp_path, steps, los
     def started(equity, paid_in):
         risk = LastingRisk(PreTradeLimits(), tmp_path / "day.json", Mock())
         risk.open_day(10**18, lap=0, equity=equity, paid_in=paid_in)
-        risk.follow_transfers(paid_in=paid_in, equity=equity)
+        risk.follow_transfers(paid_in=paid_in, equity=equity, cash=0)
         return risk
 
     paid_in = 10_000
     risk = started(10_000, paid_in)
     for transferred, equity in steps:
         paid_in += transferred
-        risk.follow_transfers(paid_in=paid_in, equity=equity)
+        risk.follow_transfers(paid_in=paid_in, equity=equity, cash=0)
     assert 1 - equity / risk.day_equity_quanta == pytest.approx(loss)
     assert started(equity, paid_in).day_equity_quanta == risk.day_equity_quanta
 
@@ -63,6 +63,27 @@ def test_transfers_keep_the_lost_fraction_through_a_restart(tmp_path, steps, los
 def test_a_day_that_opens_before_the_first_balance_is_booked_has_no_loss(tmp_path, assumed):
     risk = LastingRisk(PreTradeLimits(), tmp_path / "day.json", Mock())
     risk.open_day(10**18, lap=0, equity=assumed, paid_in=assumed)
-    risk.follow_transfers(paid_in=assumed, equity=assumed)
-    risk.follow_transfers(paid_in=500, equity=500)
+    risk.follow_transfers(paid_in=assumed, equity=assumed, cash=0)
+    risk.follow_transfers(paid_in=500, equity=500, cash=0)
     assert risk.day_equity_quanta == 500
+
+
+@pytest.mark.parametrize("begins_day", [False, True])
+@pytest.mark.parametrize(
+    ("equity", "cash", "loss"),
+    [
+        pytest.param(99_000, 90_000, 0.1, id="cash does not dilute a fall"),
+        pytest.param(99_000, 0, 0.01, id="coins share in it"),
+        pytest.param(99_000, 80_000, 0.05, id="both"),
+        pytest.param(101_000, 90_000, -0.01, id="a gain is not magnified"),
+    ],
+)
+def test_a_deposit_in_the_bar_of_a_move(tmp_path, begins_day, equity, cash, loss):
+    risk = LastingRisk(PreTradeLimits(), tmp_path / "day.json", Mock())
+    risk.open_day(10**18, lap=0, equity=10_000, paid_in=10_000)
+    risk.follow_transfers(paid_in=10_000, equity=10_000, cash=0)
+    if begins_day:
+        risk = LastingRisk(PreTradeLimits(), tmp_path / "day.json", Mock())
+        risk.open_day(10**18 + 86_400 * 10**9, lap=0, equity=100_000, paid_in=100_000)
+    risk.follow_transfers(paid_in=100_000, equity=equity, cash=cash)
+    assert 1 - equity / risk.day_equity_quanta == pytest.approx(loss, abs=1e-4)
