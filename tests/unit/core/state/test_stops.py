@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.model.orders import PRICED_TRANSFER, TOUCH, TRANSFER, InvalidOrder, initialise
+from core.model.orders import BOOKED_BY_HAND, PRICED_TRANSFER, TOUCH, TRANSFER, InvalidOrder, initialise
 from core.model.proposals import Reason, Side, bar_rows
 from core.model.records import OrderState
 from core.model.stops import Distances
@@ -159,6 +159,12 @@ def test_a_loss_by_hand_belongs_to_its_bar_and_leaves_the_position_alone(rules, 
     assert [Basis.of(state).lost_within_bar(step) for step in (1, 2)] == [loss, 0]
     assert (portfolio.positions[0], portfolio.average_price(0)) == (100, 1_000)
     assert not state.shortfalls
+
+
+def test_the_newest_booked_trade_by_hand_survives_a_snapshot():
+    position = Position()
+    position.reported(BOOKED_BY_HAND, price=2**62)
+    assert position.state.last_trade_id(0) == 2**62
 
 
 def test_a_plan_from_before_the_firing_does_not_erase_it():
