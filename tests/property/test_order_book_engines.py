@@ -29,8 +29,9 @@ def check_agreement(count: int, seed: int, prevention: int) -> kernel.Matched:
 @pytest.mark.slow
 @pytest.mark.parametrize("prevention", [kernel.EXPIRE_TAKER, kernel.EXPIRE_MAKER, kernel.EXPIRE_BOTH])
 def test_a_long_stream(prevention: int) -> None:
-    matched = check_agreement(40_000, seed=prevention, prevention=prevention)
-    assert len(matched.trades) > 5_000
+    messages = sized(12_000, full=40_000)
+    matched = check_agreement(messages, seed=prevention, prevention=prevention)
+    assert len(matched.trades) > messages / 8
     never = {kernel.SELF_TRADE} if prevention == kernel.EXPIRE_MAKER else set()
     assert set(matched.outcomes[:, 0].tolist()) == set(range(7)) - never, "every outcome must have come up"
     best_bid = matched.resting[matched.resting[:, 2] == 1][0, 3]

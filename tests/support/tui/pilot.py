@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import pickle
 import time
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -26,8 +28,14 @@ EACH_SIZE = [
 """CI draws the smallest size, where most can go wrong. The test of the stored screens draws all three there too."""
 
 
+@cache
+def _pickled_session(cycles: int) -> bytes:
+    """Invent a session once for all tests. Unpickling it is several times as fast."""
+    return pickle.dumps(FakeSession(seed=11, cycles=cycles))
+
+
 def monitor(cycles: int = 120, owns_swarm: bool = True) -> tuple[MonitorApp, FakeClient]:
-    session = FakeSession(seed=11, cycles=cycles)
+    session = pickle.loads(_pickled_session(cycles))
     client = FakeClient(session, owns_swarm)
     return MonitorApp(client, Path("profiles"), clock_ns=lambda: session.now_ns, tick_s=0.0), client
 
