@@ -47,6 +47,8 @@ IN_DOUBT: Final = BEING_ANSWERED | {OrderState.PENDING_CANCEL}
 _CANCELLABLE: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED})
 CANCEL_PAUSE_S_MAX: Final = 4.0
 """Maximum pause between repeated cancels of an order that the venue refuses to cancel but still shows as open."""
+BY_HAND_QUIET_S: Final = 7.0
+"""A series of trades by hand, which uses up the early reconciliations, is reconciled this long after its last fill."""
 
 
 class Placement:
@@ -108,6 +110,7 @@ class Placement:
         self._queue_timer: asyncio.TimerHandle | None = None
         """Checks the queue again while an order waits for cash, or for a stop to be cancelled."""
         self._queue_due_s = 0.0
+        self._by_hand_timer: asyncio.TimerHandle | None = None
 
     @property
     def _reconciler(self) -> Reconciler:
@@ -506,6 +509,13 @@ class Placement:
         if not pause.awaits_comparison:  # A reconciliation for each fill would use up the venue's rate limit.
             self._reconcile_soon()
         pause.streamed()
+        if self._by_hand_timer is not None:
+            self._by_hand_timer.cancel()
+        self._by_hand_timer = asyncio.get_running_loop().call_later(BY_HAND_QUIET_S, self._after_trades_by_hand)
+
+    def _after_trades_by_hand(self) -> None:
+        if self._reconciler.awaits_trade_by_hand:
+            self._reconcile_soon()
 
     def commit(self) -> None:
         """Journal the staged changes, publish their reports, and resolve the outcomes that waited for them."""

@@ -86,6 +86,11 @@ async def edit_the_strategy(owner: Owner) -> None:
 
 
 async def trade_by_hand(owner: Owner) -> None:
+    await _fill_by_hand(owner)
+    await asyncio.sleep(10)  # Entries pause until the trade is booked, and no timer fires during a leap to the close.
+
+
+async def _fill_by_hand(owner: Owner) -> None:
     await owner.account.trade_by_hand("AAAUSDT", owner.chance.choice([20, -20]))
     fills = owner.exchange.take_fills("AAA")
     assert len({fill.order_id for fill in fills}) == 1
@@ -94,7 +99,7 @@ async def trade_by_hand(owner: Owner) -> None:
 
 async def trade_by_hand_between_sessions(owner: Owner) -> None:
     await owner.account.shut_down(owner.swarm)
-    await trade_by_hand(owner)
+    await _fill_by_hand(owner)
     await owner.start()
 
 
