@@ -28,6 +28,7 @@ lag. The session's own venue never lags, so its balances are adopted at once on 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -50,9 +51,11 @@ from core.gateway.connector import (
 )
 from core.gateway.doubts import DoubtWatch
 from core.gateway.holdings import EarlierBooks
+from core.gateway.inherited_trades import InheritedTrades
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.gateway.sending.entry_pause import EntryPause
+from core.gateway.storage.rows import BALANCED_AT
 from core.gateway.transfer_prices import TransferPrices
 from core.model.orders import (
     FINAL,
@@ -78,8 +81,6 @@ _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
-_BALANCED_AT: Final = "balanced_at_trades"
-"""The journal's value with each instrument's last trade of ours when the books last matched the account."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,8 +142,7 @@ class Reconciler:
         """None on recorded prices, which do not move between two closes."""
         self.entry_pause: EntryPause | None = None
         """None on recorded prices, where nobody trades by hand."""
-        self.by_hand_logged_since_ms = 0
-        """`GatewayParts.by_hand_logged_since_ms` if this gateway has a predecessor; otherwise 0."""
+        self._inherited: InheritedTrades | None = None
         self._seen_unbooked: dict[int, int] = {}
         """By instrument, the newest trade that `prices` may still need. After a crash, such trades are read again."""
         self._left: Balances | None = None
@@ -154,6 +154,11 @@ class Reconciler:
         """`Balances.free_lots` as last read, by instrument. What our own stop orders lock counts as free."""
         self._booked_at_reading: tuple[int, ...] = ()
         """The swarm's positions when `free_lots` was read."""
+
+    def inherit(self, trades: InheritedTrades) -> None:
+        """Book the trades by hand that an earlier gateway has left unbooked, if the account has a history."""
+        if isinstance(self._connector, AccountHistory):
+            self._inherited = trades
 
     async def read_free_lots(self) -> dict[int, int]:
         """Update `free_lots`, and return the lots that can be sold of every instrument. Raises ConnectorError.
@@ -265,6 +270,9 @@ class Reconciler:
         await self._foreign_orders(list(at_venue.values()))
         self._commit()
         if self._watched():
+            if under_way is None:
+                with contextlib.suppress(ConnectorError):  # Failing lookups must not keep exits from the venue.
+                    await self._pause_for_unheard_trades(known)
             return  # a fill that lookups do not show yet would be taken for a transfer, and then counted twice
         if not self._has_baseline():
             await self._take_baseline(known, under_way)
@@ -420,7 +428,9 @@ class Reconciler:
         """
         count, seen = len(self._instruments), self._journal.seen_trades()
         # A trade by hand may precede our newest fill, but not one that was there when the books last matched.
-        ours = self._journal.read_value(_BALANCED_AT) or self._own_last_trades()
+        ours = self._journal.read_value(BALANCED_AT)
+        if not ours:
+            ours = self._own_last_trades() if self._inherited is None else [0] * count
         known = [max(ours[i], seen.get(i, 0), self._seen_unbooked.get(i, 0)) for i in range(count)]
         fresh = [i for i in range(count) if not known[i] and i not in seen]
         if fresh and (self._lags or not self._has_baseline()) and isinstance(self._connector, AccountHistory):
@@ -436,22 +446,14 @@ class Reconciler:
     async def _newest_earlier_trade_id(self, instrument: int) -> int:
         """Return the id after which to read the trades of an instrument, if neither journal nor log has any."""
         assert isinstance(self._connector, AccountHistory)
-        if not self._inherits_trades_by_hand:
+        if self._inherited is None:
             return await self._connector.newest_trade_id(instrument)
-        trades = [each.trade for each in await self._connector.trades_after(instrument, LATEST_TRADES)]
-        earlier = [each.trade_id for each in trades if each.ts_ns < self.by_hand_logged_since_ms * 1_000_000]
-        before_page = max(0, trades[0].trade_id - 1) if trades else 0
-        return max(earlier, default=before_page)
-
-    @property
-    def _inherits_trades_by_hand(self) -> bool:
-        """Whether a new journal can tell which trades by hand an earlier gateway has left unbooked."""
-        return self.by_hand_logged_since_ms > 0 and isinstance(self._connector, AccountHistory)
+        return self._inherited.last_id_before_session(await self._connector.trades_after(instrument, LATEST_TRADES))
 
     @property
     def _skips_trades_by_hand(self) -> bool:
         """Whether the trades so far must count as seen, because they may be in the books already."""
-        return not self._has_baseline() and not self._inherits_trades_by_hand
+        return not self._has_baseline() and self._inherited is None
 
     def _own_last_trades(self) -> list[int]:
         return [self._journal.last_trade_id(at) for at in range(len(self._instruments))]
@@ -466,14 +468,30 @@ class Reconciler:
         found = await asyncio.gather(*(self._connector.trades_after(i, trade_id) for i, trade_id in enumerate(known)))
         self._commit()  # write the venue ids of orders acknowledged meanwhile to the journal
         for trade in (trade for trades in found for trade in trades):
-            # A trade that is numbered by time is listed again with the others of its millisecond.
-            is_listed_again = trade.trade.trade_id < known[trade.instrument]
-            await self._missed_trade(trade, may_be_known=is_listed_again or bool(under_way and under_way()))
+            await self._missed_trade(
+                trade, may_be_known=self._is_known(trade, known) or bool(under_way and under_way())
+            )
         newest = {i: max(t.trade.trade_id for t in trades) for i, trades in enumerate(found) if trades}
         if newest and not (under_way and under_way()):
             self._seen_unbooked |= newest
             if self.prices is None or self._skips_trades_by_hand:
                 self._journal_seen_trades()
+
+    def _is_known(self, found: AccountTrade, known: Sequence[int]) -> bool:
+        # A trade that is numbered by time is listed again with the others of its millisecond.
+        is_listed_again = found.trade.trade_id < known[found.instrument]
+        return is_listed_again or (self._inherited is not None and self._inherited.is_booked(found))
+
+    async def _pause_for_unheard_trades(self, known: Sequence[int]) -> None:
+        """Pause entries if the owner traded before this connection, although an order in doubt delays the booking."""
+        if self.entry_pause is None or not self._lags or self._skips_trades_by_hand:
+            return
+        in_doubt = {(each.request.instrument, each.request.side) for each in self._watched()}
+        listed = await asyncio.gather(*(self._connector.trades_after(at, last) for at, last in enumerate(known)))
+        for found in (each for trades in listed for each in trades):
+            is_journalled = self._journal.trade_owner(found.instrument, found.trade.trade_id) is not None
+            if not (is_journalled or self._is_known(found, known) or (found.instrument, found.side) in in_doubt):
+                self.entry_pause.listed()
 
     def _journal_seen_trades(self) -> None:
         if self._seen_unbooked:
@@ -535,7 +553,7 @@ class Reconciler:
         """
         count = len(self._instruments)
         follows_lost_journal = self._books_results and self._journal.last_sequence() > 0
-        if follows_lost_journal or self._inherits_trades_by_hand or not isinstance(self._connector, AccountHistory):
+        if follows_lost_journal or self._inherited is not None or not isinstance(self._connector, AccountHistory):
             await self._missed_trades(known, under_way)
         for _ in range(_BALANCE_TRIES):
             was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
@@ -679,8 +697,8 @@ class Reconciler:
         self.prices.forget_trades()
 
     def _journal_balanced_trades(self) -> None:
-        if self._books_results and (ours := self._own_last_trades()) != self._journal.read_value(_BALANCED_AT):
-            self._journal.write(values={_BALANCED_AT: ours})
+        if self._books_results and (ours := self._own_last_trades()) != self._journal.read_value(BALANCED_AT):
+            self._journal.write(values={BALANCED_AT: ours})
 
     def _transfer(self, gap: Balances) -> None:
         """Report `gap` to the swarm, in one transaction with any staged starting balances."""

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
+from typing import Final, NamedTuple
 
 import msgspec
 
 from core.model.orders import OrderRequest
 from core.model.records import OrderState
+from core.model.rules import RULES_OF_PRICED_TRANSFERS
 from core.state.generations import CountedFills, Generation
 from core.state.limits import limit_values
 from core.state.machine import SwarmState
@@ -20,6 +22,17 @@ from core.state.order_requests import request_of as request_of
 from core.state.portfolio import Portfolio
 from core.state.signed_changes import MODE_OF, encode_limits, encode_trading
 from net.consensus.membership import encode_membership
+
+LATER_IDS_MAX: Final = 32
+"""How many of the swarm's own fills in one instrument may follow an unbooked trade by hand without hiding it."""
+
+
+class BookedTrades(NamedTuple):
+    """The trades of one instrument that the log has booked. Any other trade after `up_to_id` is the owner's."""
+
+    up_to_id: int
+    """All trades up to this id count as booked; 0 if that is known only of those before the session."""
+    later_ids: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +75,8 @@ class Handover:
     """Number of orders that were sent and ended without being filled completely."""
     fired: tuple[tuple[int, int], ...] = ()
     """Each instrument whose stop has fired, with the sequence number of the latest such report."""
+    booked_trades: tuple[BookedTrades, ...] = ()
+    """One item for each instrument on a live market from log version 6 on; otherwise empty."""
 
     def books(self) -> Portfolio:
         """Return the positions, the cash, and the reservations for the unfilled part of every inherited order."""
@@ -97,13 +112,25 @@ def encode_handover(state: SwarmState, epoch: int) -> bytes:
         positions=tuple(portfolio.positions.tolist()),
         marks=tuple(state.marks.tolist()),
         decided_steps=tuple(state.decided_step.tolist()),
-        last_trade_ids=tuple(map(state.last_trade_id, range(portfolio.instruments))),
+        last_trade_ids=tuple(map(portfolio.last_trade_id, range(portfolio.instruments))),
         orders=_inherited_orders(state),
         orders_filled=filled,
         orders_unfilled=sum(state.orders_closed.values()) - filled - state.orders_closed.get(OrderState.DENIED, 0),
         fired=tuple(sorted((at, each.report) for at, each in state.stops.fired.items())),
+        booked_trades=_booked_trades(state),
     )
     return msgspec.msgpack.encode(handover)
+
+
+def _booked_trades(state: SwarmState) -> tuple[BookedTrades, ...]:
+    if not state.spec.is_live or state.rules < RULES_OF_PRICED_TRANSFERS:
+        return ()
+    booked = []
+    for at in range(state.portfolio.instruments):
+        own_ids = state.portfolio.recent_trade_ids(at)
+        up_to_id = max([state.generations.booked_by_hand.get(at, 0), *own_ids[:-LATER_IDS_MAX]])
+        booked.append(BookedTrades(up_to_id, tuple(each for each in own_ids if each > up_to_id)))
+    return tuple(booked)
 
 
 def _inherited_orders(state: SwarmState) -> tuple[InheritedOrder, ...]:

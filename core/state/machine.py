@@ -205,10 +205,6 @@ class SwarmState:
         """Whether the state has the stops' distances and the `shortfalls`. Otherwise both are unknown."""
         return self.rules >= RULES_OF_STOPS
 
-    def last_trade_id(self, at: int) -> int:
-        """Return the id of an instrument's newest booked trade, whether the swarm's or the owner's; 0 if none."""
-        return max(self.portfolio.last_trade_id(at), self.generations.booked_by_hand.get(at, 0))
-
     def is_flat(self, at: int) -> bool:
         """Return whether an instrument has no position, or only the dust of an earlier one."""
         lots = self.portfolio.positions.item(at)

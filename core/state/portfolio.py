@@ -330,6 +330,10 @@ class Portfolio:
         """Return the highest trade id booked for an instrument; 0 if there is none."""
         return max(self._seen[instrument], default=0)
 
+    def recent_trade_ids(self, instrument: int) -> list[int]:
+        """Return an instrument's booked trade ids in ascending order: all, or about half of `TRADE_IDS_MAX` or more."""
+        return sorted(self._seen[instrument])
+
     def oldest_step(self, instrument: int) -> int:
         """Return the step at which the oldest open lot was traded. Raises IndexError without a position."""
         return self._lots[instrument][0].step

@@ -22,7 +22,7 @@ from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.guard import GuardError, requests_in
 from core.gateway.holdings import Holdings
 from core.gateway.in_force import TradingGate
-from core.gateway.storage.rows import Cost, cost_row, order_of
+from core.gateway.storage.rows import BALANCED_AT, Cost, cost_row, order_of
 from core.market.errors import MarketDataError
 from core.market.live.market_file import NAME, read_steps
 from core.market.symbols import plain_symbol
@@ -106,6 +106,7 @@ class FinalBooks:
         """The lots of each order that has not ended in the reports so far."""
         self._fractions = Holdings()
         self._seen_trades: dict[int, int] = {}
+        self._balanced_at: list[int] = []
         self._read_journal(sources)
         for report in sources.reports():
             self._read_report(report)
@@ -127,6 +128,7 @@ class FinalBooks:
             return
         self._fractions = Holdings(journal.reader.value("rests", ()))
         self._seen_trades = dict(journal.reader.value("seen_trades", ()))
+        self._balanced_at = journal.reader.value(BALANCED_AT, [])
         decisions = self._state.open_decisions
         self.unsent = {name for name, each in decisions.items() if each.generation >= journal.first_generation}
         beyond_log: dict[int, OrderRequest] = {}
@@ -407,9 +409,15 @@ class FinalBooks:
         return self._symbols.index(symbol)
 
     def last_trade_id(self, at: int) -> int | None:
-        """Return the id of the newest trade that the session accounted for: 0 if there was none, None if unknown."""
-        newest = max(self._state.last_trade_id(at), self._seen_trades.get(at, 0))
+        """Return the id up to which the session accounted for all trades: 0 if there was none, None if unknown."""
+        # A trade by hand may precede the session's last fill, but not one that was there when the books last matched.
+        own = self._balanced_at[at] if self._balanced_at else self._state.portfolio.last_trade_id(at)
+        newest = max(own, self._state.generations.booked_by_hand.get(at, 0), self._seen_trades.get(at, 0))
         return newest if newest or at in self._seen_trades else None
+
+    def has_booked(self, at: int, trade_id: int) -> bool:
+        """Return whether a trade is one of the session's own fills."""
+        return self._state.portfolio.has_booked(at, trade_id)
 
     def _mark(self, at: int) -> int:
         return int(self._state.marks[at]) or self._close_before_start(at)

@@ -127,7 +127,8 @@ class OrderLookup:
         prices = TransferPrices(lambda _: book, lambda price: band_ticks(price, self._band_bps))
         if (last_id := self._books.last_trade_id(at)) is not None:
             for trade in await self._connector.trades_after(at, last_id):
-                prices.traded_by_hand(trade)
+                if not self._books.has_booked(at, trade.trade.trade_id):
+                    prices.traded_by_hand(trade)
         return prices
 
     @contextlib.asynccontextmanager

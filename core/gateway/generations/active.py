@@ -15,6 +15,7 @@ from core.gateway.doubts import NO_DEADLINES
 from core.gateway.exits.pricing import band_ticks
 from core.gateway.gateway import Gateway
 from core.gateway.generations.exit_checks import ExitChecks
+from core.gateway.inherited_trades import InheritedTrades
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
 from core.gateway.monitors import ROWS_KEPT, Ladders
 from core.gateway.order_desk import OrderDesk
@@ -155,8 +156,8 @@ class ActiveGateway:
             self.gateway.reconciler.entry_pause = EntryPause(
                 time.monotonic, has_separate_funds=parts.settings.keeps_cash and parts.settings.keeps_holdings
             )
-            if handover.predecessor.number:
-                self.gateway.reconciler.by_hand_logged_since_ms = parts.by_hand_logged_since_ms
+            if handover.predecessor.number and handover.booked_trades and parts.by_hand_logged_since_ms:
+                self.gateway.reconciler.inherit(InheritedTrades(parts.by_hand_logged_since_ms, handover.booked_trades))
             self.gateway.ledger.may_price_transfers = lambda: parts.guard.rules >= RULES_OF_PRICED_TRANSFERS
         parts.feed.check_books = lambda: books.check
         self.gateway.ledger.on_late_fill = lambda order, lots: parts.feed.event(

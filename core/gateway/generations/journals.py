@@ -25,7 +25,8 @@ def open_journal(settings: GatewaySettings, handover: Handover, event: Callable[
     journal = _usable(settings, handover, event)
     if journal is None:
         journal = OrderJournal(settings.directory, settings.synchronous)
-        seen = {instrument: trade_id for instrument, trade_id in enumerate(handover.last_trade_ids) if trade_id}
+        last_ids = [each.up_to_id for each in handover.booked_trades] or handover.last_trade_ids
+        seen = {instrument: trade_id for instrument, trade_id in enumerate(last_ids) if trade_id}
         journal.write(seen_trades=seen, values={"reports_before": handover.last_report})
     generation = handover.generation
     writers = [

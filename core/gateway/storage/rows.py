@@ -27,6 +27,8 @@ FORMAT: Final = 3
 """The current format. Format 1 has no checksums, deadlines or archive; format 2 has other keys and indexes."""
 REPORTS_BEFORE: Final = "reports_before"
 """Name of the stored count of reports in earlier journals. This journal's numbering continues from it."""
+BALANCED_AT: Final = "balanced_at_trades"
+"""The journal's value with each instrument's last trade of ours when the books last matched the account."""
 SET_ASIDE_NOTE: Final = "reason.txt"
 """Name of the file that marks a journal as unusable and gives the reason. A journal with this file does not open."""
 STOP_ORDER: Final = "STOP"

@@ -19,6 +19,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.virtual
 
 BUYS_MORE = "Targets(ones, sizes=0.02 * 2**market.step)"
+SWAPS_AT_BAR_2 = "Targets(np.array([market.step < 2, market.step >= 2]) * 1.0, sizes=0.1, rebalance=False)"
 HOLDS_ONLY_AAA = "Targets(np.array([1.0, 0.0]), sizes=0.02 * 2**market.step)"
 FIRST_COMMISSIONS = 2 * 0.02 * CASH * 0.001
 """What `BUYS_MORE` pays for two symbols after bar 0."""
@@ -128,11 +129,10 @@ async def lose_on_a_round_trip(rig, asset: str) -> float:
 @pytest.mark.ci_cases("0.25-30")
 @pytest.mark.parametrize(("limit", "interval_s"), [(0.25, 30), (0.25, 0), (0.001, 30)])
 def test_only_exits_are_sent_until_a_trade_by_hand_is_booked(tmp_path, monkeypatch, limit, interval_s):
-    swaps_at_bar_2 = "Targets(np.array([market.step < 2, market.step >= 2]) * 1.0, sizes=0.1, rebalance=False)"
     flags = {"daily_loss_fraction_max": limit, "reconcile_interval_s": interval_s}
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, TWO_STEADY, swaps_at_bar_2, **flags) as rig:
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, SWAPS_AT_BAR_2, **flags) as rig:
             await lose_on_a_round_trip(rig, "AAA")
             await rig.trade_bars()
             assert (await rig.held("AAA"), await rig.held("BBB")) == (0, 0)
@@ -308,5 +308,40 @@ def test_a_gateway_with_a_new_journal_books_each_loss_by_hand_once(tmp_path, mon
             assert await rig.held() == held
             assert rig.swarm.snapshot().results.drawdown == pytest.approx(lost, rel=0.02)
         assert verify(session).findings == []
+
+    asyncio.run(trade())
+
+
+@pytest.mark.parametrize("successor", ["gateway", "session"])
+def test_an_exit_hides_no_unbooked_loss_from_a_successor(tmp_path, monkeypatch, successor):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, SWAPS_AT_BAR_2, daily_loss_fraction_max=0.001) as rig:
+            session = rig.swarm.session
+            await lose_on_a_round_trip(rig, "AAA")
+            await rig.trade_bars()
+            await rig.account.crash(rig.swarm)
+            lost = CASH - await rig.held("USDT")
+            if successor == "session":
+                rig.follow(await rig.account.start())
+                assert loss_taken_over(rig) == pytest.approx(lost, abs=1)
+            else:
+                set_aside(session.directory / "gateway", "replaced")
+                rig.follow(await rig.account.resume(session))
+                await await_booking(rig)
+                assert sum(rig.nodes[rig.leader]._state.portfolio.realised) / 100 == pytest.approx(-lost)
+
+    asyncio.run(trade())
+
+
+@pytest.mark.full
+def test_entries_resume_soon_after_a_series_of_trades_by_hand(tmp_path, monkeypatch):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, TWO_STEADY, SWAPS_AT_BAR_2) as rig:
+            for _ in range(5):
+                await rig.account.trade_by_hand("AAAUSDT", 1)
+                await asyncio.sleep(3)
+            await asyncio.sleep(14)
+            await rig.trade_bars()
+            assert await rig.held("BBB") > 0, rig.summary()
 
     asyncio.run(trade())

@@ -5,14 +5,17 @@ import itertools
 import sqlite3
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from core.gateway.books import SwarmBooks
 from core.gateway.connector import AccountTrade, Balances, VenueTrade, VenueUpdate
+from core.gateway.inherited_trades import InheritedTrades
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import Reconciler
+from core.gateway.sending.entry_pause import EntryPause
 from core.gateway.settings import GatewaySettings
 from core.gateway.transfer_prices import TransferPrices
 from core.model.orders import (
@@ -26,6 +29,7 @@ from core.model.orders import (
 )
 from core.model.records import OrderState
 from core.model.scale import MarketScale
+from core.state.handover import BookedTrades
 from core.state.portfolio import Portfolio
 
 SCALE = MarketScale.of(["KO"], "0.01", "1")
@@ -82,7 +86,8 @@ class Gateway:
         self._reconciler = Reconciler(
             account, self.ledger, journal, SCALE.instruments, lambda _: None, self.ledger.commit, lambda: 0
         )
-        self._reconciler.by_hand_logged_since_ms = logged_since_ms
+        if logged_since_ms:
+            self._reconciler.inherit(InheritedTrades(logged_since_ms, [BookedTrades(0, ())]))
         self._reconciler.books = SwarmBooks(self._books, SCALE, settings)
         self._reconciler.prices = TransferPrices(lambda _: ([(99, 1)], [(101, 1)]), lambda _: 5)
 
@@ -226,3 +231,17 @@ def test_a_gateway_with_a_new_journal_does_not_book_a_loss_again(tmp_path):
     with started(tmp_path / "second", account, earlier=earlier) as gateway:
         account.round_trip()
         assert gateway.reconcile() == (-2 * LOSS, 0)
+
+
+@pytest.mark.parametrize(("lots", "is_paused"), [(-3, True), (3, False)])
+def test_with_a_purchase_in_doubt_any_other_trade_of_an_outage_pauses_entries(tmp_path, lots, is_paused):
+    account = Account()
+    account.replays = False
+    with started(tmp_path, account) as gateway:
+        request = OrderRequest("tt-a", 0, 1, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
+        reconciler = gateway._reconciler
+        reconciler._doubts = Mock(orders=lambda: [initialise(request)])
+        reconciler.entry_pause = EntryPause(lambda: 0.0, has_separate_funds=False)
+        account.trade(lots, 85)
+        assert gateway.reconcile() == (0, 0)
+        assert reconciler.entry_pause.applies(since_close_s=0) == is_paused

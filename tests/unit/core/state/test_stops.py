@@ -164,7 +164,7 @@ def test_a_loss_by_hand_belongs_to_its_bar_and_leaves_the_position_alone(rules, 
 def test_the_newest_booked_trade_by_hand_survives_a_snapshot():
     position = Position()
     position.reported(BOOKED_BY_HAND, price=2**62)
-    assert position.state.last_trade_id(0) == 2**62
+    assert position.state.generations.booked_by_hand == {0: 2**62}
 
 
 def test_a_plan_from_before_the_firing_does_not_erase_it():

@@ -1,0 +1,28 @@
+"""Tells a gateway which of the account's trades its predecessors have booked. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from core.gateway.connector import AccountTrade
+from core.state.handover import BookedTrades
+
+
+@dataclass(frozen=True, slots=True)
+class InheritedTrades:
+    """The trades that are in the swarm's books, although this gateway's journal may lack them."""
+
+    session_start_ms: int
+    """The exchange's time before which all trades are part of the starting balances."""
+    booked: Sequence[BookedTrades]
+    """What the log has booked, by instrument."""
+
+    def is_booked(self, found: AccountTrade) -> bool:
+        return found.trade.trade_id in self.booked[found.instrument].later_ids
+
+    def last_id_before_session(self, latest: Sequence[AccountTrade]) -> int:
+        """Return the id after which to read an instrument's trades, given the `latest` page of its history."""
+        earlier = [each.trade.trade_id for each in latest if each.trade.ts_ns < self.session_start_ms * 1_000_000]
+        before_page = max(0, latest[0].trade.trade_id - 1) if latest else 0
+        return max(earlier, default=before_page)
