@@ -40,10 +40,11 @@ class Forgetful:
         return []
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        return [AccountTrade(77, 0, 1, trade) for trade in self.trades if trade.trade_id > trade_id]
+        trades = self.trades if instrument == 0 else ()
+        return [AccountTrade(77, 0, 1, trade) for trade in trades if trade.trade_id > trade_id]
 
     async def balances(self) -> Balances:
-        return Balances(0, (0,))
+        return Balances(0, (0, 0))
 
 
 def order_in(state: S) -> Order:
@@ -65,7 +66,7 @@ def reconciled(folder: Path, order: Order, venue: Any) -> tuple[Order | None, li
     ledger.commit()
     told: list[Difference] = []
     commit = lambda: cast(None, ledger.commit())  # noqa: E731
-    made = Reconciler(cast(Connector, venue), ledger, journal, ["S0"], told.append, commit, lambda: 0)
+    made = Reconciler(cast(Connector, venue), ledger, journal, ["S0", "S1"], told.append, commit, lambda: 0)
     asyncio.run(made.run())
     journal.close()
     return ledger.get("tt-a"), [each for each in told if each.kind == "order"]
@@ -98,7 +99,7 @@ def test_a_trade_is_not_matched_to_another_instrument_s_order_with_the_same_id(t
     venue = Forgetful()
 
     async def trades_after(instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        return [AccountTrade(77, 1, 1, TRADE)]
+        return [AccountTrade(77, 1, 1, TRADE)] if instrument == 1 else []
 
     venue.trades_after = trades_after
     order, _ = reconciled(tmp_path, order_in(S.ACCEPTED), venue)
@@ -172,7 +173,7 @@ def test_the_owners_resting_order_is_reported_once_with_its_symbol(tmp_path: Pat
     journal = OrderJournal(tmp_path)
     ledger = OrderLedger(journal)
     told: list[Difference] = []
-    reconciler = Reconciler(venue, ledger, journal, ["S0"], told.append, lambda: None, lambda: 0)
+    reconciler = Reconciler(venue, ledger, journal, ["S0", "S1"], told.append, lambda: None, lambda: 0)
     for _ in range(2):
         asyncio.run(reconciler.run())
     journal.close()
