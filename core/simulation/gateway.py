@@ -193,6 +193,7 @@ def _live_market_replacements(world: World) -> list[tuple[object, str, Any]]:
         traded=spec.traded,
         step_ms=spec.step_ms,
         taker_ppm=USUAL_FEE_PPM,
+        opened_ms=START_S * 1_000,
         closing_ms=lambda step: START_S * 1_000,  # A run is shorter than a bar, so no decision is too old.
     )
     return [
