@@ -15,6 +15,7 @@ import pytest
 from rich.cells import cell_len
 
 from core.analysis.interleaved import InterleavedExperiment
+from tests.support.tui import fixtures
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tui.app import MonitorApp
 
@@ -29,13 +30,13 @@ EACH_SIZE = [
 
 
 @cache
-def _pickled_session(cycles: int) -> bytes:
-    """Invent a session once for all tests. Unpickling it is several times as fast."""
+def _pickled_session(cycles: int, symbols: tuple[str, ...]) -> bytes:
+    """Invent a session once for all tests that use the same symbols. Unpickling it is several times as fast."""
     return pickle.dumps(FakeSession(seed=11, cycles=cycles))
 
 
 def monitor(cycles: int = 120, owns_swarm: bool = True) -> tuple[MonitorApp, FakeClient]:
-    session = pickle.loads(_pickled_session(cycles))
+    session = pickle.loads(_pickled_session(cycles, tuple(fixtures.PRICES)))
     client = FakeClient(session, owns_swarm)
     return MonitorApp(client, Path("profiles"), clock_ns=lambda: session.now_ns, tick_s=0.0), client
 
