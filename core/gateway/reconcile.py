@@ -280,9 +280,7 @@ class Reconciler:
             self._suspected = None
             self._follow_account()
         else:
-            await self._missed_trades(known, under_way)
-            self._commit()
-            await self._balances(under_way)
+            await self._settle_difference(known, under_way)
 
     @staticmethod
     def _stands(order: Order, at_venue: dict[str, VenueUpdate]) -> bool:
@@ -463,19 +461,55 @@ class Reconciler:
         """Whether the result of trades by hand is reported as profit or loss."""
         return self.prices is not None and self._ledger.may_price_transfers()
 
-    async def _missed_trades(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
-        """Book late fills of orders that were already final, and report trades of orders that are not ours."""
+    async def _missed_trades(
+        self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None
+    ) -> list[AccountTrade]:
+        """Book late fills of orders that were already final, and report trades of orders that are not ours.
+
+        An order that awaits its response may own any trade. In that case the trades are returned, and the caller must
+        pass them to `_note_foreign_trades` before it adopts a balance. A loss by hand would otherwise be a withdrawal.
+        """
         found = await asyncio.gather(*(self._connector.trades_after(i, trade_id) for i, trade_id in enumerate(known)))
         self._commit()  # write the venue ids of orders acknowledged meanwhile to the journal
-        for trade in (trade for trades in found for trade in trades):
-            await self._missed_trade(
-                trade, may_be_known=self._is_known(trade, known) or bool(under_way and under_way())
-            )
-        newest = {i: max(t.trade.trade_id for t in trades) for i, trades in enumerate(found) if trades}
-        if newest and not (under_way and under_way()):
-            self._seen_unbooked |= newest
-            if self.prices is None or self._skips_trades_by_hand:
-                self._journal_seen_trades()
+        was_busy = bool(under_way and under_way())
+        listed = [trade for trades in found for trade in trades]
+        for trade in listed:
+            await self._book_late_fill(trade)
+        if was_busy:
+            return listed
+        self._note_foreign_trades(listed, known)
+        return []
+
+    def _note_foreign_trades(self, listed: Sequence[AccountTrade], known: Sequence[int]) -> None:
+        """Report the `listed` trades that are not ours. No order from before the listing may await its response."""
+        if not listed:
+            return
+        for found in listed:
+            if self._is_foreign(found, known):
+                self._note_foreign_trade(found)
+            newest = max(found.trade.trade_id, self._seen_unbooked.get(found.instrument, 0))
+            self._seen_unbooked[found.instrument] = newest
+        if self.prices is None or self._skips_trades_by_hand:
+            self._journal_seen_trades()
+
+    def _is_foreign(self, found: AccountTrade, known: Sequence[int]) -> bool:
+        """Return whether a trade is somebody else's, and new to the books."""
+        if self._skips_trades_by_hand or self._is_known(found, known):
+            return False
+        if self._journal.order_at_venue(found.instrument, found.venue_order_id) is not None:
+            return False
+        # Some exchanges list our own fills without the ids of their orders.
+        return not self._books_results or self._journal.trade_owner(found.instrument, found.trade.trade_id) is None
+
+    def _note_foreign_trade(self, found: AccountTrade) -> None:
+        trade, name = found.trade, self._instruments[found.instrument]
+        text = f"{trade.quantity_lots} lots at {trade.price_ticks} ticks, order {found.venue_order_id}"
+        what = "counted in the balances only"
+        self._tell(Difference("foreign trade", f"{name} {trade.trade_id}", "absent", text, what))
+        if self.prices is not None:
+            self.prices.traded_by_hand(found)
+        if self.entry_pause is not None:
+            self.entry_pause.listed()
 
     def _is_known(self, found: AccountTrade, known: Sequence[int]) -> bool:
         # A trade that is numbered by time is listed again with the others of its millisecond.
@@ -498,25 +532,9 @@ class Reconciler:
             self._journal.write(seen_trades=self._journal.seen_trades() | self._seen_unbooked)
             self._seen_unbooked = {}
 
-    async def _missed_trade(self, found: AccountTrade, *, may_be_known: bool) -> None:
+    async def _book_late_fill(self, found: AccountTrade) -> None:
         order = self._journal.order_at_venue(found.instrument, found.venue_order_id)
-        if order is None and self._skips_trades_by_hand:
-            return  # made before this journal began, perhaps by an earlier gateway
-        if order is None and may_be_known:
-            return  # It may be booked, or belong to an order that awaits its response. If not, the balances differ.
-        if order is None and self._books_results:
-            if self._journal.trade_owner(found.instrument, found.trade.trade_id) is not None:
-                return  # our own fill, listed without the id of its order
-            self._seen_unbooked[found.instrument] = found.trade.trade_id
         if order is None:
-            trade, name = found.trade, self._instruments[found.instrument]
-            text = f"{trade.quantity_lots} lots at {trade.price_ticks} ticks, order {found.venue_order_id}"
-            what = "counted in the balances only"
-            self._tell(Difference("foreign trade", f"{name} {trade.trade_id}", "absent", text, what))
-            if self.prices is not None:
-                self.prices.traded_by_hand(found)
-            if self.entry_pause is not None:
-                self.entry_pause.listed()
             return
         current = self._ledger.get(order.request.client_order_id)
         if current is not None and found.trade.trade_id not in current.trade_ids:
@@ -552,12 +570,13 @@ class Reconciler:
         If orders or fills keep arriving during the query, nothing is recorded this time.
         """
         count = len(self._instruments)
+        asked_s = time.monotonic()
+        unassigned: list[AccountTrade] = []
         follows_lost_journal = self._books_results and self._journal.last_sequence() > 0
         if follows_lost_journal or self._inherited is not None or not isinstance(self._connector, AccountHistory):
-            await self._missed_trades(known, under_way)
+            unassigned = await self._missed_trades(known, under_way)
         for _ in range(_BALANCE_TRIES):
             was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
-            asked_s = time.monotonic()
             venue = await self._read_balances_and_stops(under_way)
             if venue is None:
                 self._journal.write(baseline=Balances(0, (0,) * count))
@@ -570,6 +589,7 @@ class Reconciler:
             if may_lag and not self._is_confirmed(start, asked_s):
                 return
             self._suspected = None
+            self._note_foreign_trades(unassigned, known)
             self._adopt_first(venue)
             return
 
@@ -594,10 +614,14 @@ class Reconciler:
         if self.books is not None and (self.books.has_prices or not any(self._correction(self.books, venue).base_lots)):
             self._follow_account()
 
-    async def _balances(self, under_way: Callable[[], frozenset[str]] | None) -> None:
+    async def _settle_difference(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
+        """Look for the trades that explain a difference in the balances, and adopt what remains once it is certain."""
+        asked_s = time.monotonic()  # The history of trades may lag as long as the balances.
+        unassigned = await self._missed_trades(known, under_way)
+        self._commit()
         for _ in range(_BALANCE_TRIES):
             quiet = not (under_way and under_way())
-            before, asked_s = self._journal.last_sequence(), time.monotonic()
+            before = self._journal.last_sequence()
             told = await self._read_balances_and_stops(under_way)
             if told is None:
                 return
@@ -616,6 +640,7 @@ class Reconciler:
             self._suspected = None
         elif (under_way is None and not self._lags and not reports) or (quiet and self._is_confirmed(gap, asked_s)):
             self._suspected = None
+            self._note_foreign_trades(unassigned, known)
             self._adopt(venue)
         elif not quiet:
             self._was_busy = True
@@ -697,6 +722,8 @@ class Reconciler:
         self.prices.forget_trades()
 
     def _journal_balanced_trades(self) -> None:
+        if self.awaits_trade_by_hand:
+            return  # Lagging balances can match although that trade precedes our newest fill.
         if self._books_results and (ours := self._own_last_trades()) != self._journal.read_value(BALANCED_AT):
             self._journal.write(values={BALANCED_AT: ours})
 

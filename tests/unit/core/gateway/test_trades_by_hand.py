@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import sqlite3
+import time
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from unittest.mock import Mock
@@ -109,9 +110,17 @@ class Gateway:
                 books.transfer(0, lots, -report.fee_quanta, price or 100)
         return books
 
-    def reconcile(self):
+    def buy(self, account, listed_order_id=77):
+        """Send an order for three lots, and book its fill."""
+        request = OrderRequest("tt-a", 0, 1, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
+        self.ledger.stage(move(initialise(request), OrderState.SUBMITTED))
+        trade = account.trade(3, 100, listed_order_id)
+        self.ledger.absorb(VenueUpdate("tt-a", 77, 0, OrderState.FILLED, 3, (trade,), "", 0))
+        self.ledger.commit()
+
+    def reconcile(self, under_way=None):
         """Reconcile once, and return the session's realised profit and its net transfers."""
-        asyncio.run(self._reconciler.run())
+        asyncio.run(self._reconciler.run(under_way))
         books = self._books()
         return books.realised[0], books.starting_cash - CASH - 10 * 100
 
@@ -167,14 +176,48 @@ def test_a_later_fill_of_the_swarm_hides_no_round_trip(tmp_path, restarts, liste
     account = Account()
     with started(tmp_path, account) as gateway:
         account.round_trip()
-        request = OrderRequest("tt-a", 0, 1, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
-        gateway.ledger.stage(move(initialise(request), OrderState.SUBMITTED))
-        trade = account.trade(3, 100, listed_order_id)
-        gateway.ledger.absorb(VenueUpdate("tt-a", 77, 0, OrderState.FILLED, 3, (trade,), "", 0))
-        gateway.ledger.commit()
+        gateway.buy(account, listed_order_id)
         if not restarts:
             gateway.reconcile()
     with started(tmp_path, account) as gateway:
+        assert gateway.reconcile() == (-LOSS, 0)
+
+
+def test_an_order_in_flight_during_each_listing_hides_no_round_trip(tmp_path):
+    account = Account()
+    in_flight = set()
+
+    async def trades_after(instrument, trade_id):
+        in_flight.add("tt-a")
+        return await Account.trades_after(account, instrument, trade_id)
+
+    async def balances():
+        in_flight.clear()
+        return await Account.balances(account)
+
+    with started(tmp_path, account) as gateway:
+        account.trades_after = trades_after
+        account.balances = balances
+        account.round_trip()
+        gateway.reconcile(lambda: in_flight)
+        assert gateway.reconcile(lambda: in_flight) == (-LOSS, 0)
+
+
+def test_balances_from_before_a_round_trip_and_a_later_fill_hide_no_loss(tmp_path):
+    account = Account()
+    with started(tmp_path, account) as gateway:
+        earlier = Balances(account.cash, (account.lots,))
+
+        async def lagging_balances():
+            del account.balances
+            gateway.buy(account)
+            return earlier
+
+        gateway._reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        account.round_trip()
+        gateway._reconciler.entry_pause.streamed()
+        account.balances = lagging_balances
+        assert gateway.reconcile() == (0, 0)
         assert gateway.reconcile() == (-LOSS, 0)
 
 
