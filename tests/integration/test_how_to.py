@@ -35,6 +35,7 @@ def test_a_recipe_fits_on_one_page(recipe: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("recipe", RECIPES)
+@pytest.mark.ci_cases("toggle")
 def test_what_the_recipe_says_can_be_done(recipe: str, tmp_path: Path) -> None:
     for name in ("core", "docs", "kernels", "net", "tests", "tui"):
         # The product's bytecode is copied, because compiling it again takes seconds.

@@ -31,6 +31,7 @@ def test_the_first_strategy_trades(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_the_backtests_print_what_the_page_shows(tmp_path: Path) -> None:
     # tests/unit/core/backtest/test_manual.py runs the last section.
     page = guide("backtest").partition("\n## Coming from another backtester\n")[0]

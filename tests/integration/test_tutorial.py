@@ -113,6 +113,7 @@ def test_the_tutorial_leads_to_a_profile_that_pyinstrument_opens(tmp_path: Path)
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_the_guides_bot_is_profiled_and_its_faster_function_is_confirmed(tmp_path: Path) -> None:
     page = guide("profile")
     check(run_all(page, tmp_path), PROFILE)

@@ -235,6 +235,7 @@ def test_a_click_on_a_toggle_presses_it(size):
 @pytest.mark.parametrize("size", SIZES[:1])
 def test_help_explains_every_span_and_key(size):
     async def body(app, client, pilot):
+        app.animation_level = "none"  # Each page would otherwise be drawn many times.
         await pilot.press("question_mark")
         await pilot.pause()
         assert isinstance(app.screen, HelpScreen)

@@ -153,7 +153,7 @@ def test_three_hundred_random_keys():
 
 @pytest.mark.slow
 def test_a_storm_of_sizes():
-    play(80, seed=2, sizes=True)
+    play(sized(40, full=80), seed=2, sizes=True)
 
 
 @pytest.mark.prove

@@ -27,7 +27,8 @@ print(*sorted({unneeded} & set(sys.modules)))
         ("core.backtest.engine", {"core.strategy.model_process.client"}),
         ("core.gateway", {"numba", "kernels", "textual"}),
         ("core.venue", {"numba", "kernels", "textual"}),
-        ("core", {"textual", "tui"}),
+        # The import rules of `make lint` show the same.
+        pytest.param("core", {"textual", "tui"}, marks=pytest.mark.full),
     ],
 )
 def test_a_module_or_all_of_a_package_loads_nothing_unneeded(package: str, unneeded: set[str]) -> None:

@@ -39,6 +39,7 @@ async def transfer(rig, command: str) -> None:
 
 
 @pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.full)])
+@pytest.mark.full
 def test_a_withdrawal_blocks_no_purchase(tmp_path, monkeypatch, restarts):
     async def trade():
         async with trading(tmp_path, monkeypatch, {"AAA": steady}, BUYS_MORE, **FLAGS) as rig:
@@ -223,6 +224,7 @@ def test_a_round_trip_by_hand_within_a_session_is_a_loss(tmp_path, monkeypatch, 
 
 
 @pytest.mark.parametrize("bought_back", [Decimal(1), pytest.param(Decimal("0.5"), marks=pytest.mark.full)])
+@pytest.mark.full
 def test_a_round_trip_by_hand_between_sessions_blocks_purchases(tmp_path, monkeypatch, bought_back):
     async def trade():
         async with trading(tmp_path, monkeypatch, TWO_STEADY, BUYS_MORE, **FLAGS) as rig:

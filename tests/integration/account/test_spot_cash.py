@@ -237,6 +237,7 @@ def test_under_rules_that_allow_an_older_gateway_no_purchase_counts_on_a_sale(tm
     asyncio.run(trade())
 
 
+@pytest.mark.full
 def test_a_halt_withdraws_a_waiting_purchase(tmp_path: Path) -> None:
     async def trade() -> None:
         async with holding_bbb(tmp_path) as (account, swarm):

@@ -332,6 +332,7 @@ def test_a_halt_and_the_daily_loss_pass_through_a_session_that_never_came_up(tmp
 
 
 @pytest.mark.parametrize("known_to", ["journal", "venue", "venue, with the journal lost", "nobody, with it lost"])
+@pytest.mark.ci_cases("journal", "nobody, with it lost", "venue, with the journal lost")
 def test_an_order_whose_end_is_not_in_the_log_is_settled(tmp_path: Path, known_to: str, monkeypatch) -> None:
     async def trade() -> None:
         async with account_with(tmp_path, (100,), "--latency", "300ms") as account:
@@ -471,6 +472,7 @@ def test_a_resumed_session_remembers_its_daily_loss_and_a_second_window_its_keep
     asyncio.run(trade())
 
 
+@pytest.mark.full
 def test_the_daily_loss_adds_up_over_two_reboots(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path, (100, 95, 90)) as account:

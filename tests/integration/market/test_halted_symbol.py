@@ -62,8 +62,8 @@ async def is_filled(swarm: RunningSwarm, symbol: str) -> None:
         ("baseline,m=raft", "late KO 3s", "late"),
     ],
 )
-@pytest.mark.ci_cases("optimised-halt KO BREAK-halted", "baseline,m=raft-late KO 3s-late")
 @pytest.mark.events_max(70_000, "it trades live bars before, during and after the fault")
+@pytest.mark.ci_cases("optimised-halt KO BREAK-halted")
 def test_a_healthy_symbol_trades_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, toggles: str, fault: str, state: str
 ) -> None:

@@ -33,7 +33,7 @@ async def all_filled(swarm: VirtualSwarm) -> None:
 
 
 @pytest.mark.parametrize(("bar", "bar_s", "mode"), [("1m", 60, "raft"), ("1h", 3_600, "auto"), ("1d", 86_400, "bft")])
-@pytest.mark.ci_cases("1d-86400-bft")
+@pytest.mark.full
 def test_each_bar_is_traded_once_although_a_leader_dies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bar: str, bar_s: int, mode: str
 ) -> None:

@@ -46,6 +46,7 @@ def test_the_transport_runs_on_another_known_version(version: str, tmp_path: Pat
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_qh3_completes_a_handshake_beside_the_newest_aioquic(tmp_path: Path) -> None:
     uv("pip", "install", "--python", sys.executable, "--no-deps", "--target", tmp_path, "aioquic>=1.8,<1.10")
     pytest_command = [

@@ -120,6 +120,7 @@ REVERSING = "return Targets(np.full(len(market), 1.0 if market.step % 2 else -1.
 
 
 @pytest.mark.parametrize(("action", "statement"), [("halt", DOUBLING), ("flatten", DOUBLING), ("reduce", REVERSING)])
+@pytest.mark.ci_cases("halt-sizes = sizes * 2.0 ** market.step")
 def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action, statement):
     settings = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path, statement), "venue_latency_ms": 150}
 

@@ -180,7 +180,7 @@ def test_a_worker_that_the_cycle_waits_for_is_timed_as_background(tmp_path: Path
 
 
 @pytest.mark.parametrize(("kind", "seconds"), [("direct", 5), ("plain", 5), ("rare", 8), ("tasks", 5), ("threads", 5)])
-@pytest.mark.ci_cases("direct-5", "tasks-5")
+@pytest.mark.ci_cases("direct-5")
 def test_every_stage_above_5_percent_is_found_within_3_points(tmp_path: Path, kind: str, seconds: float) -> None:
     """Each run is long enough that a preemption between the probe's clock and the program's own is a small part."""
     with finding(tmp_path, SOURCE, Config(cycles=(f"bot:{kind}",)), [kind, str(seconds)]) as (probed, _):

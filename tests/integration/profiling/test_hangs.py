@@ -59,6 +59,7 @@ def assert_named_and_kept(source: str, cause: str, cycle: str) -> None:
 
 
 @pytest.mark.parametrize("kind", HANGS)
+@pytest.mark.ci_cases("socket", "deadlock", "endless loop", "child", "stopped", "regex", "gather", "other task")
 def test_a_hung_cycle_is_named_while_it_lasts_and_after_a_kill(kind: str) -> None:
     body, call, cause = HANGS[kind]
     assert_named_and_kept(hanging_bot(body, call), cause, "bot:step")

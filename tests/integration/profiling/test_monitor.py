@@ -20,6 +20,7 @@ from core.profiling.session import ProgramFile, create_program_session, log_file
 from core.report.program.findings import make_program_report
 from core.runtime.session import Session, SessionError, find_session, running_sessions
 from tests.support.profiling.command import CYCLE, TRADETUI, write_bot
+from tests.support.tiers import sized
 from tests.support.tui.terminal import Terminal
 from tests.support.waiting import block_until, until
 
@@ -106,7 +107,7 @@ def test_the_program_outlives_its_monitors_and_passes_on_its_exit_code(folder):
         screen.send(b"l")
         assert screen.wait(WAIT_S) == 0
         shows(screen, str(log_file(session)))
-    for number in (signal.SIGKILL, signal.SIGHUP):
+    for number in sized([signal.SIGHUP], full=[signal.SIGKILL, signal.SIGHUP]):
         with terminal("attach", "session") as screen:
             shows(screen, "bot:fetch")
             os.killpg(screen.pid, number)

@@ -181,6 +181,7 @@ def test_live_bars_take_one_round_over_slow_links(tmp_path: Path, monkeypatch: p
 
 
 @pytest.mark.parametrize(("abstainers", "leaders"), [({3}, {0}), ({2, 3}, {0, 1, 2})])
+@pytest.mark.ci_cases("abstainers1-leaders1")
 def test_trading_continues_while_nodes_abstain(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, abstainers: set[int], leaders: set[int]
 ) -> None:
@@ -195,6 +196,7 @@ def test_trading_continues_while_nodes_abstain(
     assert {each.batch().proposer for each in book.decisions.values()} == leaders
 
 
+@pytest.mark.full
 def test_a_halt_and_its_end_during_the_analysis_keep_the_leader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,14 +15,18 @@ FULL_TIER_ONLY = {
     "WithholdsOpinions",
     "WithholdsOrders",
     "WithholdsReports",
+    "WithholdsExit",
+    "OmitsAllVetoes",
     "ReplaysOpinions",
     "FalsifiesBars",
     "SkipsSteps",
     "ExceedsLimits",
+    "DiesWhileAsking",
     "DiesAfterAsking",
     "DiesAfterProposing",
+    "DiesAfterHandingOver",
 }
-"""These resemble another behaviour, or a trick of `agreement/test_lying_leader.py`."""
+"""These resemble another behaviour, or a case of `agreement/test_lying_leader.py` or `test_leader_watch.py`."""
 
 
 @pytest.mark.virtual
@@ -42,7 +46,7 @@ def test_the_swarm_survives_many_seeds(scenario, tmp_path, monkeypatch):
 
 @pytest.mark.virtual
 @pytest.mark.parametrize("behaviour", [ForgesOpinions, ReservesInVain])
-@pytest.mark.ci_cases("ReservesInVain")
+@pytest.mark.full
 def test_the_oracle_notices_a_gateway_that_ignores_opinions(behaviour, tmp_path, monkeypatch):
     monkeypatch.setattr("core.gateway.order_desk.veto_denials", lambda *arguments, **keywords: {})
     scenario = Scenario(seed=0, behaviour=behaviour, market=Market.LOCKSTEP, delay_ms=0)

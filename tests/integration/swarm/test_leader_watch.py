@@ -231,7 +231,7 @@ def test_one_follower_cannot_replace_the_leader(tmp_path: Path, monkeypatch: pyt
     asyncio.run(trade())
 
 
-@pytest.mark.events_max(70_000, "it must outlast the leader's deadlines")
+@pytest.mark.full
 def test_slow_pattern_matching_deposes_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     match_patterns = Trader.match_patterns
 

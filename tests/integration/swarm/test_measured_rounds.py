@@ -210,6 +210,7 @@ def test_the_last_round_of_each_mode_outlasts_a_pause_although_no_monitor_asked(
     asyncio.run(trade())
 
 
+@pytest.mark.full
 def test_the_vote_before_optimistic_execution_is_kept_for_a_screen_that_opens_later(tmp_path: Path) -> None:
     async def trade() -> None:
         async with virtual_swarm(tmp_path, toggles="b", pace="1/s", link=f"delay={LINK_MS}ms") as swarm:

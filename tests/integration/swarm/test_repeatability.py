@@ -46,6 +46,7 @@ def digests(folder: Path, seed: int) -> list[str]:
     return [hashlib.sha256((folder / "session" / name).read_bytes()).hexdigest() for name in names]
 
 
+@pytest.mark.full
 def test_one_seed_gives_the_same_logs_and_another_seed_gives_others(tmp_path: Path, pytestconfig) -> None:
     seed = pytestconfig.getoption("--seed")
     first = digests(tmp_path / "first", seed)

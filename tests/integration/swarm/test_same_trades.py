@@ -167,9 +167,8 @@ async def swarm_orders(
 
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
-@pytest.mark.ci_cases("baseline")
-@pytest.mark.events_max(60_000, "40 steps without batching include a listing and a delisting")
 @pytest.mark.swarm
+@pytest.mark.full
 def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_path: Path, toggles: str) -> None:
     settings, steps = written(tmp_path, KINDS, has_gaps=True), 40 if toggles == "baseline" else 100
     expected = backtest_orders(settings, steps, has_stops=True)

@@ -171,6 +171,7 @@ def traits(tap: Tap) -> dict[str, object]:
     }
 
 
+@pytest.mark.full
 def test_the_other_toggles_change_which_messages_are_sent(tmp_path: Path, tap: Tap) -> None:
     raft = replace(OPTIMISED, consensus=Consensus.RAFT)
     all_on = {

@@ -60,9 +60,10 @@ def _working_in(folder: Path, tradetui: Path) -> Iterator[None]:
     with contextlib.chdir(folder):
         try:
             yield
-        finally:
+        except BaseException:  # Otherwise the monitors have stopped their sessions.
             for session in folder.glob("home/sessions/*"):
                 subprocess.run([tradetui, "stop", session], capture_output=True, timeout=TIMEOUT_S)
+            raise
 
 
 def _open(tradetui: Path, *words: str) -> Terminal:

@@ -52,7 +52,7 @@ def test_a_wasted_entry_is_one_bar_late(fault, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("toggles", [BYZANTINE, DEFAULT], ids=["queued", "in_turn"])
-@pytest.mark.ci_cases("in_turn")
+@pytest.mark.full
 def test_orders_that_expire_behind_a_slow_venue_depose_nobody(toggles, tmp_path, monkeypatch):
     async def trade():
         closes = {f"A{letter}A": falling for letter in "ABCDEF"}

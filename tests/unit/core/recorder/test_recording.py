@@ -321,6 +321,7 @@ def test_why_a_recording_cannot_be_opened_is_told(tmp_path, monkeypatch, said, t
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_the_recording_is_bounded_by_forgetting_the_oldest(tmp_path):
     path = tmp_path / "recording.duckdb"
     live = record(path, ticks=10, bytes_max=1)

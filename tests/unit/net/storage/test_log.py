@@ -259,6 +259,7 @@ def test_a_rewrite_that_fails_leaves_the_log_as_it_was(path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_the_bench_measures_stores_side_by_side(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("core.bench.log.SLICE_S", 0.02)
     run = Run(Console(quiet=True))
