@@ -1,4 +1,4 @@
-"""Tells a gateway which of the account's trades its predecessors have booked. No I/O."""
+"""Tells a gateway which of the account's trades were in the books before it became active. No I/O."""
 
 from __future__ import annotations
 
@@ -7,6 +7,16 @@ from dataclasses import dataclass
 
 from core.gateway.connector import AccountTrade
 from core.state.handover import BookedTrades
+
+
+@dataclass(frozen=True, slots=True)
+class BooksStart:
+    """When a session's books began."""
+
+    time_ms: int
+    """In the exchange's time."""
+    has_balances: bool
+    """Whether they began with the account's balances of that time. Otherwise the first gateway reports the balances."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers
+from core.gateway.inherited_trades import BooksStart
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
@@ -89,5 +90,5 @@ class GatewayParts:
     """The fee for which a purchase on a spot account must leave cash, in millionths of its value."""
     stops_wanted: dict[int, StopsWanted] = field(default_factory=dict)
     """The latest report of each connected node. It may arrive before this gateway becomes active."""
-    by_hand_logged_since_ms: int = 0
-    """The exchange's time since which the log records the trades by hand that it books; 0 if that is unknown."""
+    books_start: BooksStart | None = None
+    """None unless the log has recorded, from the session's start, which trades by hand it has booked."""

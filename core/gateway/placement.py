@@ -508,7 +508,7 @@ class Placement:
             return
         if not pause.awaits_comparison:  # A reconciliation for each fill would use up the venue's rate limit.
             self._reconcile_soon()
-        pause.streamed()
+        pause.noticed()
         if self._by_hand_timer is not None:
             self._by_hand_timer.cancel()
         self._by_hand_timer = asyncio.get_running_loop().call_later(BY_HAND_QUIET_S, self._after_trades_by_hand)

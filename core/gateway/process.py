@@ -21,6 +21,7 @@ from core.gateway.generations.replay import BarPlayer
 from core.gateway.generations.surroundings import halt_without_folder, report_overlaps
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers, GatewayToggles, LimitsGate, TradingGate
+from core.gateway.inherited_trades import BooksStart
 from core.gateway.kill_switch import KillSwitch
 from core.gateway.live_quotes import JumpWatch, LiveQuotes
 from core.gateway.monitors import MonitorFeed
@@ -55,6 +56,7 @@ from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
 from core.runtime.session.presence import FolderWatch
+from core.runtime.session.takeover import read_takeover
 from core.runtime.settings import Settings
 from core.state.cash import USUAL_FEE_PPM, reserved_fee_ppm
 from core.state.deadlines import deadlines_of
@@ -136,7 +138,7 @@ class GatewayProcess:
             quotes=self._quotes,
             paper_rules=self._paper_rules,
             fee_ppm=reserved_fee_ppm(settings, listed_fee_ppm),
-            by_hand_logged_since_ms=_by_hand_logged_since_ms(session, settings),
+            books_start=_books_start(session, settings),
         )
         self._failover = Failover(
             parts, self._switch, lambda: make_connector(session, settings, scale_of(data.spec), chosen)
@@ -462,10 +464,14 @@ def _quote_source(session: Session, settings: Settings) -> MarketSource:
     return source_of("binance", lambda: ",".join(own_venue_urls(session)), market.traded)
 
 
-def _by_hand_logged_since_ms(session: Session, settings: Settings) -> int:
-    if settings.market and settings.rules >= RULES_OF_PRICED_TRANSFERS:
-        return live_market(session).opened_ms
-    return 0
+def _books_start(session: Session, settings: Settings) -> BooksStart | None:
+    if not settings.market or settings.rules < RULES_OF_PRICED_TRANSFERS:
+        return None
+    takeover = read_takeover(session)
+    if takeover is not None and takeover.account_read_ms:
+        return BooksStart(takeover.account_read_ms, has_balances=True)
+    opened_ms = live_market(session).opened_ms
+    return BooksStart(opened_ms, has_balances=False) if opened_ms else None
 
 
 def _gateway_settings(settings: Settings, folder: Path, clock: ExchangeClock | None = None) -> GatewaySettings:

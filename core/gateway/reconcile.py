@@ -143,6 +143,8 @@ class Reconciler:
         self.entry_pause: EntryPause | None = None
         """None on recorded prices, where nobody trades by hand."""
         self._inherited: InheritedTrades | None = None
+        self._unheard_until_s: float | None = None
+        """From when the history shows every trade from before this connection; None after a run that began later."""
         self._seen_unbooked: dict[int, int] = {}
         """By instrument, the newest trade that `prices` may still need. After a crash, such trades are read again."""
         self._left: Balances | None = None
@@ -156,7 +158,7 @@ class Reconciler:
         """The swarm's positions when `free_lots` was read."""
 
     def inherit(self, trades: InheritedTrades) -> None:
-        """Book the trades by hand that an earlier gateway has left unbooked, if the account has a history."""
+        """Book the trades by hand from before this gateway that the books still lack, if the account has a history."""
         if isinstance(self._connector, AccountHistory):
             self._inherited = trades
 
@@ -187,8 +189,14 @@ class Reconciler:
         """
         self._left, self._was_busy = None, False
         began_s = time.monotonic()
+        if under_way is None and self._lags and self.entry_pause is not None:
+            self._unheard_until_s = began_s + HISTORY_LAG_MS_MAX / 1e3
         await self._run(under_way)
         left = self._left_without_fees()
+        if self._unheard_until_s is not None and began_s >= self._unheard_until_s:
+            self._unheard_until_s = None
+        if self.entry_pause is not None and self._unheard_until_s is not None and min(self._differences()) < 0:
+            self.entry_pause.noticed()  # What the account lacks may be a loss that its history does not show yet.
         if self.books is not None:
             self.books.compared(left, time.monotonic())
         if self.entry_pause is not None and not self._watched():
@@ -205,6 +213,14 @@ class Reconciler:
             return self._left
         return replace(self._left, cash_quanta=self._left.cash_quanta - self._fees_unbooked_quanta())
 
+    def _differences(self) -> list[int]:
+        """Return what the account has more than the books, in cash and in each instrument, apart from rounding."""
+        left = self._left_without_fees()
+        if left is None or self.books is None:
+            return [0]
+        is_routine = is_rounding(left.cash_quanta, self.books.balances().cash_quanta)
+        return [0 if is_routine else left.cash_quanta, *left.base_lots]
+
     def _fees_unbooked_quanta(self) -> int:
         return self._ledger.paid_aside_quanta - self._paid_aside_quanta
 
@@ -213,7 +229,8 @@ class Reconciler:
         """How soon a comparison can settle the difference that the last one left open; 0 if it left none."""
         if self._was_busy:
             return _BUSY_RETRY_S
-        return HISTORY_LAG_MS_MAX / 1e3 if self._suspected is not None or self.awaits_trade_by_hand else 0.0
+        is_open = self._suspected is not None or self._unheard_until_s is not None or self.awaits_trade_by_hand
+        return HISTORY_LAG_MS_MAX / 1e3 if is_open else 0.0
 
     async def _read_balances(self) -> Balances | None:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
@@ -270,9 +287,9 @@ class Reconciler:
         await self._foreign_orders(list(at_venue.values()))
         self._commit()
         if self._watched():
-            if under_way is None:
+            if self._unheard_until_s is not None:
                 with contextlib.suppress(ConnectorError):  # Failing lookups must not keep exits from the venue.
-                    await self._pause_for_unheard_trades(known)
+                    await self._pause_for_unheard_trades(known, under_way)
             return  # a fill that lookups do not show yet would be taken for a transfer, and then counted twice
         if not self._has_baseline():
             await self._take_baseline(known, under_way)
@@ -516,12 +533,16 @@ class Reconciler:
         is_listed_again = found.trade.trade_id < known[found.instrument]
         return is_listed_again or (self._inherited is not None and self._inherited.is_booked(found))
 
-    async def _pause_for_unheard_trades(self, known: Sequence[int]) -> None:
+    async def _pause_for_unheard_trades(
+        self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None
+    ) -> None:
         """Pause entries if the owner traded before this connection, although an order in doubt delays the booking."""
-        if self.entry_pause is None or not self._lags or self._skips_trades_by_hand:
+        if self.entry_pause is None or self._skips_trades_by_hand:
             return
-        in_doubt = {(each.request.instrument, each.request.side) for each in self._watched()}
         listed = await asyncio.gather(*(self._connector.trades_after(at, last) for at, last in enumerate(known)))
+        self._commit()
+        in_flight = filter(None, map(self._ledger.get, under_way() if under_way else ()))
+        in_doubt = {(each.request.instrument, each.request.side) for each in (*self._watched(), *in_flight)}
         for found in (each for trades in listed for each in trades):
             is_journalled = self._journal.trade_owner(found.instrument, found.trade.trade_id) is not None
             if not (is_journalled or self._is_known(found, known) or (found.instrument, found.side) in in_doubt):
@@ -573,7 +594,9 @@ class Reconciler:
         asked_s = time.monotonic()
         unassigned: list[AccountTrade] = []
         follows_lost_journal = self._books_results and self._journal.last_sequence() > 0
-        if follows_lost_journal or self._inherited is not None or not isinstance(self._connector, AccountHistory):
+        # A listing strains an exchange's rate limit, so a first gateway waits until the balances give a reason for one.
+        may_have_missed = self._inherited is not None and (self._suspected is not None or not self._lags)
+        if follows_lost_journal or may_have_missed or not isinstance(self._connector, AccountHistory):
             unassigned = await self._missed_trades(known, under_way)
         for _ in range(_BALANCE_TRIES):
             was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
@@ -585,7 +608,9 @@ class Reconciler:
                 continue
             start = _minus(venue, self._journal.traded(count))
             # An exchange's balances may lag behind the last fill, also one that an earlier gateway reported.
-            may_lag = self._lags and (under_way is not None or self._may_have_traded())
+            # Its history may also lack the trades by hand that have changed the balances since the session's start.
+            has_changed = self._inherited is not None and any(self._differences())
+            may_lag = self._lags and (under_way is not None or has_changed or self._may_have_traded())
             if may_lag and not self._is_confirmed(start, asked_s):
                 return
             self._suspected = None

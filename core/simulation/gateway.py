@@ -198,6 +198,7 @@ def _live_market_replacements(world: World) -> list[tuple[object, str, Any]]:
     )
     return [
         (process, "live_market", lambda session: market),
+        (process, "read_takeover", lambda session: None),
         (process, "_quote_source", lambda session, settings: QuoteSource(world.exchange, scheduler.running)),
         (process, "Pause", lambda file: None),
         (process, "watch_listings", lambda market, source, pause: None),

@@ -16,6 +16,7 @@ from core.commands.takeover.downtime import Downtime
 from core.commands.takeover.inheritance import Inheritance, figure
 from core.commands.takeover.positions import PositionConverter
 from core.formats import amount_decimals, format_amount
+from core.gateway.adapters.preflight import ExchangeView
 from core.market.live.live_bars import LiveBars
 from core.market.symbols import plain_symbol
 from core.model.proposals import EXIT_NAMES, Reason
@@ -42,8 +43,8 @@ def _without_shortfall(position: Position) -> Position:
 class Conversion:
     """Builds the takeover record of a session that has just been created with the inheritance's settings."""
 
-    def __init__(self, session: Session, inheritance: Inheritance, clock_skew_ms: float) -> None:
-        self._clock_skew_ms = clock_skew_ms
+    def __init__(self, session: Session, inheritance: Inheritance, view: ExchangeView) -> None:
+        self._view = view
         self._session = session
         self._inheritance = inheritance
         self._settings = session.settings()
@@ -73,6 +74,7 @@ class Conversion:
             bought={symbol: each.amount - each.adopted for symbol, each in self._inheritance.positions.items()},
             remainders=self._remainders(),
             grant=self._inheritance.grant,
+            account_read_ms=self._view.read_ms,
         )
 
     def _remainders(self) -> dict[str, Position]:
@@ -140,7 +142,7 @@ class Conversion:
         bars = self._data.events
         assert isinstance(bars, LiveBars)
         history = np.where(bars.known(0, bars.first), bars.closes(0, bars.first), 0)
-        now_ms = round(time.time() * 1e3 + self._clock_skew_ms)
+        now_ms = round(time.time() * 1e3 + self._view.clock_skew_ms)
         resting = self._resting_triggers()
         return Downtime(self._market, history, now_ms=now_ms, warn=self._inheritance.warn, resting=resting).replay(held)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import os
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -71,6 +72,8 @@ class ExchangeView:
     """The symbols for which the account is known to lack a permission."""
     key_refusal: str = ""
     """The exchange's error if it refused a test order because of the API key."""
+    read_ms: int = 0
+    """The exchange's time at which `balances` arrived."""
 
     def holding(self, asset: str) -> Decimal:
         """Return the account's balance of an asset, including the amount locked by open orders."""
@@ -124,6 +127,7 @@ class ExchangeLook:
         with reading("exchangeInfo"):
             rules = [symbol_rules_of(row) for row in rows]
         account = await self._client.ask("account.status", {"omitZeroBalances": True})
+        read_ms = round(time.time() * 1e3 + self._client.clock_skew_ms)
         prices = [await self._price(symbol) for symbol in self._symbols]
         info = await self._client.ask("exchangeInfo", {"symbol": self._symbols[0]}, is_signed=False)
         with reading("account.status"):
@@ -140,6 +144,7 @@ class ExchangeLook:
                 balances,
                 account_id=str(account.get("uid") or ""),
                 barred=tuple(row["symbol"] for row in rows if is_barred(row, account)),
+                read_ms=read_ms,
             )
 
     async def _symbol_rows(self, symbols: Sequence[str]) -> list[Mapping[str, Any]]:

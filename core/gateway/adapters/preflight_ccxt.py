@@ -92,6 +92,7 @@ class CcxtLook:
             _balances(balance),
             account_id=str(account.get("uid") or ""),
             barred=tuple(name for name, each in self._markets.items() if is_barred(each.get("info") or {}, account)),
+            read_ms=round(time.time() * 1e3 + skew_ms),
         )
 
     async def _clock_skew_ms(self) -> float:

@@ -156,8 +156,9 @@ class ActiveGateway:
             self.gateway.reconciler.entry_pause = EntryPause(
                 time.monotonic, has_separate_funds=parts.settings.keeps_cash and parts.settings.keeps_holdings
             )
-            if handover.predecessor.number and handover.booked_trades and parts.by_hand_logged_since_ms:
-                self.gateway.reconciler.inherit(InheritedTrades(parts.by_hand_logged_since_ms, handover.booked_trades))
+            start = parts.books_start
+            if start is not None and handover.booked_trades and (start.has_balances or handover.predecessor.number):
+                self.gateway.reconciler.inherit(InheritedTrades(start.time_ms, handover.booked_trades))
             self.gateway.ledger.may_price_transfers = lambda: parts.guard.rules >= RULES_OF_PRICED_TRANSFERS
         parts.feed.check_books = lambda: books.check
         self.gateway.ledger.on_late_fill = lambda order, lots: parts.feed.event(

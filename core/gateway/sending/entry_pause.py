@@ -30,8 +30,8 @@ class EntryPause:
     def awaits_comparison(self) -> bool:
         return self._shown_from_s is not None
 
-    def streamed(self) -> None:
-        """Record that the venue has just announced a fill of somebody else's order."""
+    def noticed(self) -> None:
+        """Record a sign of such a trade that the venue's history may still lack, such as the notice of a fill."""
         self._shown_from_s = self._clock_s() + HISTORY_LAG_MS_MAX / 1e3
 
     def listed(self) -> None:

@@ -109,6 +109,8 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     """By symbol, what was too small for this session's lots. It passes to the next session."""
     grant: str = ""
     """Identifies the session that was first granted this session's capital; empty if that is this session."""
+    account_read_ms: int = 0
+    """The exchange's time of the balances with which the session started; 0 if it was not recorded."""
 
 
 class Claim(msgspec.Struct, frozen=True):

@@ -13,7 +13,7 @@ from core.gateway.transfer_prices import TransferPrices
 from core.report.trading_record import performance_of
 from core.report.verify import verify
 from core.runtime.session.market import market_data
-from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, steady, trading
+from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, LONG_ABOVE_98, steady, trading
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
@@ -345,5 +345,25 @@ def test_entries_resume_soon_after_a_series_of_trades_by_hand(tmp_path, monkeypa
             await asyncio.sleep(14)
             await rig.trade_bars()
             assert await rig.held("BBB") > 0, rig.summary()
+
+    asyncio.run(trade())
+
+
+def test_no_entry_follows_a_loss_by_hand_during_the_start(tmp_path, monkeypatch):
+    closes = {"AAA": lambda bar: 97 if bar < 2 else 99, "BBB": steady}
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, closes, LONG_ABOVE_98, daily_loss_fraction_max=0.001) as rig:
+            await rig.account.stop(rig.swarm)
+            session = await rig.account.create()
+            rig.account.venue.control.inject("lag 4s")
+            lost = await lose_on_a_round_trip(rig, "BBB")
+            rig.follow(await rig.account.resume(session))
+            await rig.trade_bars()
+            assert await rig.held("AAA") == 0
+            await await_booking(rig)
+            await rig.trade_bars()
+            assert await rig.held("AAA") == 0
+            assert rig.nodes[rig.leader]._state.portfolio.realised[1] / 100 == pytest.approx(-lost, rel=0.02)
 
     asyncio.run(trade())

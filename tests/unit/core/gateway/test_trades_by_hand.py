@@ -215,7 +215,7 @@ def test_balances_from_before_a_round_trip_and_a_later_fill_hide_no_loss(tmp_pat
 
         gateway._reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
         account.round_trip()
-        gateway._reconciler.entry_pause.streamed()
+        gateway._reconciler.entry_pause.noticed()
         account.balances = lagging_balances
         assert gateway.reconcile() == (0, 0)
         assert gateway.reconcile() == (-LOSS, 0)
@@ -288,3 +288,30 @@ def test_with_a_purchase_in_doubt_any_other_trade_of_an_outage_pauses_entries(tm
         account.trade(lots, 85)
         assert gateway.reconcile() == (0, 0)
         assert reconciler.entry_pause.applies(since_close_s=0) == is_paused
+
+
+@pytest.mark.parametrize(("change", "is_paused"), [(-LOSS, True), (LOSS, False), (-1, False), (0, False)])
+def test_a_new_connection_pauses_entries_for_a_loss_that_the_history_does_not_show_yet(tmp_path, change, is_paused):
+    account = Account()
+    account.replays = False
+    with started(tmp_path, account) as gateway:
+        reconciler = gateway._reconciler
+        reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        account.cash += change
+        gateway.reconcile()
+        assert reconciler.entry_pause.applies(since_close_s=0) == is_paused
+        assert reconciler.retry_s == 5
+
+
+def test_with_an_order_in_doubt_the_history_is_read_again_after_its_lag(tmp_path):
+    account = Account()
+    account.replays = False
+    with started(tmp_path, account) as gateway:
+        request = OrderRequest("tt-a", 0, 1, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
+        reconciler = gateway._reconciler
+        reconciler._doubts = Mock(orders=lambda: [initialise(request)])
+        reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        gateway.reconcile()
+        account.round_trip()
+        gateway.reconcile(frozenset)
+        assert reconciler.entry_pause.applies(since_close_s=0)

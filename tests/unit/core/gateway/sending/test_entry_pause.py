@@ -6,7 +6,7 @@ from core.gateway.sending.entry_pause import EntryPause
 def paused_at_100_s(*, has_separate_funds=False):
     clock = Mock(return_value=100.0)
     pause = EntryPause(clock, has_separate_funds=has_separate_funds)
-    pause.streamed()
+    pause.noticed()
     return pause, clock
 
 
