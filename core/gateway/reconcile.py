@@ -79,6 +79,8 @@ _BUSY_RETRY_S: Final = 0.37
 """Pause after orders in flight spoilt a comparison. It is no multiple of a usual pace, unlike the interval."""
 _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
+_FEE_PERCENT_MAX: Final = 2
+"""More than any exchange's commission on an order in doubt."""
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
 
@@ -289,6 +291,8 @@ class Reconciler:
         if self._watched():
             if self._unheard_until_s is not None:
                 with contextlib.suppress(ConnectorError):  # Failing lookups must not keep exits from the venue.
+                    if under_way is None:
+                        await self._pause_for_missing_funds()
                     await self._pause_for_unheard_trades(known, under_way)
             return  # a fill that lookups do not show yet would be taken for a transfer, and then counted twice
         if not self._has_baseline():
@@ -532,6 +536,25 @@ class Reconciler:
         # A trade that is numbered by time is listed again with the others of its millisecond.
         is_listed_again = found.trade.trade_id < known[found.instrument]
         return is_listed_again or (self._inherited is not None and self._inherited.is_booked(found))
+
+    async def _pause_for_missing_funds(self) -> None:
+        """Pause entries if the account lacks more than the orders in doubt can have cost."""
+        if self.entry_pause is None or self.books is None or (venue := await self._connector.balances()) is None:
+            return
+        self._commit()
+        gap = self._correction(self.books, venue)
+        cash_quanta = gap.cash_quanta
+        lots = list(gap.base_lots)
+        for request in (each.request for each in self._watched()):
+            value_quanta = request.quantity_lots * request.limit_ticks
+            cash_quanta += value_quanta * _FEE_PERCENT_MAX // 100
+            if request.side > 0:
+                cash_quanta += value_quanta
+            else:
+                lots[request.instrument] += request.quantity_lots
+        lacks_cash = cash_quanta < 0 and not is_rounding(cash_quanta, self.books.balances().cash_quanta)
+        if lacks_cash or min(lots) < 0:
+            self.entry_pause.noticed()
 
     async def _pause_for_unheard_trades(
         self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None

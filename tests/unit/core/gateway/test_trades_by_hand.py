@@ -315,3 +315,21 @@ def test_with_an_order_in_doubt_the_history_is_read_again_after_its_lag(tmp_path
         account.round_trip()
         gateway.reconcile(frozenset)
         assert reconciler.entry_pause.applies(since_close_s=0)
+
+
+@pytest.mark.parametrize(
+    ("side", "cash", "lots", "is_paused"),
+    [(1, -305, 3, False), (1, -305 - LOSS, 3, True), (-1, 295, -3, False), (-1, 395, -4, True), (-1, -LOSS, 0, True)],
+)
+def test_only_what_an_order_in_doubt_cannot_explain_pauses_entries(tmp_path, side, cash, lots, is_paused):
+    account = Account()
+    account.replays = False
+    with started(tmp_path, account) as gateway:
+        request = OrderRequest("tt-a", 0, side, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
+        reconciler = gateway._reconciler
+        reconciler._doubts = Mock(orders=lambda: [initialise(request)])
+        reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        account.cash += cash
+        account.lots += lots
+        gateway.reconcile()
+        assert reconciler.entry_pause.applies(since_close_s=0) == is_paused
