@@ -80,7 +80,7 @@ _BUSY_RETRY_S: Final = 0.37
 _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
 _FEE_PERCENT_MAX: Final = 2
-"""More than any exchange's commission on an order in doubt."""
+"""The commission that an order in doubt may have cost. A higher one pauses entries until the doubt ends."""
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
 
@@ -523,7 +523,8 @@ class Reconciler:
         return not self._books_results or self._journal.trade_owner(found.instrument, found.trade.trade_id) is None
 
     def _note_foreign_trade(self, found: AccountTrade) -> None:
-        trade, name = found.trade, self._instruments[found.instrument]
+        trade = found.trade
+        name = self._instruments[found.instrument]
         text = f"{trade.quantity_lots} lots at {trade.price_ticks} ticks, order {found.venue_order_id}"
         what = "counted in the balances only"
         self._tell(Difference("foreign trade", f"{name} {trade.trade_id}", "absent", text, what))
