@@ -90,8 +90,7 @@ async def trade_with_incidents(owner: Owner, due: dict[int, Incident], bars: int
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.prove) for seed in range(1, 21))])
 @pytest.mark.parametrize("within_bar", [False, True], ids=["at_close", "within_bar"])
 @pytest.mark.parametrize(("step", "bar_s", "bars"), [("1h", 3_600, 720), ("1d", 86_400, 365)], ids=["month", "year"])
-@pytest.mark.ci_cases("year-within_bar-0")
-@pytest.mark.events_max(100_000, "eight incidents, three of them with a restart")
+@pytest.mark.full
 def test_the_account_stays_right(tmp_path, monkeypatch, step, bar_s, bars, within_bar, seed):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     monkeypatch.setattr("core.commands.exchange.PRICE_BAND", PRICE_BAND)

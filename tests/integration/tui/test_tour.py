@@ -17,7 +17,7 @@ from tui.results import ResultTracker
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 
 
-@pytest.mark.events_max(90_000, "it runs the whole tour")
+@pytest.mark.full
 def test_each_step_shows_in_the_counts_and_the_swarm_outlives_its_leader(tmp_path):
     async def session():
         async with running_swarm(tmp_path, toggles="p", pattern_count=50) as swarm:

@@ -207,7 +207,7 @@ def _with_fall(cause: Callable[..., Awaitable[None]], chance: random.Random) -> 
 
 
 def short_incidents(chance: random.Random) -> list[Incident]:
-    """Return the incidents that also run in CI."""
+    """Return the incidents of the short form, which runs without `--full`."""
     return [
         _with_fall(reboot_and_resume, chance),
         _with_fall(replace_the_key, chance),
