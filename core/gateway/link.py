@@ -147,7 +147,7 @@ class VenueLink:
         early = 0
         while not self._is_lost:
             interval_s = self._settings.reconcile_interval_s
-            if self._reconciler.awaits_trade_by_hand:
+            if self._reconciler.by_hand.awaits_booking:
                 interval_s = min(interval_s or PAUSED_INTERVAL_S_MAX, PAUSED_INTERVAL_S_MAX)
             retry_s = self._reconciler.retry_s
             early = early + 1 if retry_s and early < EARLY_RUNS_MAX else 0

@@ -267,12 +267,12 @@ class OrderDesk:
 
     def logged(self, last_report: int) -> None:
         """Record the leader's statement that the log has the reports up to number `last_report`."""
-        if (pause := self._gateway.reconciler.entry_pause) is not None:
+        if (pause := self._gateway.reconciler.by_hand.entry_pause) is not None:
             pause.logged(last_report)
 
     def _paused_entries(self, requests: list[OrderRequest], quotes: LiveQuotes) -> dict[str, str]:
         """Return the denials of one step's entries, if the nodes may not have known of a trade by hand."""
-        pause = self._gateway.reconciler.entry_pause
+        pause = self._gateway.reconciler.by_hand.entry_pause
         if pause is None or not pause.applies(quotes.since_close_ms(requests[0].step) / 1e3):
             return {}
         exits = self._guard.exits_among(requests)

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers
-from core.gateway.inherited_trades import BooksStart
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
+from core.gateway.reconciliation.inherited_trades import BooksStart
 from core.gateway.rules.paper import PaperRules
 from core.gateway.settings import GatewaySettings
 from core.market.spec import MarketSpec

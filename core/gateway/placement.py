@@ -200,10 +200,10 @@ class Placement:
         return name in self._waiters
 
     async def look_up(self, order: Order) -> bool:
-        return await self._reconciler.look_up(order)
+        return await self._reconciler.orders.look_up(order)
 
     def expire(self, order: Order) -> None:
-        self._reconciler.expire(order)
+        self._reconciler.orders.expire(order)
 
     # Outgoing orders
 
@@ -458,7 +458,7 @@ class Placement:
             if not self.is_connected():
                 return  # the next connection looks up every open order
         try:
-            await self._reconciler.resolve(order, self._clock_ms())
+            await self._reconciler.orders.resolve(order, self._clock_ms())
             self._settle(order.request.client_order_id)
             self.commit()
         except ConnectorError as error:
@@ -503,7 +503,7 @@ class Placement:
                 self._ask_after(missing)
 
     def _pause_entries(self) -> None:
-        pause = None if self.reconciler is None else self.reconciler.entry_pause
+        pause = None if self.reconciler is None else self.reconciler.by_hand.entry_pause
         if pause is None:
             return
         if not pause.awaits_comparison:  # A reconciliation for each fill would use up the venue's rate limit.
@@ -514,7 +514,7 @@ class Placement:
         self._by_hand_timer = asyncio.get_running_loop().call_later(BY_HAND_QUIET_S, self._after_trades_by_hand)
 
     def _after_trades_by_hand(self) -> None:
-        if self._reconciler.awaits_trade_by_hand:
+        if self._reconciler.by_hand.awaits_booking:
             self._reconcile_soon()
 
     def commit(self) -> None:

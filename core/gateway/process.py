@@ -21,13 +21,13 @@ from core.gateway.generations.replay import BarPlayer
 from core.gateway.generations.surroundings import halt_without_folder, report_overlaps
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers, GatewayToggles, LimitsGate, TradingGate
-from core.gateway.inherited_trades import BooksStart
 from core.gateway.kill_switch import KillSwitch
 from core.gateway.live_quotes import JumpWatch, LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_desk import ids_in
 from core.gateway.order_trace import EvidenceAnswers, OrderTrace, TraceAnswers, VenueTimes
 from core.gateway.parts import GatewayParts, Signers, SwarmLink
+from core.gateway.reconciliation.inherited_trades import BooksStart
 from core.gateway.rules.paper import PaperRules
 from core.gateway.settings import GatewaySettings
 from core.market.live.books import LiveBooks

@@ -89,7 +89,7 @@ class Resolutions(MonitorAnswers):
         early_s = (gateway.doubts.settles_at_ms(order.request) - gateway.settings.now_ms()) / 1e3
         is_known = False
         try:
-            is_known = await gateway.reconciler.look_up(order)
+            is_known = await gateway.reconciler.orders.look_up(order)
         except ConnectorError as error:
             if not resolution.filled:
                 raise ValueError(
@@ -98,7 +98,7 @@ class Resolutions(MonitorAnswers):
                 ) from error
         order = gateway.order(name) or order
         if is_known and order.state is OrderState.UNKNOWN and gateway.doubts.has_unknown_status(name):
-            gateway.reconciler.close_by_hand(order, f"closed by operator {resolution.signer}")
+            gateway.reconciler.orders.close_by_hand(order, f"closed by operator {resolution.signer}")
             filled = self._scale.lots[order.request.instrument].text(order.cumulative_quantity)
             return f"closed with the {filled} filled that the venue reports; no typed figures were used"
         if order.state is not OrderState.UNKNOWN:
@@ -116,10 +116,10 @@ class Resolutions(MonitorAnswers):
         by = f"operator {resolution.signer}"
         if not lots:
             reason = f"closed by {by}" if order.cumulative_quantity else f"{NEVER_REACHED}: confirmed by {by}"
-            self._gateway.reconciler.close_by_hand(order, reason)
+            self._gateway.reconciler.orders.close_by_hand(order, reason)
             return "closed without a fill; its reservation is released"
         fill = f"{resolution.filled} filled at {resolution.price}"
-        self._gateway.reconciler.close_by_hand(order, f"closed by {by}: {fill}", lots, cash_quanta)
+        self._gateway.reconciler.orders.close_by_hand(order, f"closed by {by}: {fill}", lots, cash_quanta)
         return f"closed with {fill}, as typed; position and cash are corrected by a transfer"
 
     def _typed_fill(self, order: Order, resolution: Resolution) -> tuple[int, int]:

@@ -15,12 +15,13 @@ from core.gateway.doubts import NO_DEADLINES
 from core.gateway.exits.pricing import band_ticks
 from core.gateway.gateway import Gateway
 from core.gateway.generations.exit_checks import ExitChecks
-from core.gateway.inherited_trades import InheritedTrades
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
 from core.gateway.monitors import ROWS_KEPT, Ladders
 from core.gateway.order_desk import OrderDesk
 from core.gateway.order_history import OrderHistories
 from core.gateway.parts import GatewayParts
+from core.gateway.reconciliation.inherited_trades import InheritedTrades
+from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.gateway.resolution import Resolutions
 from core.gateway.rules.grids import OrderGrids
 from core.gateway.rules.watch import RulesWatch
@@ -28,7 +29,6 @@ from core.gateway.sending.entry_pause import EntryPause
 from core.gateway.sending.funds import Funds
 from core.gateway.stops.desk import StopDesk
 from core.gateway.storage.rows import REPORTS_BEFORE
-from core.gateway.transfer_prices import TransferPrices
 from core.model.messages import OrderKind
 from core.model.orders import WITHOUT_ORDER, ExecutionReport, Order, initialise
 from core.model.orders.ends import LATE_VETOES
@@ -150,15 +150,15 @@ class ActiveGateway:
         books = SwarmBooks(lambda: parts.guard.portfolio, scale_of(parts.spec), parts.settings, any(handover.marks))
         self.gateway.reconciler.books = books
         if parts.quotes is not None:
-            self.gateway.reconciler.prices = TransferPrices(
+            self.gateway.reconciler.by_hand.prices = TransferPrices(
                 parts.quotes.books.book, lambda price: band_ticks(price, parts.guard.limits.price_band_bps)
             )
-            self.gateway.reconciler.entry_pause = EntryPause(
+            self.gateway.reconciler.by_hand.entry_pause = EntryPause(
                 time.monotonic, has_separate_funds=parts.settings.keeps_cash and parts.settings.keeps_holdings
             )
             start = parts.books_start
             if start is not None and handover.booked_trades and (start.has_balances or handover.predecessor.number):
-                self.gateway.reconciler.inherit(InheritedTrades(start.time_ms, handover.booked_trades))
+                self.gateway.reconciler.by_hand.inherit(InheritedTrades(start.time_ms, handover.booked_trades))
             self.gateway.ledger.may_price_transfers = lambda: parts.guard.rules >= RULES_OF_PRICED_TRANSFERS
         parts.feed.check_books = lambda: books.check
         self.gateway.ledger.on_late_fill = lambda order, lots: parts.feed.event(

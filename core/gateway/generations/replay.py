@@ -65,7 +65,7 @@ class BarPlayer:
             # The stream has normally brought the fills by now, but only a lookup proves that there were none.
             for order in gateway.stop_orders():
                 if order.request.client_order_id in request.ids:
-                    await gateway.reconciler.look_up(order)
+                    await gateway.reconciler.orders.look_up(order)
             gateway.commit()
         last_report = active.journal.last_sequence()
         response = StopsSigned(request.number, payload=b"", is_settled=may_advance, last_report=last_report)

@@ -9,7 +9,7 @@ import pytest
 
 from core.commands.takeover.settling import OrderLookup
 from core.gateway.journal import set_aside
-from core.gateway.transfer_prices import TransferPrices
+from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.report.trading_record import performance_of
 from core.report.verify import verify
 from core.runtime.session.market import market_data

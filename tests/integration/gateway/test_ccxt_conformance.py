@@ -136,7 +136,7 @@ def test_an_open_order_stays_open_until_a_halt_cancels_it_with_its_unreported_fi
         for status in desk.exchange.form.waits:
             desk.exchange.set_status(order, status, is_open=True)
             desk.exchange.push()
-            await desk.gateway.reconciler.look_up(desk.order)
+            await desk.gateway.reconciler.orders.look_up(desk.order)
             assert desk.order.state is S.ACCEPTED, status
         fill(desk, order, "0.004")
         desk.gateway.halt("a test")

@@ -12,13 +12,13 @@ import pytest
 
 from core.gateway.books import SwarmBooks
 from core.gateway.connector import AccountTrade, Balances, VenueTrade, VenueUpdate
-from core.gateway.inherited_trades import InheritedTrades
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import Reconciler
+from core.gateway.reconciliation.inherited_trades import InheritedTrades
+from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.gateway.sending.entry_pause import EntryPause
 from core.gateway.settings import GatewaySettings
-from core.gateway.transfer_prices import TransferPrices
 from core.model.orders import (
     TRANSFER,
     OrderRequest,
@@ -88,9 +88,9 @@ class Gateway:
             account, self.ledger, journal, SCALE.instruments, lambda _: None, self.ledger.commit, lambda: 0
         )
         if logged_since_ms:
-            self._reconciler.inherit(InheritedTrades(logged_since_ms, [BookedTrades(0, ())]))
+            self._reconciler.by_hand.inherit(InheritedTrades(logged_since_ms, [BookedTrades(0, ())]))
         self._reconciler.books = SwarmBooks(self._books, SCALE, settings)
-        self._reconciler.prices = TransferPrices(lambda _: ([(99, 1)], [(101, 1)]), lambda _: 5)
+        self._reconciler.by_hand.prices = TransferPrices(lambda _: ([(99, 1)], [(101, 1)]), lambda _: 5)
 
     def reports(self):
         return [*self._earlier, *self._journal.reports_since(len(self._earlier), 99)]
@@ -213,9 +213,9 @@ def test_balances_from_before_a_round_trip_and_a_later_fill_hide_no_loss(tmp_pat
             gateway.buy(account)
             return earlier
 
-        gateway._reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        gateway._reconciler.by_hand.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
         account.round_trip()
-        gateway._reconciler.entry_pause.noticed()
+        gateway._reconciler.by_hand.entry_pause.noticed()
         account.balances = lagging_balances
         assert gateway.reconcile() == (0, 0)
         assert gateway.reconcile() == (-LOSS, 0)
@@ -283,11 +283,11 @@ def test_with_a_purchase_in_doubt_any_other_trade_of_an_outage_pauses_entries(tm
     with started(tmp_path, account) as gateway:
         request = OrderRequest("tt-a", 0, 1, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
         reconciler = gateway._reconciler
-        reconciler._doubts = Mock(orders=lambda: [initialise(request)])
-        reconciler.entry_pause = EntryPause(lambda: 0.0, has_separate_funds=False)
+        reconciler.orders._doubts = Mock(orders=lambda: [initialise(request)])
+        reconciler.by_hand.entry_pause = EntryPause(lambda: 0.0, has_separate_funds=False)
         account.trade(lots, 85)
         assert gateway.reconcile() == (0, 0)
-        assert reconciler.entry_pause.applies(since_close_s=0) == is_paused
+        assert reconciler.by_hand.entry_pause.applies(since_close_s=0) == is_paused
 
 
 @pytest.mark.parametrize(("change", "is_paused"), [(-LOSS, True), (LOSS, False), (-1, False), (0, False)])
@@ -296,10 +296,10 @@ def test_a_new_connection_pauses_entries_for_a_loss_that_the_history_does_not_sh
     account.replays = False
     with started(tmp_path, account) as gateway:
         reconciler = gateway._reconciler
-        reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        reconciler.by_hand.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
         account.cash += change
         gateway.reconcile()
-        assert reconciler.entry_pause.applies(since_close_s=0) == is_paused
+        assert reconciler.by_hand.entry_pause.applies(since_close_s=0) == is_paused
         assert reconciler.retry_s == 5
 
 
@@ -309,12 +309,12 @@ def test_with_an_order_in_doubt_the_history_is_read_again_after_its_lag(tmp_path
     with started(tmp_path, account) as gateway:
         request = OrderRequest("tt-a", 0, 1, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
         reconciler = gateway._reconciler
-        reconciler._doubts = Mock(orders=lambda: [initialise(request)])
-        reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        reconciler.orders._doubts = Mock(orders=lambda: [initialise(request)])
+        reconciler.by_hand.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
         gateway.reconcile()
         account.round_trip()
         gateway.reconcile(frozenset)
-        assert reconciler.entry_pause.applies(since_close_s=0)
+        assert reconciler.by_hand.entry_pause.applies(since_close_s=0)
 
 
 @pytest.mark.parametrize(
@@ -327,9 +327,9 @@ def test_only_what_an_order_in_doubt_cannot_explain_pauses_entries(tmp_path, sid
     with started(tmp_path, account) as gateway:
         request = OrderRequest("tt-a", 0, side, 3, 100, TimeInForce.IOC, step=1, epoch=1, index=1, position=0)
         reconciler = gateway._reconciler
-        reconciler._doubts = Mock(orders=lambda: [initialise(request)])
-        reconciler.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
+        reconciler.orders._doubts = Mock(orders=lambda: [initialise(request)])
+        reconciler.by_hand.entry_pause = EntryPause(time.monotonic, has_separate_funds=False)
         account.cash += cash
         account.lots += lots
         gateway.reconcile()
-        assert reconciler.entry_pause.applies(since_close_s=0) == is_paused
+        assert reconciler.by_hand.entry_pause.applies(since_close_s=0) == is_paused
