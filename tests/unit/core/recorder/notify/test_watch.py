@@ -138,11 +138,13 @@ def test_refusals_for_one_cause_are_one_alert_until_they_have_stopped_for_a_whil
 def test_orders_that_are_all_refused_end_trading_until_one_is_placed():
     watch, texts, order = AlertWatch(), [], HEALTHY.orders[0]
     for look in range(REFUSED_LOOKS + STANDS_LOOKS + 1):
-        refused = replace(order, client_order_id=str(look), state=OrderState.DENIED)
+        reason = "no cash" if look < REFUSED_LOOKS else "old prices"
+        refused = replace(order, client_order_id=str(look), state=OrderState.DENIED, reason=reason)
         texts += [
             each.text for each in watch.look(replace(HEALTHY, cycles_total=5 + look), [refused], HEALTHY.taken_ns)
         ]
-    assert sum(text.startswith("no order can leave") for text in texts) == 1
+    (stalled,) = (text for text in texts if text.startswith("no order can leave"))
+    assert stalled.endswith("; the latest reason was: old prices")
     assert not watch.is_trading
     watch.look(replace(HEALTHY, cycles_total=99), [replace(order, state=OrderState.FILLED)], HEALTHY.taken_ns)
     assert watch.is_trading
