@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from core.client.trading_verdict import REFUSED_STEPS
 from core.model.node_status import LogEnd, MarketStatus, RuleNotice, StrategyStatus, abstaining
 from core.model.records import GatewayRow, OrderState, VenueState
 from core.model.toggles import Consensus
@@ -148,6 +149,16 @@ def test_orders_that_are_all_refused_end_trading_until_one_is_placed():
     assert not watch.is_trading
     watch.look(replace(HEALTHY, cycles_total=99), [replace(order, state=OrderState.FILLED)], HEALTHY.taken_ns)
     assert watch.is_trading
+
+
+@pytest.mark.parametrize(("steps", "is_blocked"), [(REFUSED_STEPS, True), (REFUSED_STEPS - 1, False)])
+def test_a_restarted_recorder_knows_that_all_orders_are_refused(steps, is_blocked):
+    refused = replace(HEALTHY.orders[0], state=OrderState.REJECTED, reason="no cash")
+    orders = tuple(replace(refused, client_order_id=str(step), step=step) for step in range(steps, 0, -1))
+    watch = AlertWatch()
+    texts = watched(replace(HEALTHY, orders=orders), STANDS_LOOKS, watch)
+    assert watch.is_trading != is_blocked
+    assert any(text.startswith("no order can leave") for text in texts) == is_blocked
 
 
 @pytest.mark.parametrize(
