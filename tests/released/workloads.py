@@ -1,4 +1,4 @@
-"""What the recording scripts share: a check of the installation, a strategy, a program to profile and an exchange."""
+"""What the recording scripts share: a check of the installation, strategies, a program to profile and an exchange."""
 
 from __future__ import annotations
 
@@ -21,6 +21,23 @@ class Trend(Strategy):
 
     def signals(self, market: Market) -> np.ndarray:
         return np.where(market.closes[:, -1] >= market.closes[:, -self.steps], 1.0, -1.0)
+"""
+FITTED_STRATEGY = """import numpy as np
+
+from tradetui import Market, Strategy, Targets
+
+
+class Calm(Strategy):
+    history = 2
+    fit_history = 30
+    refit_every = 8
+
+    def start(self, market: Market) -> None:
+        volatility = np.diff(np.log(market.closes)).std(axis=1)
+        self.sizes = 0.1 * volatility.min() / volatility
+
+    def signals(self, market: Market) -> Targets:
+        return Targets(np.ones(len(market.symbols)), sizes=self.sizes, stop_loss=0.15, within_bar=True)
 """
 PROGRAM = """from tradetui.probe import cycle, span, switch
 
@@ -53,6 +70,7 @@ def require_installed(release: str) -> None:
 
 def write_sources(folder: Path) -> None:
     (folder / "trend.py").write_text(STRATEGY, encoding="utf-8")
+    (folder / "calm.py").write_text(FITTED_STRATEGY, encoding="utf-8")
     (folder / "bot.py").write_text(PROGRAM, encoding="utf-8")
 
 
