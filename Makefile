@@ -40,8 +40,8 @@ ON_EVERY_CORE := -n logical --dist worksteal
 IN_MEMORY = $(if $(MEMORY_FOLDER),TMPDIR=$(MEMORY_FOLDER))
 
 .PHONY: run installation bytecode test check check-full check-slow check-lint check-swarms check-pythons check-waiting \
-	check-virtual check-computing foreground background background-lint lint kernels compare baseline bench docs \
-	screenshots prove $(PROVE_TARGETS) lock clean
+	check-virtual check-computing foreground background background-lint lint kernels same-logs compare baseline \
+	bench docs screenshots prove $(PROVE_TARGETS) lock clean
 
 run: $(READY)
 	$(BIN)/tradetui
@@ -115,6 +115,11 @@ lint: $(TESTS_READY)
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+
+# Shows that a refactoring leaves the virtual tests' logs as they are in the commit BASE. TESTS may name folders or files.
+BASE := HEAD
+same-logs: $(TESTS_READY) kernels
+	$(BIN)/python .ci/same_logs.py $(BASE) $(TESTS)
 
 # This tree against the kept baseline, span by span. Another machine or a busy one shows as slower: it prints, no more.
 compare: $(READY)
@@ -198,4 +203,4 @@ $(TESTS_READY): requirements-tests.lock $(READY)
 	@.ci/install tests
 
 clean:
-	rm -rf .venv .compare .mypy_cache .ruff_cache .pytest_cache
+	rm -rf .venv .compare .same-logs .mypy_cache .ruff_cache .pytest_cache
