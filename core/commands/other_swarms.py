@@ -107,7 +107,7 @@ def confirm_shared_restart(session: Session, settings: Settings, console: Consol
 
     if reads_account(settings):
         # Imported late, because it loads the code of the nodes and the gateway.
-        from core.commands.takeover.recognition import check_resumed_account
+        from core.takeover.recognition import check_resumed_account
 
         check_resumed_account(session, settings, lambda text: _warn(text, console))
     instruments = session.instruments() if settings.venue_address else None

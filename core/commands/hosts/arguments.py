@@ -69,7 +69,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
         say(text)
     settings, traded = take_from_exchange(settings, traded, say)
     if reads_account(settings):
-        from core.commands.takeover.new_session import warn_of_positions
+        from core.takeover.account import warn_of_positions
 
         warn_of_positions(settings, traded, say)
     session = init_swarm(settings, arguments.session or sessions_root() / name, traded)

@@ -47,8 +47,9 @@ def start_new_swarm(
             say("no stop order rests at this venue, so any stops need a running swarm")
         return start.start_swarm(settings, owned=owned, session=session, live=live)
     # Imported late, because it loads the code of the nodes and the gateway.
-    from core.commands.takeover.new_session import account_lock, create_successor
-    from core.commands.takeover.recognition import recognise_account
+    from core.commands.swarm.successor import create_successor
+    from core.takeover.account import account_lock
+    from core.takeover.recognition import recognise_account
 
     if directory is not None:
         refuse_occupied_folder(directory)
@@ -70,6 +71,6 @@ def _swarms_at_venue(settings: Settings) -> list[KnownSwarm]:
 def _has_waiting_stops(settings: Settings) -> bool:
     if not (swarms := _swarms_at_venue(settings)):
         return False
-    from core.commands.takeover.predecessors import have_left_stops
+    from core.takeover.predecessors import have_left_stops
 
     return have_left_stops(swarms, parse_market(settings.market).symbols if settings.market else ())

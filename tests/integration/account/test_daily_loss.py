@@ -7,12 +7,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from core.commands.takeover.settling import OrderLookup
 from core.gateway.journal import set_aside
 from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.report.trading_record import performance_of
 from core.report.verify import verify
 from core.runtime.session.market import market_data
+from core.takeover.settling import OrderLookup
 from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, LONG_ABOVE_98, steady, trading
 from tests.support.waiting import until
 

@@ -19,13 +19,13 @@ import pytest
 from rich.console import Console
 
 from core.commands.results.pnl import show_performance
-from core.commands.takeover.settling import OrderLookup
 from core.gateway.adapters.binance.connector import BinanceConnector
 from core.report.orders.export import export_settled_orders
 from core.report.verify import verify
 from core.runtime.session import Session
 from core.runtime.session.market import market_spec
 from core.runtime.settings import ConfigError
+from core.takeover.settling import OrderLookup
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.waiting import until
 

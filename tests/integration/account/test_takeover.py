@@ -17,8 +17,6 @@ import pytest
 from rich.console import Console
 
 from core.commands.other_swarms import confirm_shared_restart
-from core.commands.takeover.recognition import recognise_account
-from core.commands.takeover.settling import OrderLookup
 from core.gateway.adapters.preflight import ExchangeLook
 from core.gateway.order_desk import OrderDesk
 from core.model.closed_trades import unpack_exits
@@ -34,6 +32,8 @@ from core.runtime.session import Session, SessionError
 from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening
 from core.runtime.settings import parse_holdings
 from core.state.signed_changes import TradingState
+from core.takeover.recognition import recognise_account
+from core.takeover.settling import OrderLookup
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until

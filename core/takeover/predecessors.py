@@ -15,11 +15,6 @@ from typing import Final
 
 from msgspec import structs
 
-from core.commands.takeover.adoption import end_text, stop_text
-from core.commands.takeover.books import FinalBooks, Restriction, day_of, read_books
-from core.commands.takeover.inheritance import Legacy, figure, merged
-from core.commands.takeover.settling import OrderLookup
-from core.commands.takeover.stop_books import EndedStop, amounts_of
 from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
 from core.market.symbols import plain_symbol
@@ -33,6 +28,11 @@ from core.runtime.session import Session, SessionError
 from core.runtime.session.takeover import Cession, Position, is_pending, last_active_ns, read_handed_over, read_takeover
 from core.runtime.settings import ConfigError, Settings
 from core.state.signed_changes import TradingState
+from core.takeover.adoption import end_text, stop_text
+from core.takeover.books import FinalBooks, Restriction, day_of, read_books
+from core.takeover.inheritance import Legacy, figure, merged
+from core.takeover.settling import OrderLookup
+from core.takeover.stop_books import EndedStop, amounts_of
 
 ENDING_S_MAX: Final = 60.0
 """How long to wait for a swarm that is shutting down."""

@@ -11,8 +11,6 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
-from core.commands.takeover.inheritance import Inheritance, figure
-from core.commands.takeover.stop_books import EndedStop, OpenStop, amounts_of
 from core.gateway.adapters.preflight import ExchangeView
 from core.market.choices import parse_lots
 from core.market.spec import Instruments
@@ -22,6 +20,8 @@ from core.model.proposals import EXIT_NAMES
 from core.model.scale import MarketScale
 from core.runtime.settings import ConfigError, Settings
 from core.state.stops import StopOrder, StopOrders
+from core.takeover.inheritance import Inheritance, figure
+from core.takeover.stop_books import EndedStop, OpenStop, amounts_of
 
 _OR_CANCEL: Final = "or cancel that order at the exchange first. Nothing was started, and the order still rests"
 

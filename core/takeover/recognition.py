@@ -11,8 +11,6 @@ import contextlib
 import os
 from collections.abc import Callable, Collection, Sequence
 
-from core.commands.takeover.books import read_books
-from core.commands.takeover.settling import OrderLookup
 from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import ConnectorError
 from core.launch.start import view_exchange
@@ -25,6 +23,8 @@ from core.runtime.registry.swarms import KnownSwarm, known_swarms
 from core.runtime.session import Session, SessionError
 from core.runtime.session.takeover import read_handed_over, read_takeover
 from core.runtime.settings import ConfigError, Settings
+from core.takeover.books import read_books
+from core.takeover.settling import OrderLookup
 
 
 def recognise_account(settings: Settings, instruments: Instruments) -> None:

@@ -9,10 +9,6 @@ import pytest
 from rich.console import Console
 
 from core.commands.research.sweep import _warn_of_outside_venue
-from core.commands.takeover import predecessors
-from core.commands.takeover.books import Restriction
-from core.commands.takeover.new_session import warn_of_positions
-from core.commands.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
 from core.launch.start import new_session
 from core.launch.sweep_run import SweepSpec
 from core.market.spec import Instruments
@@ -22,6 +18,10 @@ from core.runtime.session import SessionError
 from core.runtime.session.takeover import TAKEOVER, Takeover, commit
 from core.runtime.session.use import in_use
 from core.state.signed_changes import TradingState
+from core.takeover import predecessors
+from core.takeover.account import warn_of_positions
+from core.takeover.books import Restriction
+from core.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
 from tests.support.processes.registered import account_settings, idle_member, stored_session
 
 
@@ -119,7 +119,7 @@ def test_a_sweep_at_an_outside_venue_warns(address, capsys):
 
 
 def test_a_swarm_on_several_hosts_warns_only_if_there_are_earlier_sessions(settings, tmp_path, monkeypatch):
-    monkeypatch.setattr("core.commands.takeover.new_session.view_exchange", mock.MagicMock())
+    monkeypatch.setattr("core.takeover.account.view_exchange", mock.MagicMock())
     monkeypatch.setattr(predecessors, "read_books", mock.Mock(side_effect=OSError("unreadable log")))
     said = []
     warn_of_positions(settings, Instruments(("AAA/USDT",), 0.01, 1.0), said.append)

@@ -4,8 +4,8 @@ from decimal import Decimal
 
 import pytest
 
-from core.commands.takeover.day_books import DayBooks, DayResult, carried_loss
 from core.state.portfolio import Portfolio
+from core.takeover.day_books import DayBooks, DayResult, carried_loss
 
 CLOSES = {4: {0: 100}, 5: {0: 80}, 6: {0: 80}}
 

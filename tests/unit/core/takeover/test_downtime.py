@@ -7,12 +7,12 @@ from unittest import mock
 import numpy as np
 import pytest
 
-from core.commands.takeover import downtime
 from core.market.live.source import OpenedBar, Page, SourceError
 from core.market.spec import Instruments
 from core.model.proposals import Reason
 from core.model.stops import Distances
 from core.runtime.session.takeover import Position
+from core.takeover import downtime
 from tests.support.market.live_bars import MARKET
 
 

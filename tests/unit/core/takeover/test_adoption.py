@@ -4,9 +4,6 @@ from decimal import Decimal
 
 import pytest
 
-from core.commands.takeover.adoption import adopted_orders, check_adoption, with_fitting_lots
-from core.commands.takeover.inheritance import Inheritance, Legacy
-from core.commands.takeover.stop_books import OpenStop
 from core.gateway.adapters.preflight import Balance, ExchangeView
 from core.market.spec import Instruments
 from core.market.symbol_rules import Range, SymbolRules
@@ -15,6 +12,9 @@ from core.model.proposals import Reason
 from core.model.scale import MarketScale
 from core.runtime.session.takeover import Position
 from core.runtime.settings import ConfigError, load_settings
+from core.takeover.adoption import adopted_orders, check_adoption, with_fitting_lots
+from core.takeover.inheritance import Inheritance, Legacy
+from core.takeover.stop_books import OpenStop
 
 AMOUNT = Decimal("59.9")
 STOP = OpenStop(

@@ -5,7 +5,6 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from core.commands.takeover.positions import PositionConverter
 from core.model.proposals import Reason
 from core.model.scale import scale_of
 from core.model.stops import Distances
@@ -13,6 +12,7 @@ from core.runtime.session.takeover import Opening, Position
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import Tracks
 from core.state.shortfalls import Shortfall
+from core.takeover.positions import PositionConverter
 from tests.support.market.live_bars import MARKET
 
 

@@ -4,13 +4,13 @@ from unittest import mock
 
 import pytest
 
-from core.commands.takeover.books import FinalBooks
 from core.model.orders import PRICED_TRANSFER, TRANSFER
 from core.report.orders.sources import Report
 from core.runtime.session import create_session
 from core.runtime.session.market import market_data
 from core.runtime.settings import Settings
 from core.state.snapshot import session_genesis
+from core.takeover.books import FinalBooks
 
 
 @pytest.mark.parametrize("is_logged", [False, True])

@@ -13,7 +13,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from decimal import Decimal
 from typing import Final
 
-from core.commands.takeover.books import FinalBooks
 from core.gateway.adapters.factory import unchecked_connector
 from core.gateway.connector import (
     BookSource,
@@ -34,6 +33,7 @@ from core.model.orders import FINAL, OrderRequest
 from core.model.records import OrderState
 from core.runtime.session import SessionError
 from core.runtime.settings import Settings
+from core.takeover.books import FinalBooks
 
 PAUSE_S: Final = 2.0
 PATIENCE_MS: Final = 30_000

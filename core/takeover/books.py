@@ -15,9 +15,6 @@ import numpy as np
 from msgspec.structs import replace
 from numpy.typing import NDArray
 
-from core.commands.takeover.day_books import DayBooks, DayResult
-from core.commands.takeover.positions import PositionConverter
-from core.commands.takeover.stop_books import EndedStop, OpenStop, StopFirings
 from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.guard import GuardError, requests_in
 from core.gateway.holdings import Holdings
@@ -41,6 +38,9 @@ from core.state.portfolio import Fill
 from core.state.shortfalls import Shortfall
 from core.state.signed_changes import STRICTNESS, TradingChange, TradingState
 from core.state.snapshot import session_genesis
+from core.takeover.day_books import DayBooks, DayResult
+from core.takeover.positions import PositionConverter
+from core.takeover.stop_books import EndedStop, OpenStop, StopFirings
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 
 DAY_MS: Final = 86_400_000

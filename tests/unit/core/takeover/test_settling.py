@@ -9,11 +9,11 @@ from unittest import mock
 
 import pytest
 
-from core.commands.takeover.settling import OrderLookup
 from core.gateway.connector import VenueTrade, VenueUpdate
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.records import OrderState
 from core.runtime.session import SessionError
+from core.takeover.settling import OrderLookup
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 
@@ -41,7 +41,7 @@ def booked(venue: VenueWithoutDeadlines, unsent: tuple[str, ...] = ()) -> list[V
     place = {"step": 0, "epoch": 1, "index": 1, "position": 0}
     request = OrderRequest("tt-1", 0, 1, 10, 100, TimeInForce.IOC, deadline_ms=int(time.time() * 1e3), **place)
     books = mock.Mock(unsent=unsent, acknowledged={})
-    with mock.patch("core.commands.takeover.settling.unchecked_connector", return_value=venue):
+    with mock.patch("core.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     return [call.args[1] for call in books.book.call_args_list]
 
@@ -72,7 +72,7 @@ def test_a_stop_order_is_never_cancelled(responses, ends) -> None:
     venue = VenueWithoutDeadlines(*responses)
     request = OrderRequest("ts-1", 0, -1, 10, 0, TimeInForce.IOC, 0, 1, 1, 0, deadline_ms=1, trigger_ticks=95)
     books = mock.Mock(unsent=(), acknowledged={"ts-1": 0})
-    with mock.patch("core.commands.takeover.settling.unchecked_connector", return_value=venue):
+    with mock.patch("core.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     assert [call.args[1] for call in books.end_stop.call_args_list] == ends
     venue.cancel.assert_not_called()

@@ -4,8 +4,6 @@ from unittest import mock
 
 import pytest
 
-from core.commands.takeover.books import FinalBooks
-from core.commands.takeover.stop_books import StopFirings
 from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.storage.rows import order_row
 from core.market.symbols import plain_symbol
@@ -18,6 +16,8 @@ from core.runtime.session import create_session
 from core.runtime.session.market import market_spec
 from core.runtime.settings import Settings
 from core.state.snapshot import session_genesis
+from core.takeover.books import FinalBooks
+from core.takeover.stop_books import StopFirings
 
 STOP = OrderRequest("ts-1", 0, -1, 100, 0, TimeInForce.IOC, 0, 1, 9, 0, trigger_ticks=95)
 
