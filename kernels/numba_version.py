@@ -10,7 +10,7 @@ import os
 from importlib.metadata import version
 from typing import Final
 
-KNOWN_NUMBA: Final = ("0.64.0", "0.65.1", "0.66.0", "0.67.0", "0.68.0", "0.68.1")
+KNOWN_NUMBA: Final = ("0.68.0", "0.68.1")
 """numba versions with which the vector operations were verified against numpy. The tests cover the installed
 version."""
 

@@ -1,8 +1,8 @@
-"""Workarounds for Textual (8.2.8): bugs in option lists and dialogs with fast typing or tiny windows, bugs when the
+"""Workarounds for Textual: bugs in option lists and dialogs with fast typing or tiny windows, bugs when the
 terminal is gone, and redundant style computation, which dominated the monitor's start-up time.
 
 Textual creates such widgets itself (the theme list, the command palette), so a subclass would not cover them all.
-Private methods are patched on known versions only.
+Bugs are fixed in every version, but the speed-ups apply only to known versions.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def _style_parts_on_demand(self: Stylesheet, node: DOMNode) -> None:
         node._component_styles = _PartsOnDemand(self, node)
 
 
-def _outlive_the_terminal() -> None:
+def _discard_output_without_terminal() -> None:
     """Discard output once the terminal is gone; otherwise Textual's write queue (30 items) fills and blocks the app."""
     from textual.drivers._writer_thread import WriterThread
 
@@ -149,27 +149,35 @@ def _replace_invalid_bytes() -> None:
 
 
 def _parse_whole_sequences() -> None:
-    """Put `SequenceParser` before Textual's parser. Stray keys can cost money, so this applies to any version."""
+    """Put `SequenceParser` before Textual's parser. Stray keys can cost money."""
     if _input_parser is not None:
         for module in (linux_driver, web_driver):
             module.XTermParser = partial(SequenceParser, _input_parser)  # type: ignore[attr-defined]
 
 
-def mend_textual() -> None:
-    """Apply the workarounds to the whole process. A second call has no effect."""
+def _fix_bugs() -> None:
     _replace_invalid_bytes()
     _parse_whole_sequences()
+    _discard_output_without_terminal()
+    LinuxDriver._sigcont_application = _resume_unless_hung_up  # type: ignore[method-assign]
+    WebDriver.write = _write_unless_server_is_gone  # type: ignore[method-assign]
     Screen.dismiss = _dismiss_once  # type: ignore[method-assign]
     OptionList.get_content_height = _get_content_height_of_some_width  # type: ignore[method-assign]
-    WebDriver.write = _write_unless_server_is_gone  # type: ignore[method-assign]
+    OptionList._move_page = _move_page_where_laid_out  # type: ignore[method-assign]
+    OptionList._update_lines = _update_lines_where_there_is_room  # type: ignore[method-assign]
+
+
+def _speed_up_styles() -> None:
+    Stylesheet._parse_rules = _parse_rules_once  # type: ignore[method-assign]
+    Stylesheet._process_component_classes = _style_parts_on_demand  # type: ignore[method-assign]
+    Screen._compositor_refresh = _render_unless_discarded  # type: ignore[method-assign]
+
+
+def mend_textual() -> None:
+    """Apply the workarounds to the whole process. A second call has no effect."""
+    _fix_bugs()
     if fast_path("textual"):
-        OptionList._move_page = _move_page_where_laid_out  # type: ignore[method-assign]
-        OptionList._update_lines = _update_lines_where_there_is_room  # type: ignore[method-assign]
-        Stylesheet._parse_rules = _parse_rules_once  # type: ignore[method-assign]
-        Stylesheet._process_component_classes = _style_parts_on_demand  # type: ignore[method-assign]
-        Screen._compositor_refresh = _render_unless_discarded  # type: ignore[method-assign]
-        LinuxDriver._sigcont_application = _resume_unless_hung_up  # type: ignore[method-assign]
-        _outlive_the_terminal()
+        _speed_up_styles()
 
 
 def use_default_task_factory() -> None:

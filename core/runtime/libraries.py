@@ -1,8 +1,10 @@
-"""Lists the versions of aioquic, numba and Textual whose private APIs tradetui may use.
+"""Lists the versions of aioquic, numba and Textual whose private APIs tradetui may use for speed.
 
-With a known version, connections, kernels and screens use private APIs of these libraries, which is faster. With any
-other version they use only the public APIs, with the same results. TRADETUI_PLAIN_LIBRARIES=aioquic,numba,textual
-forces the public APIs for the libraries that it names.
+With a known version, connections, kernels and screens take a fast path through private APIs. With any other version
+they take a plain path, with the same results. TRADETUI_PLAIN_LIBRARIES=aioquic,numba,textual forces the plain path for
+the libraries that it names.
+
+Only speed may depend on `fast_path`. The fix for a library's bug applies to every version that pyproject.toml allows.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ KNOWN_VERSIONS: Final = {
 
 
 def fast_path(library: str) -> bool:
-    """Return whether the private APIs of `library`, a key of `KNOWN_VERSIONS`, are used."""
+    """Return whether the speed-ups for `library`, a key of `KNOWN_VERSIONS`, are used."""
     return version(library) in KNOWN_VERSIONS[library] and not _asked_plain(library)
 
 

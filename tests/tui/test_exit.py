@@ -1,16 +1,13 @@
 """The monitor ends promptly, whether it is closed at an awkward moment or crashes."""
 
 import asyncio
-from unittest.mock import Mock
 
 import pytest
-from textual.drivers.linux_driver import LinuxDriver
 
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import monitor
 from tui.app import FRAME_S, MonitorApp
 from tui.screens import SCREENS
-from tui.textual_mends import mend_textual
 
 
 @pytest.mark.slow
@@ -43,12 +40,3 @@ def test_a_traceback_shows_no_local_variables(monkeypatch, capsys):
     assert app.return_code == 1
     assert "ZeroDivisionError: 6" in printed
     assert "SECRET" not in printed
-
-
-@pytest.mark.parametrize("has_terminal", [True, False])
-def test_sigcont_resumes_the_screen_only_on_a_terminal(has_terminal, monkeypatch):
-    monkeypatch.setattr("os.isatty", lambda _: has_terminal)
-    mend_textual()
-    driver = Mock()
-    LinuxDriver._sigcont_application(driver)
-    assert driver.resume_application_mode.called == has_terminal

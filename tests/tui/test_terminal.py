@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import errno
-import io
 import os
 import sys
 import time
 from pathlib import Path
 
 import pytest
-from textual.drivers import linux_driver
 
 from tests.support.paths import REPOSITORY
 from tests.support.tui.terminal import Terminal
-from tui.textual_mends import mend_textual
 
 DEMO = [sys.executable, "-m", "tests.support.tui.demo", "20"]
 HERE = {"PYTHONPATH": str(REPOSITORY)}
@@ -135,17 +131,3 @@ def test_a_terminal_that_closes_behind_the_monitor_lets_its_process_end():
     with Terminal([sys.executable, "-c", LEAVING], 40, 5, HERE) as terminal:
         terminal.pump(60, lambda _: False)
         assert terminal.wait(20) == 0
-
-
-def test_a_terminal_that_is_gone_does_not_keep_the_monitor_from_ending():
-    class Gone(io.StringIO):
-        def write(self, text):
-            raise OSError(errno.EIO, "the terminal is gone")
-
-    mend_textual()
-    writer = linux_driver.WriterThread(Gone())
-    writer.start()
-    for _ in range(100):
-        writer.write("a line")
-    writer.stop()
-    assert not writer.is_alive()

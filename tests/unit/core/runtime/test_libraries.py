@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
+import tomllib
 from importlib.metadata import PackageNotFoundError
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+from packaging.version import Version
 
 from core.commands.doctor.machine import DoctorError, _links, _vectors
 from core.launch.start import start_swarm
@@ -23,6 +28,42 @@ from net.transport.fast_path import PLAIN_LIBRARIES, connection_type
 from net.transport.one_rtt.writing import SteadyConnection
 from net.transport.qh3_connection import Qh3Connection
 from net.transport.settings import TransportSettings
+from tests.support.paths import REPOSITORY
+
+PRIVATE_PARTS = {
+    "aiohttp": "net/transport/proxy_connector.py",
+    "aioquic": "net/transport/connection.py",
+    "numba": "kernels/compiled.py",
+    "pycapnp": "net/wire/capnp_columns.py",
+    "pyinstrument": "core/profiling/samples.py",
+    "qh3": "net/transport/qh3_connection.py",
+    "textual": "tui/textual_mends.py",
+    "textual-serve": "tui/web/server.py",
+}
+"""The libraries whose private methods or formats we use, each with the main file that does."""
+
+
+def allowed_versions(library: str) -> SpecifierSet:
+    project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    requirements = map(Requirement, project["dependencies"] + project["optional-dependencies"]["fast"])
+    return next(each.specifier for each in requirements if each.name == library)
+
+
+@pytest.mark.parametrize("library", PRIVATE_PARTS)
+def test_a_library_with_private_parts_in_use_is_bounded_and_locked_within_its_bounds(library: str) -> None:
+    allowed = allowed_versions(library)
+    assert "<" in {each.operator for each in allowed}, f"a later release may break {PRIVATE_PARTS[library]}"
+    locks = "".join(file.read_text(encoding="utf-8") for file in REPOSITORY.glob("requirements*.lock"))
+    (locked,) = re.findall(rf"^{library}==(\S+)", locks, re.MULTILINE)
+    assert locked in allowed
+
+
+@pytest.mark.parametrize("library", KNOWN_VERSIONS)
+def test_the_bounds_allow_every_known_version_and_no_later_series(library: str) -> None:
+    allowed = allowed_versions(library)
+    assert [each for each in KNOWN_VERSIONS[library] if each not in allowed] == []
+    newest = max(map(Version, KNOWN_VERSIONS[library]))
+    assert f"{newest.major}.{newest.minor + 1}" not in allowed
 
 
 @pytest.mark.parametrize("library", KNOWN_VERSIONS)
