@@ -112,22 +112,11 @@ class _Booking:
             self._books.generations.booked_by_hand[instrument] = last_trade_id
 
     def _book_transfer(self, row: tuple[Any, ...]) -> None:
-        books = self._books
         _, at, _, lots, fee, _, code = row
-        if at >= books.portfolio.instruments:
+        if at >= self._books.portfolio.instruments:
             return
-        if books.rules >= RULES_OF_PRICED_TRANSFERS and is_result_by_hand(REPORT_STATES[code], lots=lots):
-            books.portfolio.realise(at, -fee)
-            self.transfers.append(Fill(TRANSFER, 0, at, 1, 0, 0, fee, books.decided_step.item(at)))
-            return
-        _note_shortfall(books, at, lots)
-        price = _last_price(books, at)
-        if books.rules >= RULES_OF_PRICED_TRANSFERS:
-            price = transfer_price_ticks(REPORT_STATES[code], lots=lots, fee_quanta=fee) or price
-        books.results.transferred(books.portfolio.transfer(at, lots, -fee, price))
-        if lots and price > 1:
-            side = 1 if lots > 0 else -1
-            self.transfers.append(Fill(TRANSFER, 0, at, side, abs(lots), price, 0, books.decided_step.item(at)))
+        if (transfer := book_transfer(self._books, at, lots=lots, fee=fee, state=REPORT_STATES[code])) is not None:
+            self.transfers.append(transfer)
 
     def _book_order(self, decision: OpenDecision, row: tuple[Any, ...]) -> tuple[Any, ...]:
         books = self._books
@@ -181,6 +170,22 @@ class _Booking:
     def _fire(self, firing: Firing) -> None:
         fire(self._books, firing)
         self.firings.append(firing)
+
+
+def book_transfer(books: Books, at: int, *, lots: int, fee: int, state: str) -> Fill | None:
+    """Book a TRANSFER report, whose cash is minus its `fee`. Return it as a fill if it has a price or a result."""
+    step = books.decided_step.item(at)
+    if books.rules >= RULES_OF_PRICED_TRANSFERS and is_result_by_hand(state, lots=lots):
+        books.portfolio.realise(at, -fee)
+        return Fill(TRANSFER, 0, at, 1, 0, 0, fee, step)
+    _note_shortfall(books, at, lots)
+    price = _last_price(books, at)
+    if books.rules >= RULES_OF_PRICED_TRANSFERS:
+        price = transfer_price_ticks(state, lots=lots, fee_quanta=fee) or price
+    books.results.transferred(books.portfolio.transfer(at, lots, -fee, price))
+    if not lots or price <= 1:
+        return None
+    return Fill(TRANSFER, 0, at, 1 if lots > 0 else -1, abs(lots), price, 0, step)
 
 
 def _note_shortfall(books: Books, instrument: int, lots: int) -> None:

@@ -1,11 +1,15 @@
-"""Reads the final books of a stopped session from its logs and journals, without changing them."""
+"""Reads the final books of a stopped session from its logs and journals, without changing them.
+
+The longest log gives the state up to its last entry that is marked as committed. The entries after it (`unmarked`) and
+the reports that only the journal has are applied in the log's order, by the functions of `core.state`.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import sqlite3
-from collections import Counter
-from collections.abc import Collection, Iterator
+from collections import Counter, deque
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cached_property
@@ -32,16 +36,22 @@ from core.report.orders.sources import OrderSources, Report, order_sources, sett
 from core.runtime.session import Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
 from core.runtime.session.takeover import Position, SettledFill, SettledStop, read_opening, read_takeover
-from core.state.entries import DecisionBatch, decode
+from core.state.decisions import apply_withdrawal, apply_without_orders
+from core.state.entries import DecisionBatch, Withdrawal
+from core.state.machine import SwarmState
 from core.state.order_requests import request_of
 from core.state.portfolio import Fill
+from core.state.reports import book_transfer, value_deposits_at
 from core.state.shortfalls import Shortfall
-from core.state.signed_changes import STRICTNESS, TradingChange, TradingState
+from core.state.signed_changes import MODE_OF, STRICTNESS, TradingChange, TradingState
 from core.state.snapshot import session_genesis
+from core.state.stop_reports import keep_closing
+from core.state.venue_rules import RulesUpdate
 from core.takeover.day_books import DayBooks, DayResult
 from core.takeover.positions import PositionConverter
 from core.takeover.stop_books import EndedStop, OpenStop, StopFirings
-from net.consensus.payload_batch import PayloadBatchError, payloads_of
+from core.takeover.unmarked import Unmarked, unmarked_payloads
+from net.consensus.payload_batch import payloads_of
 
 DAY_MS: Final = 86_400_000
 
@@ -73,13 +83,6 @@ class FinalBooks:
         genesis = session_genesis(session, self._settings, self._data.spec)
         self._state = genesis if sources.longest is None else sources.longest.state
 
-        self.day: int | None = None
-        """The UTC day of the bar that follows the last decided one; None on recorded prices."""
-        self._day_books: DayBooks | None = None
-        if self._market is not None:
-            self.day = day_of(self._market.closing_ms(int(self._state.decided_step.max()) + 1))
-            self._day_books = DayBooks(midnight_step=self._market.step_at(self.day * DAY_MS) - 1)
-
         self._held_lots: list[int] = genesis.portfolio.positions.tolist()
         """The positions after the reports that have been read so far."""
         self._adopted_lots = self._adopted_at_start()
@@ -107,13 +110,21 @@ class FinalBooks:
         self._fractions = Holdings()
         self._seen_trades: dict[int, int] = {}
         self._balanced_at: list[int] = []
-        self._read_journal(sources)
-        for report in sources.reports():
-            self._read_report(report)
-        for batch in self._unmarked_batches(sources.books):
-            self._track_without_orders(batch)
+        unmarked = unmarked_payloads(self._state, sources.books, sent=self._read_journal(sources))
+
+        self._last_steps = _last_steps(self._state, unmarked)
+        self.day: int | None = None
+        """The UTC day of the bar that follows the last decided one; None on recorded prices."""
+        self._day_books: DayBooks | None = None
+        if self._market is not None:
+            self.day = day_of(self._market.closing_ms(max(self._last_steps) + 1))
+            self._day_books = DayBooks(midnight_step=self._market.step_at(self.day * DAY_MS) - 1)
+
+        self._replay(sources.reports(), deque(unmarked))
         for stop in sources.settled:
             self._read_settled(stop)
+        for at in range(len(self._symbols)):
+            self._value_deposit(at)
 
     def _adopted_at_start(self) -> list[int]:
         takeover = read_takeover(self.session)
@@ -121,11 +132,12 @@ class FinalBooks:
         each = zip(self._symbols, self._held_lots, self.scale.lots, strict=True)
         return [max(0, lots - int(bought.get(symbol, 0) / lot.step)) for symbol, lots, lot in each]
 
-    def _read_journal(self, sources: OrderSources) -> None:
+    def _read_journal(self, sources: OrderSources) -> list[OrderRequest]:
+        """Read the orders' states. Return one order of each entry that the log does not mark as committed."""
         journal = sources.current
         if journal is None:
             self._doubt_unmarked_entries(sources.books)
-            return
+            return []
         self._fractions = Holdings(journal.reader.value("rests", ()))
         self._seen_trades = dict(journal.reader.value("seen_trades", ()))
         self._balanced_at = journal.reader.value(BALANCED_AT, [])
@@ -147,8 +159,7 @@ class FinalBooks:
                 self.last_filled_venue_id = order.venue_order_id
             if request.index > self._state.applied_index:
                 beyond_log[request.index] = request
-        for index in sorted(beyond_log):
-            self._track_unmarked_entry(beyond_log[index], sources.books)
+        return list(beyond_log.values())
 
     def _doubt_unmarked_entries(self, logs: list[NodeBook]) -> None:
         """Count the orders of the logs' last entries as open. A log marks an entry as committed only later."""
@@ -161,83 +172,54 @@ class FinalBooks:
                         requests = requests_in(epoch, index, payload).values()
                         self.open_orders |= {each.client_order_id: each for each in requests}
 
-    def _track_unmarked_entry(self, request: OrderRequest, logs: list[NodeBook]) -> None:
-        """Record the targets and stops of an entry that was executed before any log had marked it as committed."""
-        log = next((each for each in logs if each.holds_undecided(request)), None)
-        if log is None:
-            return
-        for batch in map(decode, payloads_of(log.undecided[request.epoch, request.index][-1])):
-            if isinstance(batch, DecisionBatch) and batch.bars is not None:
-                self._track(batch, ~is_absent(batch.bars))
+    def _replay(self, reports: Iterable[Report], unmarked: deque[Unmarked]) -> None:
+        for report in reports:
+            while unmarked and unmarked[0].after_report < report.sequence:
+                self._apply(unmarked.popleft())
+            self._read_report(report)
+        for each in unmarked:
+            self._apply(each)
 
-    def _track(self, batch: DecisionBatch, is_wanted: NDArray[np.bool_]) -> None:
-        assert batch.bars is not None
+    def _apply(self, unmarked: Unmarked) -> None:
+        """Apply a payload if it can change a position. `restriction` reads newer halts from the gateway."""
         state = self._state
-        rows = batch.proposals[is_wanted].tolist()
-        state.tracks.decided(rows, batch.bars["close"][is_wanted].tolist(), state.portfolio.positions.tolist())
-        state.shortfalls.decided(rows)
-        for row in is_wanted.nonzero()[0].tolist():
-            at = batch.proposals["instrument"].item(row)
-            if batch.missed:
-                state.tracks.widen(at, *batch.missed[2 * row : 2 * row + 2])
-            if batch.distances:
-                state.tracks.set_distances(at, batch.distances[row])
-        if batch.last_report is not None:
-            self._firings.decided(batch.proposals["instrument"][is_wanted].tolist(), batch.last_report)
-
-    def _unmarked_batches(self, logs: list[NodeBook]) -> Iterator[DecisionBatch]:
-        """Yield the decisions that most logs hold but none has marked as committed, oldest first."""
-        copies: Counter[tuple[int, bytes]] = Counter()
-        for log in logs:
-            for (_, index), entries in log.undecided.items():
-                with contextlib.suppress(PayloadBatchError):
-                    copies.update({(index, payload) for payload in payloads_of(entries[-1])})
-        for (index, payload), count in sorted(copies.items()):
-            if index <= self._state.applied_index or 2 * count <= len(logs):
-                continue
-            try:
-                content = decode(payload)
-            except ValueError:  # The state machine would ignore this payload too.
-                continue
-            if isinstance(content, DecisionBatch):
-                yield content
-
-    def _track_without_orders(self, batch: DecisionBatch) -> None:
-        """Record what leaves no order in the journal: a moved stop, or the end of a signal that kept a symbol flat."""
-        if batch.bars is None:
-            return
-        steps = self._state.tracks.latest.steps
-        undecided = [at for at, step in enumerate(steps) if step < batch.step]
-        is_new = np.isin(batch.proposals["instrument"], undecided) & ~is_absent(batch.bars)
-        self._track(batch, is_new)
+        epoch, entry, payload, _ = unmarked
+        match payload:
+            case DecisionBatch() if payload.decides_step:
+                apply_without_orders(state, payload, entry.index)
+            case Withdrawal():
+                apply_withdrawal(state, payload, mode=MODE_OF[state.toggles.consensus], epoch=epoch, term=entry.term)
+            case RulesUpdate():
+                state.apply_venue_rules(payload)
 
     def _read_report(self, report: Report) -> None:
-        at = report.instrument
         is_logged = report.sequence <= self._state.last_report
-        lacks_shortfall = not (is_logged and self._state.logs_stops)
         self._last_report = max(self._last_report, report.sequence)
-        if report.name == TOUCH:
-            if not is_logged:
-                self._firings.touched(at, report.sequence)
-            return
         if report.name == TRANSFER:
-            lots = report.price_ticks
-            if is_result_by_hand(report.state, lots=lots):
-                self._count_transfer(report, is_priced=True)
-                if not is_logged:
-                    self._state.portfolio.realise(at, -report.fee_quanta)
-                return
-            if lots:
-                self._changed_ms[at] = report.ts_ns // 1_000_000
-            price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)
-            self._count_transfer(report, is_priced=price > 0)
+            self._read_transfer(report, is_logged=is_logged)
+        elif report.name != TOUCH:
+            self._read_order_report(report, is_logged=is_logged)
+        elif not is_logged:
+            self._firings.touched(report.instrument, report.sequence)
+
+    def _read_transfer(self, report: Report, *, is_logged: bool) -> None:
+        state = self._state
+        at = report.instrument
+        lots = report.price_ticks
+        price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)
+        self._count_transfer(report, is_priced=price > 0 or is_result_by_hand(report.state, lots=lots))
+        if lots:
+            self._changed_ms[at] = report.ts_ns // 1_000_000
             self._held_lots[at] += lots
             self._adopted_lots[at] = max(0, self._adopted_lots[at] + lots)
-            if lots and lacks_shortfall:
-                self._state.shortfalls.transferred(at, lots, held_after=self._held_lots[at])
-            if not is_logged:
-                self._state.portfolio.transfer(at, lots=lots, cash=-report.fee_quanta, price=price or self._mark(at))
-            return
+            if not state.logs_stops:  # Under these rules, the state counts no shortfall itself.
+                state.shortfalls.transferred(at, lots, held_after=self._held_lots[at])
+        if not is_logged:
+            book_transfer(state, at, lots=lots, fee=report.fee_quanta, state=report.state)
+            state.exits.shrink(state.portfolio)
+
+    def _read_order_report(self, report: Report, *, is_logged: bool) -> None:
+        at = report.instrument
         if report.name in self.open_orders:
             self._reported_trades.add((report.name, report.trade_id))
         if report.lots:
@@ -255,12 +237,24 @@ class FinalBooks:
             if not is_logged:
                 if report.name.startswith(STOP_PREFIX):
                     self._firings.filled(report.name, at=at, side=report.side, report=report.sequence)
-                self._state.portfolio.apply([fill])
+                self._book_fill(fill)
         if report.state in FINAL:
             booked_lots = self._booked_lots.pop(report.name, 0)
+            if not is_logged:
+                keep_closing(self._state, [at])
+            lacks_shortfall = not (is_logged and self._state.logs_stops)
             if lacks_shortfall and report.state == OrderState.FILLED and report.terms is not None:
                 _, side, ordered_lots, _, _ = report.terms
                 self._note_filled(at, side, ordered_lots - booked_lots)
+
+    def _book_fill(self, fill: Fill) -> None:
+        self._value_deposit(fill.instrument)
+        self._state.portfolio.apply([fill])
+        self._state.exits.shrink(self._state.portfolio)
+
+    def _value_deposit(self, at: int) -> None:
+        """Give a price to coins that were deposited before the session's first bar."""
+        value_deposits_at(self._state, {at: self._mark(at)})
 
     def _step_of(self, report: Report) -> int:
         """Return the last step that had closed before a report. A stop order may have been placed weeks earlier."""
@@ -299,7 +293,7 @@ class FinalBooks:
             return
         step = self._step_of(report)
         if report.price_ticks and not is_priced:  # The nodes valued the coins at their own last close.
-            step = min(step, self._state.decided_step.item(report.instrument))
+            step = min(step, self._last_steps[report.instrument])
         count = self._day_books.trade if is_priced else self._day_books.transfer
         count(step, report.instrument, lots=report.price_ticks, cash_quanta=-report.fee_quanta)
 
@@ -321,7 +315,7 @@ class FinalBooks:
                     step=request.step,
                 )
                 self._count(fill, trade.ts_ns)
-                self._state.portfolio.apply([fill])
+                self._book_fill(fill)
         if update.state is OrderState.FILLED:
             unbooked_lots = request.quantity_lots - self._booked_lots[request.client_order_id]
             self._note_filled(request.instrument, request.side, unbooked_lots)
@@ -477,6 +471,16 @@ class FinalBooks:
     def _closed_by(self, change: TradingChange | None) -> tuple[str, ...]:
         closing = () if change is None else change.closing
         return tuple(symbol for at, symbol in enumerate(self._symbols) if at in closing)
+
+
+def _last_steps(state: SwarmState, unmarked: Iterable[Unmarked]) -> list[int]:
+    """Return each instrument's last decided step, including the `unmarked` decisions."""
+    steps: list[int] = state.decided_step.tolist()
+    for _, _, payload, _ in unmarked:
+        if isinstance(payload, DecisionBatch) and payload.decides_step:
+            for at in payload.proposals["instrument"].tolist():
+                steps[at] = max(steps[at], payload.step)
+    return steps
 
 
 def read_books(session: Session) -> FinalBooks:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 from decimal import Decimal
 
@@ -43,8 +43,6 @@ class StopFirings:
     def __init__(self, state: SwarmState) -> None:
         self._state = state
         self._reasons = {name: each.reason for name, each in state.stops.orders.items()}
-        self._planned_after: dict[int, int] = {}
-        """By instrument, the last report that a decision beyond the log's committed entries knew."""
 
     def reason_of(self, name: str, at: int) -> int:
         """Return a stop order's `Reason`. A journal stores none, so without the log the position's levels decide."""
@@ -53,23 +51,12 @@ class StopFirings:
             self._reasons[name] = (0 if levels is None else levels.stop_reason) or Reason.STOP_LOSS.value
         return self._reasons[name]
 
-    def decided(self, instruments: Sequence[int], last_report: int) -> None:
-        """Repeat the firings that a decision did not know, and has therefore just erased."""
-        self._planned_after |= dict.fromkeys(instruments, last_report)
-        for firing in self._state.stops.fired_after(last_report):
-            if firing.instrument in instruments:
-                self._fire(firing)
-
     def filled(self, name: str, *, at: int, side: int, report: int) -> None:
         """Fire the stop of an order with this side. Call this before the fill is booked."""
-        self._fire(Firing(at, -side, self.reason_of(name, at), name, report))
+        fire(self._state, Firing(at, -side, self.reason_of(name, at), name, report))
 
     def touched(self, at: int, report: int) -> None:
         if (firing := firing_of_touch(self._state, at, report)) is not None:
-            self._fire(firing)
-
-    def _fire(self, firing: Firing) -> None:
-        if firing.report > self._planned_after.get(firing.instrument, 0):
             fire(self._state, firing)
 
     def unfinished_reason(self, at: int) -> int:

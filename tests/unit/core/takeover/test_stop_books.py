@@ -17,7 +17,6 @@ from core.runtime.session.market import market_spec
 from core.runtime.settings import Settings
 from core.state.snapshot import session_genesis
 from core.takeover.books import FinalBooks
-from core.takeover.stop_books import StopFirings
 
 STOP = OrderRequest("ts-1", 0, -1, 100, 0, TimeInForce.IOC, 0, 1, 9, 0, trigger_ticks=95)
 
@@ -65,17 +64,3 @@ def test_each_fill_is_booked_once_however_often_the_books_are_read(session) -> N
         assert (position.amount, position.stop) == (70 * books.scale.lots[0].step, Reason.TRAILING_STOP)
         assert each.cash - books_of(session).cash == (10 * 95 + 20 * 94 - 5) * books.scale.quantum.step
         assert each.open_stops(symbols) == []
-
-
-@pytest.mark.parametrize("is_read_first", [False, True])
-@pytest.mark.parametrize(("known_report", "stop"), [(4, Reason.TRAILING_STOP), (5, 0)])
-def test_only_a_decision_that_knew_a_firing_ends_it(session, is_read_first: bool, known_report: int, stop: int) -> None:
-    state = holding(session)
-    firings = StopFirings(state)
-    if is_read_first:
-        firings.touched(0, report=5)
-    decide_to_hold(state)
-    firings.decided([0], known_report)
-    if not is_read_first:
-        firings.touched(0, report=5)
-    assert state.tracks.latest.stops[0] == stop
