@@ -14,12 +14,13 @@ from functools import partial
 from typing import Final
 
 from core.market.layout import HISTORY
-from core.market.live.link import cancel_all, keep_linked
+from core.market.live.link import keep_linked
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource, OpenedBar, SourceError, UnknownSymbolError
+from net.tasks import cancel_all
 
 LOOK_S: Final = 0.1
 LATE_MS: Final = 1_000

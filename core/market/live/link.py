@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, NoReturn
+from typing import Final, NoReturn
 
 from core.market.live.source import SourceError
 
@@ -28,10 +28,3 @@ async def keep_linked(follow: Callable[[], Awaitable[None]], lost: Callable[[str
             wait_s = FIRST_WAIT_S if time.monotonic() - began_s > UPHELD_S else wait_s
             await asyncio.sleep(max(wait_s, error.wait_s))
             wait_s = min(2 * wait_s, WAIT_S_MAX)
-
-
-async def cancel_all(*tasks: asyncio.Task[Any]) -> None:
-    """Cancel `tasks` and wait until they have ended, ignoring their exceptions."""
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)

@@ -26,7 +26,6 @@ from core.market.live.budget.address_budget import (
 )
 from core.market.live.budget.counters import SharedCounters
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT, ExchangeAddress, parse_address
-from core.market.live.link import cancel_all
 from core.market.live.pause import Pause
 from core.market.live.quiet_period import QUIET
 from core.market.live.renewal import StreamLink
@@ -34,6 +33,7 @@ from core.market.live.request_budget import DOCUMENTED_LIMITS, WEIGHTS, RequestB
 from core.market.live.responses import MALFORMED, check_value_count, describe_web_page, read_body, retry_after_s
 from core.market.live.source import SourceError
 from net.bounded import parse_json, shorten, size_text
+from net.tasks import cancel_all
 from net.transport.proxy import proxy_failure
 from net.transport.proxy_connector import ProxyConnector, check_forwarded
 

@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Final, NoReturn
 
-from core.market.live.link import FIRST_WAIT_S, WAIT_S_MAX, cancel_all
+from core.market.live.link import FIRST_WAIT_S, WAIT_S_MAX
 from core.market.live.source import SourceError
+from net.tasks import cancel_all
 
 LIFETIME_S: Final = 23 * 3_600.0
 """Age at which a connection is replaced. Binance and others close a connection after 24 hours."""

@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Final, NoReturn
 
-from core.market.live.link import cancel_all
 from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource, SourceError
+from net.tasks import cancel_all
 
 FIRST_WAIT_S: Final = 3.0
 LOOK_S: Final = 0.25

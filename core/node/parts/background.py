@@ -16,6 +16,7 @@ from core.runtime.waiting import wait_until
 from core.strategy.trader import Trader
 from net.consensus.membership import byzantine_quorum
 from net.messages import Channel
+from net.tasks import cancel_all
 from net.transport.endpoint import Endpoint
 
 LEARN_INTERVAL_S = 1.0
@@ -42,9 +43,7 @@ class BackgroundTasks:
         task.add_done_callback(self._on_done)
 
     async def close(self) -> None:
-        for task in list(self._tasks):
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(*self._tasks)
 
     def _on_done(self, task: asyncio.Task[object]) -> None:
         self._tasks.discard(task)
