@@ -9,9 +9,9 @@ from dataclasses import replace
 from enum import Enum
 from typing import Final
 
-from core.analysis.advice import crowding
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.experiment_log import ExperimentState
+from core.analysis.key_conditions import crowding
 from core.analysis.results.log import ResultLog, disturbances_of
 from core.analysis.results.table import ResultTable, build_table, former_cycles
 from core.analysis.statistics import newer_than

@@ -9,13 +9,12 @@ from itertools import groupby, islice, takewhile
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
-from core.analysis.adviser.next_key import Suggestion
-from core.analysis.adviser.tracker import AdviceTracker
+from core.analysis.adviser.next_key import AdviceTracker, Suggestion
 from core.analysis.before_after import key_between
 from core.analysis.captions import profiled_cycles_text
-from core.analysis.fills import PaceSummary, summarise_pace
 from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
+from core.analysis.promptness import PaceSummary, summarise_pace
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
 from core.analysis.statistics import in_condition, is_current, round_latency_ms, span_table, under
 from core.analysis.verdict.outcome import Fills

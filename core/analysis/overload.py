@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.captions import CaptionKind
 from core.analysis.designs import Design
-from core.analysis.experiments.means import Estimator
+from core.analysis.experiments.estimator import Estimator
 from core.model.records import CycleRecord
 
 

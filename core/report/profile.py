@@ -9,7 +9,7 @@ from enum import StrEnum
 import numpy as np
 
 from core.analysis.bootstrap import median_interval, quotient_intervals
-from core.analysis.fills import FillSummary, summarise_fills
+from core.analysis.promptness import FillSummary, summarise_fills
 from core.analysis.statistics import (
     SpanTable,
     exclusive_times,

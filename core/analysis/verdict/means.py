@@ -26,7 +26,7 @@ from numpy.typing import NDArray
 
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.confidence_sequence import CONFIDENCE, standard_errors
-from core.analysis.fills import fill_times_ms
+from core.analysis.promptness import fill_times_ms
 from core.analysis.stages import STAGES, Group, Stage, stage_times_ms
 from core.model.records import CycleRecord
 
@@ -76,7 +76,7 @@ class Timing:
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class SideTimes:
     """The times of one side. Both arrays are float64 (values,), in time order."""
 
     totals_ms: NDArray[np.float64]
@@ -86,7 +86,7 @@ class Sample:
     """The records that show the machine's load; empty if there are none."""
 
     @classmethod
-    def of(cls, times_ms: Sequence[float], cycles: Sequence[CycleRecord] = ()) -> Sample:
+    def of(cls, times_ms: Sequence[float], cycles: Sequence[CycleRecord] = ()) -> SideTimes:
         """Build a sample from one time per cycle."""
         return cls(np.array(times_ms, np.float64), np.ones(len(times_ms)), cycles)
 
@@ -101,8 +101,8 @@ class Sample:
 
 def stage_timing(stage: Stage, before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -> Timing:
     """Compare the mean time per cycle of `stage`. Each side has at least one cycle, oldest first."""
-    first = Sample.of(stage_times_ms(stage, before), before)
-    second = Sample.of(stage_times_ms(stage, after), after)
+    first = SideTimes.of(stage_times_ms(stage, before), before)
+    second = SideTimes.of(stage_times_ms(stage, after), after)
     first_periods = _trading_periods(first)
     second_periods = _trading_periods(second)
     if first_periods is None or second_periods is None:
@@ -119,7 +119,7 @@ def fill_timing(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -> 
     return compare(first, second)
 
 
-def compare(before: Sample, after: Sample, confidence: float = CONFIDENCE) -> Timing:
+def compare(before: SideTimes, after: SideTimes, confidence: float = CONFIDENCE) -> Timing:
     """Compare the means of two samples. `confidence` applies to the scatter."""
     interval = None
     if min(before.mean_ms, after.mean_ms) > 0.0:
@@ -130,15 +130,15 @@ def compare(before: Sample, after: Sample, confidence: float = CONFIDENCE) -> Ti
     return Timing(before.mean_ms, after.mean_ms, interval)
 
 
-def _fill_sample(cycles: Sequence[CycleRecord]) -> Sample:
+def _fill_sample(cycles: Sequence[CycleRecord]) -> SideTimes:
     """Return one value for each cycle with orders, because the orders of a cycle share most of their delay."""
     orders = [times_ms for times_ms in map(fill_times_ms, cycles) if times_ms]
     totals_ms = np.array([sum(times_ms) for times_ms in orders], np.float64)
     counts = np.array([len(times_ms) for times_ms in orders], np.float64)
-    return Sample(totals_ms, counts, cycles)
+    return SideTimes(totals_ms, counts, cycles)
 
 
-def _trading_periods(sample: Sample) -> Sample | None:
+def _trading_periods(sample: SideTimes) -> SideTimes | None:
     """Join each cycle that trades with the idle cycles after it, so that a regular rhythm does not count as scatter.
 
     Idle cycles at the start join the last period. Return None if there are too few periods, or one has most cycles.
@@ -151,10 +151,10 @@ def _trading_periods(sample: Sample) -> Sample | None:
     if 2 * counts.max() > counts.sum():
         return None
     totals_ms = np.add.reduceat(np.roll(sample.totals_ms, -trading[0]), starts)
-    return Sample(totals_ms, counts, sample.cycles)
+    return SideTimes(totals_ms, counts, sample.cycles)
 
 
-def _reach(before: Sample, after: Sample, confidence: float) -> float:
+def _reach(before: SideTimes, after: SideTimes, confidence: float) -> float:
     """Return the interval's half-width on the log scale; infinite if there are too few values."""
     first = before.deviations()
     second = after.deviations()
@@ -200,7 +200,7 @@ def _spell_variance(deviations: NDArray[np.float64]) -> float:
     return max(0.0, float(between - within / size))
 
 
-def _machine_share(sample: Sample) -> float:
+def _machine_share(sample: SideTimes) -> float:
     """Estimate the share of the sample's time that depends on the machine's speed; 1 without CPU times."""
     busy_ms = [each.cpu_ms + (each.run_queue_ms or 0.0) for each in sample.cycles if each.cpu_ms is not None]
     if not busy_ms:

@@ -8,7 +8,7 @@ from statistics import mean
 
 import pytest
 
-from core.analysis.fills import summarise_fills, summarise_pace
+from core.analysis.promptness import summarise_fills, summarise_pace
 from core.launch.run import promptness_lines
 from core.model.spans import INDEX
 from core.state.signed_changes import TradingState

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.before_after import timing
+from core.analysis.verdict.means import SideTimes, compare
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.toggles import parse_toggles
@@ -113,7 +113,7 @@ def test_a_key_that_leaves_the_cycle_alone_shows_its_own_figure(key, row):
     [(0.0, 0.0, "did not run"), (9.0, 0.0, "ran only before"), (0.0, 9.0, "ran only after"), (9.0, 1.0, "9.0× faster")],
 )
 def test_a_stage_that_ran_in_some_cycles_did_run(before, after, words):
-    found = timing([0.0, 0.0, before] * 30, [0.0, 0.0, after] * 30)
+    found = compare(SideTimes.of([0.0, 0.0, before] * 30), SideTimes.of([0.0, 0.0, after] * 30))
     assert speed_parts(found, False)[0].text == words
 
 

@@ -75,11 +75,6 @@ class ExperimentWords:
         values = (self._value(side, key) for side in sides_of(self._state.cells, key))
         return f"{self.name(key)} {' → '.join(values)}"
 
-    def new_value(self, key: str) -> str:
-        """Name the value whose effect the experiment reports, as in `consensus Raft`."""
-        _, second = sides_of(self._state.cells, key)
-        return f"{self.name(key)} {self._value(second, key)}"
-
     @property
     def title(self) -> str:
         state = self._state

@@ -7,7 +7,7 @@ import pytest
 
 from core.analysis.experiment_log import from_dict, to_dict
 from core.analysis.experiment_run import is_switched_in_turn
-from core.analysis.experiments.means import Estimator
+from core.analysis.experiments.estimator import Estimator
 from core.analysis.interleaved import InterleavedExperiment, Plan
 from core.analysis.rhythm import settling_plan, swarm_plan, trading_period
 from core.model.spans import INDEX

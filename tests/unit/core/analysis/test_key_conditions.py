@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.advice import condition_to_try, crowding, overload_share, unmet_condition
+from core.analysis.key_conditions import condition_to_try, crowding, overload_share, unmet_condition
 from core.model.conditions import Condition
 from core.model.toggles import OPTIMISED, parse_toggles
 from tests.support.tui.fixtures import FakeSession
@@ -60,7 +60,7 @@ def test_overload_is_judged_by_the_latest_cycles_wait_for_a_cpu(waited, computed
      (7, 8, 0.54, 1.68, True)],
 )  # fmt: skip
 def test_the_wait_behind_a_swarms_own_processes_is_no_overload(monkeypatch, nodes, cores, waited, ratio, is_overloaded):
-    monkeypatch.setattr("core.analysis.advice.usable_cores", lambda: cores)
+    monkeypatch.setattr("core.analysis.key_conditions.usable_cores", lambda: cores)
     snapshot = FakeSession(cycles=30).snapshot()
     cycles = [replace(r, run_queue_ms=waited * r.wall_ms, cpu_ms=waited / ratio * r.wall_ms) for r in snapshot.cycles]
     crowded = crowding(replace(snapshot, nodes=snapshot.nodes[:1] * nodes))
