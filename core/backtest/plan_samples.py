@@ -17,7 +17,7 @@ _DENSITY: Final = 32
 """The gap to the next sample is the number of bars so far divided by this, so a million bars give under 400 samples."""
 
 
-class Sample(NamedTuple):
+class PlanSample(NamedTuple):
     """One planned bar at which the strategy had a signal. Arrays and lists are indexed by instrument."""
 
     bars: int
@@ -55,7 +55,7 @@ class PlanSamples:
     def __init__(self) -> None:
         self.signal_bars = 0
         """Number of bars at which any signal was not 0. The last bar, which only closes positions, is not counted."""
-        self.samples: list[Sample] = []
+        self.samples: list[PlanSample] = []
         self._sampled_bars = 0
         self._latest: tuple[Books, Said, Plan, list[int], tuple[Windows, int]] | None = None
 
@@ -73,7 +73,7 @@ class PlanSamples:
         if said.sizes is None or math.isnan(sum(said.sizes.ravel().tolist())):
             windows, index = window
             default_sizes = windows.sizes[index, :, None].copy()  # A view would keep the whole block in memory.
-        sample = Sample(
+        sample = PlanSample(
             bars=self.signal_bars - self._sampled_bars,
             said=said,
             default_sizes=default_sizes,

@@ -14,7 +14,7 @@ from typing import IO, Any, Protocol
 import platformdirs
 
 from core.analysis.experiment_log import read_experiments
-from core.client.seats import take_seat
+from core.client.connection_keys import take_seat
 from core.model.phase import RunState
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.disk_trouble import full_disk

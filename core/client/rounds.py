@@ -15,7 +15,15 @@ from core.client.slow_cycles import DRIFT, MemberClock
 from core.model.messages import Control
 from core.runtime.session import GATEWAY_ID
 from core.tracing.rounds.assembly import ClockOffset, assemble
-from core.tracing.rounds.evidence import BatchId, Header, RefusalId, RoundsRequest, RoundsResponse, Sample, SampleId
+from core.tracing.rounds.evidence import (
+    BatchId,
+    Header,
+    RefusalId,
+    RoundSample,
+    RoundsRequest,
+    RoundsResponse,
+    SampleId,
+)
 from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Procedure, Round
 
 TIMEOUT_S: Final = 1.5
@@ -110,10 +118,10 @@ class RoundReader:
 
     async def _fetch(self, header: Header) -> Round | None:
         responses = await self._ask_all(header.id)
-        records: dict[int, Sample | LaneState] = {**self._absent}
+        records: dict[int, RoundSample | LaneState] = {**self._absent}
         for node, response in responses.items():
             records[node] = LaneState.NO_RECORD if response.sample is None else response.sample
-        if not isinstance(records.get(header.id.leader), Sample):
+        if not isinstance(records.get(header.id.leader), RoundSample):
             return None
         try:
             return assemble(header, records, {node: self._offset(node, header) for node in responses})

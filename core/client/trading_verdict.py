@@ -57,7 +57,7 @@ class Activity(Enum):
     NO_MODEL = "no model"
 
 
-class Verdict(NamedTuple):
+class TradingVerdict(NamedTuple):
     activity: Activity
     reason: str
     """A clause for the user. It may contain untrusted text."""
@@ -101,7 +101,7 @@ def are_all_refused(orders: Sequence[OrderRow]) -> bool:
     return len(steps) >= REFUSED_STEPS
 
 
-def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -> Verdict:
+def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -> TradingVerdict:
     """Return whether orders can be decided and sent right now, and the reason."""
     observed = observed or Observed()
     fit = awaited_fit(snapshot)
@@ -110,29 +110,29 @@ def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -
     obstacle = _obstacle(snapshot, observed)
     if obstacle is not None:
         # A failure alone decides nothing, because the members can trade on without their supervisor.
-        return Verdict(Activity.FAILED, snapshot.phase) if has_failed(snapshot) else obstacle
+        return TradingVerdict(Activity.FAILED, snapshot.phase) if has_failed(snapshot) else obstacle
     if snapshot.trading == TradingState.REDUCING:
-        return Verdict(Activity.REDUCING, f"only orders that reduce positions: {snapshot.trading_reason}")
+        return TradingVerdict(Activity.REDUCING, f"only orders that reduce positions: {snapshot.trading_reason}")
     if fit is not None:
-        return Verdict(Activity.FITTING, f"the next step waits while {fit.text}")
-    return Verdict(Activity.TRADING, f"node {snapshot.leader} leads")
+        return TradingVerdict(Activity.FITTING, f"the next step waits while {fit.text}")
+    return TradingVerdict(Activity.TRADING, f"node {snapshot.leader} leads")
 
 
-def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> Verdict | None:
+def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> TradingVerdict | None:
     """Return what keeps the swarm from trading. A cause takes precedence over its consequences."""
     if observed.is_stalled and not has_started(snapshot):
-        return Verdict(Activity.STARTING, "the swarm is starting")
+        return TradingVerdict(Activity.STARTING, "the swarm is starting")
     if snapshot.run_state is RunState.STOPPING:
-        return Verdict(Activity.STOPPING, "the swarm is being stopped")
+        return TradingVerdict(Activity.STOPPING, "the swarm is being stopped")
     if snapshot.run_state is RunState.STOPPED:
-        return Verdict(Activity.STOPPED, "the swarm was stopped")
+        return TradingVerdict(Activity.STOPPED, "the swarm was stopped")
     if observed.silent_s > STALE_AFTER_S:
-        return Verdict(Activity.NO_UPDATES, f"no update from the swarm for {age(observed.silent_s)}")
+        return TradingVerdict(Activity.NO_UPDATES, f"no update from the swarm for {age(observed.silent_s)}")
     nodes = [node for node in snapshot.nodes if node.reachable and node.replica is not None]
     if snapshot.trading == TradingState.HALTED and (nodes or snapshot.gateway_connected):
-        return Verdict(Activity.HALTED, f"halted: {snapshot.trading_reason}")
+        return TradingVerdict(Activity.HALTED, f"halted: {snapshot.trading_reason}")
     if disk := FullDisk.in_phase(snapshot.phase):
-        return Verdict(Activity.DISK_FULL, disk.message)
+        return TradingVerdict(Activity.DISK_FULL, disk.message)
     voting = voters(snapshot)
     leader = next((node for node in nodes if node.node == snapshot.leader), None)
     if leader is None or not _has_quorum(leader, voting):
@@ -140,70 +140,72 @@ def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> Verdict | None:
     needed = byzantine_quorum(len(voting))
     if _linked_voters(leader, voting) < needed:  # Raft commits with fewer nodes than a decision needs opinions
         reason = f"no quorum: {needed} of {len(voting)} voting nodes must check each decision"
-        return Verdict(Activity.NO_QUORUM, reason)
+        return TradingVerdict(Activity.NO_QUORUM, reason)
     return _pause(snapshot, leader) or _price_trouble(snapshot, nodes) or _cycle_trouble(snapshot, leader, observed)
 
 
-def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> Verdict | None:
+def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> TradingVerdict | None:
     if leader.duty is Duty.DONE:
-        return Verdict(Activity.DONE, leader.activity)
+        return TradingVerdict(Activity.DONE, leader.activity)
     if leader.duty is None:
-        return Verdict(Activity.PAUSED, leader.activity)
+        return TradingVerdict(Activity.PAUSED, leader.activity)
     if snapshot.gateway_connected and snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
-        return Verdict(Activity.PAUSED, f"the venue is {snapshot.venue}")
+        return TradingVerdict(Activity.PAUSED, f"the venue is {snapshot.venue}")
     return None
 
 
-def _price_trouble(snapshot: SwarmSnapshot, nodes: Sequence[NodeStatus]) -> Verdict | None:
+def _price_trouble(snapshot: SwarmSnapshot, nodes: Sequence[NodeStatus]) -> TradingVerdict | None:
     market = market_of(snapshot)
     if market is None:
         return None
     if market.is_all_out:
-        return Verdict(Activity.NO_PRICES, market.problem or "every instrument is late, halted or delisted")
+        return TradingVerdict(Activity.NO_PRICES, market.problem or "every instrument is late, halted or delisted")
     # A leader whose own feed fails trades on the bars of its peers.
     if all(node.market.problem for node in nodes if node.market is not None):
-        return Verdict(Activity.NO_PRICES, market.problem)
+        return TradingVerdict(Activity.NO_PRICES, market.problem)
     if market.is_overdue:
-        return Verdict(Activity.NO_CYCLES, market.problem or "a bar has closed, but no cycle has decided it")
+        return TradingVerdict(Activity.NO_CYCLES, market.problem or "a bar has closed, but no cycle has decided it")
     return None
 
 
-def _cycle_trouble(snapshot: SwarmSnapshot, leader: NodeStatus, observed: Observed) -> Verdict | None:
+def _cycle_trouble(snapshot: SwarmSnapshot, leader: NodeStatus, observed: Observed) -> TradingVerdict | None:
     if leader.denied_cycles:
-        return Verdict(Activity.ORDERS_BLOCKED, leader.denied_cycles)
+        return TradingVerdict(Activity.ORDERS_BLOCKED, leader.denied_cycles)
     if reason := why_no_signals(leader):
-        return Verdict(Activity.STRATEGY_SILENT, reason)
+        return TradingVerdict(Activity.STRATEGY_SILENT, reason)
     if leader.awaits_start:
-        return Verdict(Activity.STRATEGY_SILENT, "the strategy is still starting; only stops and exits act")
+        return TradingVerdict(Activity.STRATEGY_SILENT, "the strategy is still starting; only stops and exits act")
     if observed.is_stalled:
-        return Verdict(Activity.NO_CYCLES, "no cycle completes")
+        return TradingVerdict(Activity.NO_CYCLES, "no cycle completes")
     holding = holding_fits(snapshot)
     if holding and len(holding) == len(leader.strategies):
-        return Verdict(Activity.NO_MODEL, f"positions are held, because {holding[0].text}")
+        return TradingVerdict(Activity.NO_MODEL, f"positions are held, because {holding[0].text}")
     if observed.are_strategies_silent:
-        return Verdict(Activity.STRATEGY_SILENT, "the strategy failed at the latest steps")
+        return TradingVerdict(Activity.STRATEGY_SILENT, "the strategy failed at the latest steps")
     if observed.are_orders_refused:
-        return Verdict(Activity.ORDERS_BLOCKED, ALL_REFUSED)
+        return TradingVerdict(Activity.ORDERS_BLOCKED, ALL_REFUSED)
     return None
 
 
-def _without_leader(nodes: Sequence[NodeStatus], voting: Sequence[int]) -> Verdict:
+def _without_leader(nodes: Sequence[NodeStatus], voting: Sequence[int]) -> TradingVerdict:
     if not nodes:
-        return Verdict(Activity.OUT_OF_REACH, "no node responded")
+        return TradingVerdict(Activity.OUT_OF_REACH, "no node responded")
     newest = max(nodes, key=lambda node: node.replica.commit_index if node.replica else 0)
     needed = _quorum(newest, voting)
     heard = [node for node in nodes if node.node in voting]
     # The silent voters may be trading without those that responded.
     if len(voting) - len(heard) >= needed:
-        return Verdict(Activity.OUT_OF_REACH, f"only {len(heard)} of {len(voting)} voting nodes responded")
+        return TradingVerdict(Activity.OUT_OF_REACH, f"only {len(heard)} of {len(voting)} voting nodes responded")
     with_quorum = [node for node in heard if _has_quorum(node, voting)]
     for node in with_quorum:
         leader = node.replica.leader if node.replica else None
         if leader not in {each.node for each in nodes} and any(to.peer == leader and to.connected for to in node.links):
-            return Verdict(Activity.OUT_OF_REACH, f"the leader, node {leader}, did not respond to this machine")
+            return TradingVerdict(Activity.OUT_OF_REACH, f"the leader, node {leader}, did not respond to this machine")
     if with_quorum:
-        return Verdict(Activity.NO_LEADER, "the nodes are electing a leader")
-    return Verdict(Activity.NO_QUORUM, f"no quorum: {needed} of {len(voting)} voting nodes must reach each other")
+        return TradingVerdict(Activity.NO_LEADER, "the nodes are electing a leader")
+    return TradingVerdict(
+        Activity.NO_QUORUM, f"no quorum: {needed} of {len(voting)} voting nodes must reach each other"
+    )
 
 
 def _quorum(node: NodeStatus, voting: Sequence[int]) -> int:

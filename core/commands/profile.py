@@ -239,7 +239,7 @@ def _run_without_screen(
 async def _collect(
     collector: Collector, environment: Mapping[str, str], file: Path, console: Console, is_watched: bool
 ) -> int:
-    from core.client.hangs.words import hang_sentence, hang_text
+    from core.client.hangs.description import hang_sentence, hang_text
     from core.model.hangs import Hang, HangState, hangs_json
     from core.profiling.signals import SignalRelay
 
@@ -336,7 +336,7 @@ async def stop_program(session: Session, console: Console) -> None:
 
 def warn_before_stop(program: ProgramStatus, console: Console) -> None:
     """Say how to end a hung program. An interrupt reaches only the main thread, and Python waits for the others."""
-    from core.client.hangs.words import hang_sentence
+    from core.client.hangs.description import hang_sentence
     from core.model.traced_cycles import CycleCause
 
     if hang := program.open_hang:
@@ -387,7 +387,7 @@ def result_notes(summary: Summary, tries: Sequence[TryResult]) -> list[str]:
 def print_findings(program: ProgramStatus, console: Console) -> None:
     """Print the results of `--try`, candidates for `--cycle`, and warnings."""
     from core.analysis.what_if import try_lines
-    from core.client.hangs.words import hang_text
+    from core.client.hangs.description import hang_text
     from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
     from core.model.tries import NOT_A_SANDBOX
 

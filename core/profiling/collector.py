@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import psutil
 
-from core.client.hangs.words import hang_text
+from core.client.hangs.description import hang_text
 from core.client.pushes import EVENTS_KEPT
 from core.client.source import program_snapshot
 from core.model.hangs import HangState
@@ -40,7 +40,7 @@ from core.profiling.plan import Plan
 from core.profiling.samples import profile_files
 from core.profiling.session import ProgramFile, log_file
 from core.profiling.workers import Workers
-from core.recorder.process import RecordingKeeper
+from core.recorder.process import RecordingWriter
 from core.runtime.masking import mask_command, mask_text
 from core.runtime.session import Session, SessionError, SupervisorStatus
 from core.runtime.session.use import in_use
@@ -159,7 +159,7 @@ class Collector:
 
     async def follow(self, leaving: asyncio.Event | None = None) -> None:
         """Collect until the program ends or `leaving` is set, then complete the recording."""
-        keeper = RecordingKeeper(self.session, self._recording_mb_max, lambda text: self._tell(Severity.WARNING, text))
+        writer = RecordingWriter(self.session, self._recording_mb_max, lambda text: self._tell(Severity.WARNING, text))
         reviewed_s, exit_code = time.monotonic(), None
         try:
             while exit_code is None and not (leaving and leaving.is_set()):
@@ -171,24 +171,24 @@ class Collector:
                 self._end_at_limit()
                 if exit_code is None and time.monotonic() >= reviewed_s + REVIEW_S:
                     reviewed_s = time.monotonic()
-                    self._review(keeper.problem)
-                    self._record(keeper)
+                    self._review(writer.problem)
+                    self._record(writer)
             self._listener.close()
             self.observation.toggles = Toggles()
             self.observation.hangs.end_all(HangState.UNFINISHED)
             self.exit_code = exit_code
-            self._review(keeper.problem)
+            self._review(writer.problem)
             if exit_code is None:
                 self._tell(Severity.WARNING, "the collector was told to end; the program runs on without the probe")
             else:
                 self._tell(Severity.WARNING if exit_code else Severity.INFO, f"the program {self.status().outcome}")
-            self._record(keeper)
+            self._record(writer)
         finally:
-            await keeper.close()
+            await writer.close()
             self._write_state(f"failed: {self.errors[0]}" if self.errors else "stopped", is_running=False)
             self._is_finished = True
-        if keeper.problem and keeper.problem not in self.warnings:
-            self.warnings.append(keeper.problem)
+        if writer.problem and writer.problem not in self.warnings:
+            self.warnings.append(writer.problem)
 
     def _poll(self) -> int | None:
         return self._process.poll()
@@ -210,14 +210,14 @@ class Collector:
             return False
         return bool(messages)
 
-    def _record(self, keeper: RecordingKeeper) -> None:
+    def _record(self, writer: RecordingWriter) -> None:
         """Offer the recorder a snapshot with all recent cycles and events.
 
         Only the new ones would not do: a snapshot replaces any earlier one that is still waiting to be written.
         """
         events, self._events_offset = self.session.read_events(self._events_offset)
         self._events.extend(events)
-        keeper.offer(replace(self.snapshot(), cycles=tuple(self._recent), events=tuple(self._events)), ())
+        writer.offer(replace(self.snapshot(), cycles=tuple(self._recent), events=tuple(self._events)), ())
 
     def _review(self, recording_problem: str) -> None:
         """Recompute the errors, warnings and notes, and log the new ones."""

@@ -195,7 +195,7 @@ def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -
         recording.close()
 
 
-class RecordingKeeper:
+class RecordingWriter:
     """Writes the recording in a thread. If the file is damaged or the disk is full, it reports that and retries."""
 
     def __init__(self, session: Session, mb_max: int, complain: Callable[[str], None]) -> None:
@@ -366,10 +366,10 @@ async def run_recorder_process(
         watching = _Watching(client, alerts)
         if mb_max is None:
             mb_max = settings.recording_mb_max
-        keeper = RecordingKeeper(session, mb_max, complain)
-        stack.push_async_callback(keeper.close)
+        writer = RecordingWriter(session, mb_max, complain)
+        stack.push_async_callback(writer.close)
         if mb_max:
-            client.follow_signals(keeper.offer_steps)
+            client.follow_signals(writer.offer_steps)
         prices = asyncio.create_task(_keep_prices(session, complain)) if settings.market else None
         if prices is not None:
             stack.push_async_callback(_cancel, prices)
@@ -378,7 +378,7 @@ async def run_recorder_process(
         HEALTH.why_not_ready = watching.why_not_ready
         ready()
         sampler = CoordinationSampler(client.recent_trace)
-        rounds = RoundSchedule(client.rounds, keeper.offer_rounds)
+        rounds = RoundSchedule(client.rounds, writer.offer_rounds)
         stack.push_async_callback(rounds.close)
         is_last = False
         while not is_last:
@@ -388,12 +388,12 @@ async def run_recorder_process(
             (changed, lost), snapshot = changes.take(), client.snapshot()
             if lost:
                 complain(_LOST_ORDERS.format(lost))
-            keeper.offer(sampler.annotate(snapshot) if settings.recording_mb_max else snapshot, changed)
+            writer.offer(sampler.annotate(snapshot) if settings.recording_mb_max else snapshot, changed)
             if settings.recording_mb_max:
                 rounds.fetch_if_due(snapshot)
-            if not keeper.problem:
+            if not writer.problem:
                 drop_old_records(client.cycles)
-            problems = (keeper.problem, prices.result() if prices is not None and prices.done() else "")
+            problems = (writer.problem, prices.result() if prices is not None and prices.done() else "")
             await watching.look(snapshot, changed, filter(None, problems))
 
 

@@ -9,7 +9,7 @@ import numpy as np
 from core.analysis.stages import STAGES
 from core.analysis.verdict.outcome import Fills
 from core.client.fits.status import fit_summary
-from core.client.hangs.words import hang_summary
+from core.client.hangs.description import hang_summary
 from core.formats import ZONE, format_amount
 from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.records import CycleRecord
@@ -24,7 +24,7 @@ from core.report.profit import EquityCurve
 from core.report.promptness import promptness_text
 from core.report.report import Report, earned_figures, under_what
 from core.report.results.document import results_section
-from core.report.results.words import ResultWords
+from core.report.results.row_text import ResultWords
 from core.runtime.endpoints import peer_name
 from core.runtime.plain_text import duration, plain
 from core.tracing.coordination import PARTS

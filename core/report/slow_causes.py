@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from core.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name, sentence
-from core.client.hangs.words import hang_text
+from core.client.hangs.description import hang_text
 from core.model.conditions import Condition
 from core.model.hangs import Hang, HangState, final_hangs
 from core.model.traced_cycles import CycleCause

@@ -36,9 +36,9 @@ from tui.view import ViewBuilder
 from tui.widgets.cycle.selection import CycleSelection
 from tui.widgets.cycle.strip import StripPanel
 from tui.widgets.program.cycles import PacePanel, SlowestPanel
+from tui.widgets.program.labels import label
 from tui.widgets.program.run import RunPanel, outside_line
 from tui.widgets.program.stages import StageRankingPanel, StagesPanel, ranked_tree
-from tui.widgets.program.words import label
 
 OF_THE_SWARM = re.compile(r"swarm|consensus|\bnodes?\b|leader|venue|gateway|trading|quic\b|preset|\bfaults?\b", re.I)
 MINUTE_NS = 60 * 10**9

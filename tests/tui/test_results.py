@@ -24,7 +24,7 @@ from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
 from core.report.report import make_report
 from core.report.results.document import table_values
-from core.report.results.words import ResultWords
+from core.report.results.row_text import ResultWords
 from core.runtime.session import Session
 from tests.support.program import FakeProgram
 from tests.support.tui.fixtures import FakeSession

@@ -26,7 +26,7 @@ from tui.messages import ExperimentEnded, SettingKept
 from tui.monitor_base import MonitorBase, said_of
 from tui.screens import CompareScreen
 from tui.view import View
-from tui.widgets.compare.words import ExperimentWords
+from tui.widgets.compare.experiment_text import ExperimentWords
 from tui.widgets.toggles import preset_of
 
 SETTLE_S = 30.0

@@ -412,7 +412,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         session_file=place.settings_file if isinstance(place, Session) else None,
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
     )
-    app.guide.is_wanted, app.guide.is_new_session = opening.is_tour, opening.is_new
+    app.guided_tour.is_wanted, app.guided_tour.is_new_session = opening.is_tour, opening.is_new
     if opening.takeover_warnings:
         text = "\n\n".join(opening.takeover_warnings)
         app.notify(text, title="at the start (kept in the events)", severity="warning", timeout=10, markup=False)
@@ -442,7 +442,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
 async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClient:
     """Connect to the swarm, read-only if this host has no operator's key. Raises SessionError if that fails."""
     from core.client.client import SwarmClient
-    from core.client.seats import MissingKeyError
+    from core.client.connection_keys import MissingKeyError
 
     client = SwarmClient(place, owns_swarm=opening.owns_swarm, read_only=opening.read_only)
     try:

@@ -13,7 +13,7 @@ from textual.widgets import OptionList, Static
 from core.model.program import ProgramStatus
 from tui.figures import percent
 from tui.widgets.panel import titled_box
-from tui.widgets.program.words import label
+from tui.widgets.program.labels import label
 
 
 class CycleDialog(ModalScreen[str | None]):

@@ -219,7 +219,7 @@ def _token(request: web.Request) -> str:
 
 
 def _is_locked(path: Path) -> bool:
-    """Return whether a process holds this identity's lock (see `core.client.seats`)."""
+    """Return whether a process holds this identity's lock (see `core.client.connection_keys`)."""
     try:
         with path.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

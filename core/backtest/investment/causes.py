@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.backtest.outcome import BacktestOutcome
-from core.backtest.plan_samples import Sample
+from core.backtest.plan_samples import PlanSample
 from core.model.cuts import Cut
 from core.model.proposals import STOP_REASONS
 
@@ -115,14 +115,14 @@ def _stages(outcome: BacktestOutcome, *, can_sell_short: bool) -> Iterator[tuple
         yield cause, left
 
 
-def _lots_if_filled(sample: Sample) -> list[int]:
+def _lots_if_filled(sample: PlanSample) -> list[int]:
     lots = list(sample.books.held_lots)
     for _, quantity, _, _, _, at, side, _ in sample.plan.orders:
         lots[at] += side * quantity
     return lots
 
 
-def _is_cut(samples: list[Sample], cut: Cut) -> NDArray[np.bool_]:
+def _is_cut(samples: list[PlanSample], cut: Cut) -> NDArray[np.bool_]:
     """Return where the rule `cut` reduced an order, bool[samples, instruments]."""
     is_cut = np.zeros((len(samples), samples[0].books.instruments), np.bool_)
     for row, sample in enumerate(samples):

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Final
 
+from core.client.hangs.description import hang_text
 from core.client.hangs.frozen import SilentProcess, printable_places
-from core.client.hangs.words import hang_text
 from core.model.hangs import Hang, HangState
 from core.model.messages import NodeReport
 from core.model.node_status import Duty

@@ -14,7 +14,7 @@ import pwd
 import time
 from typing import Final, NoReturn
 
-from core.client.seats import take_seat
+from core.client.connection_keys import take_seat
 from core.commands.session_argument import add_session_argument
 from core.model.messages import Control, application
 from core.runtime.session import Session, SessionError, default_sessions, find_session

@@ -84,7 +84,7 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 
 @contextlib.contextmanager
 def _from_members(session: Session, parts: Collection[Part], console: Console) -> Iterator[Gathered]:
-    from core.client.seats import take_seat
+    from core.client.connection_keys import take_seat
     from core.runtime.session import Session
     from core.runtime.session.use import in_use
     from core.runtime.trust import untrusted_actions

@@ -60,7 +60,9 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
             print_undelivered(session, console)
         console.print(f"{name}: {'stopped' if was_running else 'was not running'}", highlight=False)
         return True
-    from core.client.seats import MissingKeyError  # Imported late: it loads QUIC, which would delay a local stop.
+    from core.client.connection_keys import (
+        MissingKeyError,  # Imported late: it loads QUIC, which would delay a local stop.
+    )
 
     if not local:
         try:

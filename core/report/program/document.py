@@ -9,7 +9,7 @@ from core.analysis.experiment_log import ExperimentState
 from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
 from core.analysis.what_if import try_lines
-from core.client.hangs.words import hang_sentence, hang_summary
+from core.client.hangs.description import hang_sentence, hang_summary
 from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
 from core.formats import ZONE
 from core.model.hangs import HangState, final_hangs
@@ -21,7 +21,7 @@ from core.report.experiment_words import processor_words, ratio_words
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
 from core.report.program.findings import ProgramReport
 from core.report.results.document import results_section
-from core.report.results.words import ResultWords
+from core.report.results.row_text import ResultWords
 from core.runtime.plain_text import duration
 
 PARTS_SHOWN: Final = 4

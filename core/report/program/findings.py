@@ -26,7 +26,7 @@ from core.recorder.results import read_results
 from core.report.evidence import CYCLES_MIN, CYCLES_READ
 from core.report.profile import RankedSpan, ranking
 from core.report.results.document import table_values
-from core.report.results.words import ResultWords
+from core.report.results.row_text import ResultWords
 from core.report.stored_experiments import read_valid_experiments
 from core.runtime.masking import mask_values
 from core.runtime.session import Session, SessionError

@@ -8,7 +8,7 @@ from pathlib import Path
 from core.analysis.results.table import ResultRow
 from core.client.profile_snapshot import add_to_index
 from core.report.layout import Block, Document, Headline, Items, ReportTable, Section, to_markdown
-from core.report.results.words import METHOD, ResultWords, basis_text, gain_text, harm_of, is_overloaded
+from core.report.results.row_text import METHOD, ResultWords, basis_text, gain_text, harm_of, is_overloaded
 from core.report.spreadsheet import write_table
 
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from core.model.proposals import Veto, veto_quorum
 from core.tracing.rounds.causal_chain import CausalChain, deciding_refusal
-from core.tracing.rounds.evidence import CommitRow, ElectionId, Header, LeaderRow, Sample, WorkRow
+from core.tracing.rounds.evidence import CommitRow, ElectionId, Header, LeaderRow, RoundSample, WorkRow
 from core.tracing.rounds.model import Lane, LaneState, MessageKind, Quorum, Round, RoundMessage, RoundWork, WorkKind
 from core.tracing.rounds.purposes import purposes_of
 from core.tracing.rounds.transfers import CHECK_KINDS, End, Transfer, ends_on, of_batch, of_check, of_election, pair
@@ -33,7 +33,9 @@ class _Outcome(NamedTuple):
     row: CommitRow | LeaderRow
 
 
-def assemble(header: Header, records: Mapping[int, Sample | LaneState], offsets: Mapping[int, ClockOffset]) -> Round:
+def assemble(
+    header: Header, records: Mapping[int, RoundSample | LaneState], offsets: Mapping[int, ClockOffset]
+) -> Round:
     """Return the round that the leader's `header` describes.
 
     `records` has each node's sample, or the reason why it has none. `offsets` has an estimate for each sample. Raises
@@ -41,12 +43,12 @@ def assemble(header: Header, records: Mapping[int, Sample | LaneState], offsets:
     """
     checked = dict(records)
     for node, record in records.items():
-        if isinstance(record, Sample) and not _is_near(record, header.at_ns + offsets[node].ahead_ns):
+        if isinstance(record, RoundSample) and not _is_near(record, header.at_ns + offsets[node].ahead_ns):
             checked[node] = LaneState.UNKNOWN
     return _Assembly(header, checked, offsets).round()
 
 
-def _is_near(sample: Sample, round_ns: int) -> bool:
+def _is_near(sample: RoundSample, round_ns: int) -> bool:
     for row in sample.rows:
         times_ns = [row.start_ns, row.end_ns] if isinstance(row, WorkRow) else [row.at_ns]
         if any(abs(at_ns - round_ns) > _DISTANCE_NS_MAX for at_ns in times_ns):
@@ -54,7 +56,7 @@ def _is_near(sample: Sample, round_ns: int) -> bool:
     return True
 
 
-def _outcome_in(sample: Sample, header: Header) -> _Outcome | None:
+def _outcome_in(sample: RoundSample, header: Header) -> _Outcome | None:
     batch = header.batch
     wanted = None if batch is None else (header.id.leader, batch.step, batch.first_instrument)
     for position, row in enumerate(sample.rows):
@@ -72,12 +74,12 @@ def _denied_rows(opinions: Sequence[Transfer], voters: int) -> set[int]:
 
 class _Assembly:
     def __init__(
-        self, header: Header, records: Mapping[int, Sample | LaneState], offsets: Mapping[int, ClockOffset]
+        self, header: Header, records: Mapping[int, RoundSample | LaneState], offsets: Mapping[int, ClockOffset]
     ) -> None:
         self._header = header
         self._leader = header.id.leader
         self._records = records
-        self._samples = {node: each for node, each in records.items() if isinstance(each, Sample)}
+        self._samples = {node: each for node, each in records.items() if isinstance(each, RoundSample)}
         self._outcomes = {node: found for node, each in self._samples.items() if (found := _outcome_in(each, header))}
         self._transfers = self._select()
         if len(self._transfers) > MESSAGES_MAX:
@@ -221,7 +223,7 @@ class _Assembly:
             veto_codes=tuple(code for code, _ in codes.most_common()),
             has_equivocated=len(votes) > len({(each.term, each.first) for each in votes}),
             outvoted=sum(code in _VETO_CODES and row not in denied for row, code in enumerate(opinion or b"")),
-            has_fault=isinstance(record, Sample) and record.has_fault,
+            has_fault=isinstance(record, RoundSample) and record.has_fault,
         )
 
     def _work(self, node: int) -> tuple[RoundWork, ...]:

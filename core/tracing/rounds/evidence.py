@@ -118,7 +118,7 @@ class LeaderRow(msgspec.Struct, frozen=True, array_like=True, tag=3):
 Row = MessageRow | WorkRow | CommitRow | LeaderRow
 
 
-class Sample(msgspec.Struct, frozen=True):
+class RoundSample(msgspec.Struct, frozen=True):
     """What one node did around a round, in order. It includes parts of other rounds."""
 
     rows: Annotated[list[Row], msgspec.Meta(max_length=ROWS_MAX)]
@@ -140,6 +140,6 @@ class RoundsRequest(msgspec.Struct, frozen=True):
 class RoundsResponse(msgspec.Struct, frozen=True):
     now_ns: Bounded
     headers: Annotated[tuple[Header, ...], msgspec.Meta(max_length=HEADERS_MAX)] = ()
-    sample: Sample | None = None
+    sample: RoundSample | None = None
     veto: LatestVeto | None = None
     """The latest veto that the node has received; sent with the headers."""

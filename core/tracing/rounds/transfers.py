@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from core.model.toggles import Consensus
-from core.tracing.rounds.evidence import Batch, CommitRow, ElectionId, Label, MessageRow, Sample
+from core.tracing.rounds.evidence import Batch, CommitRow, ElectionId, Label, MessageRow, RoundSample
 from core.tracing.rounds.model import ELECTION_KINDS, PLAN_KINDS, MessageKind
 
 CHECK_KINDS: Final = (MessageKind.CHECK_REQUEST, MessageKind.OPINION, *PLAN_KINDS)
@@ -41,7 +41,7 @@ class Transfer:
         return self.received if node == self.receiver else None
 
 
-def pair(samples: Mapping[int, Sample]) -> list[Transfer]:
+def pair(samples: Mapping[int, RoundSample]) -> list[Transfer]:
     """Return all messages in the samples. Equal messages on one link are paired in order."""
     transfers: dict[tuple[object, ...], Transfer] = {}
     for node, sample in samples.items():

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from core.client.alerts import alerts
-from core.client.hangs.words import hang_text
+from core.client.hangs.description import hang_text
 from core.model.hangs import HangState
 from core.profiling.messages import Sightings
 from core.profiling.monitors.source import ProgramSource

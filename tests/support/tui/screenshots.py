@@ -124,11 +124,11 @@ async def monitored(name: str, **flags: object) -> AsyncIterator[tuple[MonitorAp
 async def take_tour(album: Album) -> None:
     """Take one frame per `FRAME_S` of a whole tour; the last one shows its result."""
     async with monitored("tour") as (app, pilot):
-        app.guide.is_new_session = True
+        app.guided_tour.is_new_session = True
         await pilot.press("T")
-        while app.guide.is_running:
+        while app.guided_tour.is_running:
             await asyncio.sleep(FRAME_S)
-            line = app.guide.line
+            line = app.guided_tour.line
             may_lack_leader = line is None or STEPS[line.number - 1].kills_leader
             album.take("tour", app, LOST_LEADER if may_lack_leader else ())
         await asyncio.sleep(FRAME_S)

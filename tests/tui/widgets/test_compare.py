@@ -20,7 +20,7 @@ from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle
 from tui.screens import KEY_OF_SCREEN
 from tui.view import ViewBuilder
 from tui.widgets.compare import ExperimentPanel
-from tui.widgets.compare.words import ExperimentWords
+from tui.widgets.compare.experiment_text import ExperimentWords
 
 
 @pytest.mark.slow

@@ -2,9 +2,9 @@
 
 from core.report.experiment_words import SEPARATED, interval_line
 from tui.widgets.compare.experiment import ExperimentPanel
+from tui.widgets.compare.experiment_text import verdict_parts
 from tui.widgets.compare.results import ResultsPanel
 from tui.widgets.compare.spans import VAGUE, ShownRatio, SpanRatiosPanel
-from tui.widgets.compare.words import verdict_parts
 
 __all__ = [
     "SEPARATED",

@@ -10,7 +10,7 @@ from rich.cells import cell_len
 from core.analysis.results.table import ResultRow
 from core.analysis.stages import Group
 from core.model.loop import function_of
-from core.report.results.words import ResultWords, basis_text, gain_text, harm_of, is_overloaded
+from core.report.results.row_text import ResultWords, basis_text, gain_text, harm_of, is_overloaded
 from core.runtime.plain_text import plain
 from tui.widgets.panel import EMPTY, Part, Row, fit, row_cells
 

@@ -7,7 +7,7 @@ from functools import partial
 
 from core.analysis.results.table import ResultRow
 from core.report.results.document import row_values
-from core.report.results.words import METHOD, ResultWords
+from core.report.results.row_text import METHOD, ResultWords
 from tui.view import View
 from tui.widgets.compare.result_rows import ResultRows
 from tui.widgets.panel import EMPTY, Part, Row, fold, key_part

@@ -17,10 +17,10 @@ from core.report.experiment_words import interval_line, reach_of
 from core.runtime.plain_text import duration
 from tui.figures import milliseconds, shortened
 from tui.view import View
+from tui.widgets.compare.experiment_text import ExperimentWords
 from tui.widgets.compare.stages import BAR_LINES, StageRows
-from tui.widgets.compare.words import ExperimentWords
 from tui.widgets.panel import Part, Row
-from tui.widgets.program.words import name_cell
+from tui.widgets.program.labels import name_cell
 from tui.widgets.spans import span_label
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel

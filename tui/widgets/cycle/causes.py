@@ -12,7 +12,7 @@ from tui.view import View
 from tui.widgets.cycle.lanes import STYLE_CLASSES, needs_letters, symbol
 from tui.widgets.cycle.selection import CycleSelection
 from tui.widgets.panel import Panel, Part, Row, row_cells
-from tui.widgets.program.words import wrapped
+from tui.widgets.program.labels import wrapped
 
 
 def packed(items: Iterable[Row], width: int) -> list[Row]:

@@ -9,7 +9,7 @@ from typing import Final
 
 from textual import events
 
-from core.client.hangs.words import hang_headline
+from core.client.hangs.description import hang_headline
 from core.model.hangs import HangState
 from core.runtime.plain_text import duration
 from tui.figures import sparkline

@@ -13,7 +13,7 @@ from tui.figures import clock, percent
 from tui.view import View
 from tui.widgets.panel import Part, Row, row_of
 from tui.widgets.profile.heat import HeatPanel
-from tui.widgets.program.words import label, running_for
+from tui.widgets.program.labels import label, running_for
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.throughput import ThroughputPanel, curve_rows, span_times_by_column

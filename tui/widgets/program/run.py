@@ -7,7 +7,7 @@ from core.runtime.plain_text import duration
 from tui.figures import percent
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part
-from tui.widgets.program.words import label, name_cell
+from tui.widgets.program.labels import label, name_cell
 from tui.widgets.spans import bar
 
 

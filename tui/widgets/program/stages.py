@@ -19,7 +19,7 @@ from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows
 from tui.widgets.panel import Part, Row
 from tui.widgets.profile.ranking import RankingPanel, answer_line, largest_part, verdict
-from tui.widgets.program.words import label, name_cell, running_for
+from tui.widgets.program.labels import label, name_cell, running_for
 from tui.widgets.spans import HIDDEN_SHARE, ShownSpan, SpansPanel, bar
 from tui.widgets.table import Item
 from tui.widgets.waiting import WAITING, WaitingTracker, waiting_legend

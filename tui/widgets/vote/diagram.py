@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from core.tracing.rounds.model import Lane, LaneState, MessageKind, Purpose, Round, RoundMessage, WorkKind
 from tui.widgets.panel import Part, Row, fit, row_cells
 from tui.widgets.vote.canvas import Canvas, Point
-from tui.widgets.vote.words import lane_notes, troubles
+from tui.widgets.vote.round_text import lane_notes, troubles
 
 LABEL_CELLS: Final = 9
 _END_CELLS: Final = 15

@@ -19,7 +19,7 @@ from core.recorder.notify.ledger import AlertLedger
 from core.recorder.notify.peers import ALIVE_LOOKS, FIRST_NOTE_LOOKS, RecorderPeers
 from core.recorder.notify.sender import SessionAlerter
 from core.recorder.notify.webhooks import DeliveryResult
-from core.recorder.process import RecordingKeeper, _Watching, recording_file, report_failure
+from core.recorder.process import RecordingWriter, _Watching, recording_file, report_failure
 from core.recorder.recording import SessionRecording
 from core.runtime.hosts.service import NoteBoard
 from core.runtime.session import Session, SessionError
@@ -313,13 +313,13 @@ def test_a_damaged_recording_is_named_and_recording_resumes_once_it_is_moved(tmp
     recording_file(session).write_bytes(os.urandom(20_000))
 
     async def main():
-        keeper = RecordingKeeper(session, 100, complaints.append)
-        keeper.offer(HEALTHY, HEALTHY.orders)
-        await until(lambda: bool(keeper.problem))
+        writer = RecordingWriter(session, 100, complaints.append)
+        writer.offer(HEALTHY, HEALTHY.orders)
+        await until(lambda: bool(writer.problem))
         recording_file(session).rename(tmp_path / "damaged")
-        keeper.offer(HEALTHY, ())
-        await keeper.close()
-        assert keeper.problem == ""
+        writer.offer(HEALTHY, ())
+        await writer.close()
+        assert writer.problem == ""
 
     asyncio.run(main())
     (complaint,) = complaints

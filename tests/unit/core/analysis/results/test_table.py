@@ -16,7 +16,7 @@ from core.model.conditions import Condition
 from core.model.loop import swarm_loop
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, OwnSwitch, parse_toggles, pressed
-from core.report.results.words import ResultWords, gain_text
+from core.report.results.row_text import ResultWords, gain_text
 from tests.support.recorded import loads
 from tests.support.sessions.interleaved import BATCHED, ended, record
 from tests.support.tiers import sized

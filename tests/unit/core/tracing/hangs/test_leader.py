@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from core.client.hangs.words import hang_text
+from core.client.hangs.description import hang_text
 from core.model.hangs import HangState
 from core.strategy.guarded import GuardedStrategy
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER

@@ -7,9 +7,9 @@ from unittest.mock import MagicMock
 import psutil
 import pytest
 
+from core.client.hangs.description import hang_text
 from core.client.hangs.frozen import Freeze, SilentProcess
 from core.client.hangs.swarm import SwarmHangs
-from core.client.hangs.words import hang_text
 from core.model.hangs import Hang, HangState
 from core.model.node_status import Duty
 from core.model.traced_cycles import CycleCause

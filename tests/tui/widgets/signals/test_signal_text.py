@@ -13,7 +13,7 @@ from core.model.signals import Outcome, Trade
 from core.model.signals.reasons import End, Exit, Idle, why
 from core.model.trade_changes import TOO_LATE
 from tests.support.tui.signals import instrument, trade
-from tui.widgets.signals.words import explanation, reason_name, small_percent, units
+from tui.widgets.signals.signal_text import explanation, reason_name, small_percent, units
 
 
 def sentence(width: int = 78, height: int = 3, **fields) -> str:

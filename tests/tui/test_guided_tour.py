@@ -10,8 +10,8 @@ import pytest
 from core.analysis import tour
 from core.model.toggles import parse_toggles
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
-from tui.dialogs.guide import TourQuestion
-from tui.guide import VISITS
+from tui.dialogs.guided_tour import TourQuestion
+from tui.guided_tour import VISITS
 
 pytestmark = pytest.mark.slow
 OWN = parse_toggles("p,d=topk")
@@ -25,7 +25,7 @@ def quick(monkeypatch, tmp_path):
 
 def prepare(app, client):
     session = client.session
-    session.toggles, app.guide.step_s = OWN, 0.0
+    session.toggles, app.guided_tour.step_s = OWN, 0.0
 
     async def kill_node(node):
         client.faults.append((node, "kill"))
@@ -51,7 +51,7 @@ def test_a_whole_tour_ends_on_the_table_of_results(size):
         assert isinstance(app.screen, TourQuestion)
         await pilot.press("y")
         assert "Tour 1/6  Everything is off" in await settle(app, pilot)
-        await trade_until(app, client, lambda: not app.guide.is_running)
+        await trade_until(app, client, lambda: not app.guided_tour.is_running)
         text = await settle(app, pilot)
         assert "“b batching” helped most" in text
         assert "Killing the leader paused trading for 1.5 s" in " ".join(each.message for each in app._notifications)
@@ -79,10 +79,10 @@ def test_the_tour_shows_the_vote_and_the_signals(monkeypatch):
             assert guided.visit.brief in await settle(app, pilot)
             visited.append(app.current_mode)
 
-        monkeypatch.setattr("tui.guide._VisitingTour._stay", stay)
+        monkeypatch.setattr("tui.guided_tour._VisitingTour._stay", stay)
         prepare(app, client)
         await pilot.press("T", "y")
-        while app.guide.is_running:
+        while app.guided_tour.is_running:
             if app.current_mode == "monitor":
                 client.session.advance(2)
             await asyncio.sleep(0.005)
@@ -97,16 +97,16 @@ def test_the_tour_shows_the_vote_and_the_signals(monkeypatch):
 def test_escape_and_the_kill_switch_end_the_tour_and_restore_the_toggles(keys, said):
     async def body(app, client, pilot):
         prepare(app, client)
-        app.guide.is_new_session = True
+        app.guided_tour.is_new_session = True
         await pilot.press("T")
         await trade_until(app, client, lambda: client.session.toggles.batching)
         for key in "saef":
             await pilot.press(key)
             assert "the tour is running" in await settle(app, pilot)
         await pilot.press("down", "escape")
-        assert not app.guide.work.is_cancelled, "that escape only left the table"
+        assert not app.guided_tour.work.is_cancelled, "that escape only left the table"
         await pilot.press(*keys)
-        while app.guide.is_running:
+        while app.guided_tour.is_running:
             await pilot.pause(0.01)
         assert said in await settle(app, pilot)
         assert (client.session.toggles, client.faults, client.pressed, client.exports) == (OWN, [], [], [])
@@ -141,11 +141,11 @@ def test_a_swarm_that_may_trade_for_real_is_not_toured(changes, attributes, reas
     async def body(app, client, pilot):
         client.fixed = replace(client.snapshot(), **changes)
         vars(client).update(attributes)
-        app.guide.is_new_session = True
+        app.guided_tour.is_new_session = True
         await pilot.press("T")
         await settle(app, pilot)
         assert reason in " ".join(each.message for each in app._notifications)
-        assert app.guide.work is None
+        assert app.guided_tour.work is None
         assert "Tour 1" not in screen_text(app)
 
     drive(SIZES[1], body)
@@ -156,6 +156,6 @@ def test_only_y_confirms_the_tour_of_an_existing_session():
         await pilot.press("T", "T", "enter")
         await settle(app, pilot)
         assert not isinstance(app.screen, TourQuestion)
-        assert app.guide.work is None
+        assert app.guided_tour.work is None
 
     drive(SIZES[0], body)

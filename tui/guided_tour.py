@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from textual.worker import Worker
 
 from core.analysis.tour import POLL_S, STEP_S, STEPS, Step, Tour, TourError, refusal
-from tui.dialogs.guide import TourQuestion
+from tui.dialogs.guided_tour import TourQuestion
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
 from tui.screens import CompareScreen, SwarmScreen
@@ -89,7 +89,7 @@ class _VisitingTour(Tour):
                 return
 
 
-class Guide:
+class GuidedTour:
     """Runs at most one tour at a time for a monitor."""
 
     def __init__(self, app: MonitorBase, tell_not_restored: Callable[[str], None]) -> None:
