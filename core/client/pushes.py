@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import Any
 
 from core.client.dates import SwarmDates
-from core.client.fits.events import FitEvents
+from core.client.fits import FitEvents
 from core.client.gateways import GatewayNews
 from core.client.hangs.swarm import SwarmHangs
 from core.market.live.quiet_period import LONG_STEP_MS, QUIET

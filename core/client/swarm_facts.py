@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from core.client.fits.status import awaited_fit
+from core.client.fits import awaited_fit
 from core.client.witnesses import Witnesses
 from core.model.node_status import InstrumentStatus, MarketStatus, WaitingExit
 from core.model.phase import RunState

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, StrEnum
 from typing import Final, NamedTuple
 
-from core.client.fits.status import awaited_fit, holding_fits
+from core.client.fits import awaited_fit, holding_fits
 from core.client.swarm_facts import STALE_AFTER_S, has_failed, has_started, market_of, voters
 from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.orders import FINAL

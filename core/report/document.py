@@ -8,7 +8,7 @@ import numpy as np
 
 from core.analysis.stages import STAGES
 from core.analysis.verdict.outcome import Fills
-from core.client.fits.status import fit_summary
+from core.client.fits import fit_summary
 from core.client.hangs.description import hang_summary
 from core.formats import ZONE, format_amount
 from core.model.node_status import strategy_faults, strategy_warnings

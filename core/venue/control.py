@@ -1,6 +1,7 @@
 """Injects faults into a running `tradetui exchange`, and reports the active faults and the rate-limit counters.
 
 A fault is a line of text such as `halt BTCUSDT`. `--inject` applies it at the start, `POST /control` during the run.
+A session's own venue accepts only the swarm's injected condition there, from the gateway.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 from core.market.intervals import length_ms
+from core.model.conditions import Condition
 from core.model.scale import DecimalScale
 from core.venue.binance.api import SpotApi
 from core.venue.binance.public_market import PublicMarket
@@ -22,8 +24,9 @@ from core.venue.binance.rest import HttpAnswer, RestRequest, RestServer
 from core.venue.binance.server import VenueServer
 from core.venue.binance.symbols import legal_symbol
 from core.venue.clock import SkewedClock
+from core.venue.faults import FaultSource
 from core.venue.instrument_rules import InstrumentRules, Status
-from core.venue.settings import AccountKind
+from core.venue.settings import LATENCY_MS_MAX, AccountKind
 
 USAGE: Final = {
     "halt": "SYMBOL [STATUS]",
@@ -291,6 +294,29 @@ class Control:
     @property
     def _is_shutting_down(self) -> bool:
         return self._shutdown_task is not None and not self._shutdown_task.done()
+
+
+class ConditionControl:
+    """Adds a condition's latency to the configured one. Nothing is stored: the swarm repeats it after a restart."""
+
+    def __init__(self, faults: FaultSource, api_key: str) -> None:
+        self._faults = faults
+        self._configured = faults.injection
+        self._api_key = api_key
+
+    def answer(self, request: RestRequest) -> HttpAnswer:
+        """Respond to a `/control` request, which must be a POST with the name of a condition as its body."""
+        if request.method != "POST":
+            return 404, as_json({"msg": "a session's venue only accepts a POST with a condition"}), {}
+        if not hmac.compare_digest(request.headers.get("x-mbx-apikey", "").encode(), self._api_key.encode()):
+            return 401, as_json({"msg": "send the venue's API key in the header X-MBX-APIKEY"}), {}
+        try:
+            condition = Condition(request.body.decode())
+        except ValueError:
+            return 400, as_json({"msg": f"unknown condition; expected one of: {', '.join(Condition)}"}), {}
+        latency_ms = min(self._configured.latency_ms + condition.effect.venue_latency_ms, LATENCY_MS_MAX)
+        self._faults.injection = replace(self._configured, latency_ms=latency_ms)
+        return 200, as_json({"latencyMs": latency_ms}), {}
 
 
 def _time_ms(text: str) -> int:

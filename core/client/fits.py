@@ -1,18 +1,23 @@
-"""Judges from the nodes' fit statuses whether the swarm waits for a fit, or holds its positions for lack of a model."""
+"""What a client shows of strategies' fits: whether the swarm waits for one or lacks a model, and the alerts."""
 
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from core.client.witnesses import Witnesses
-from core.model.fit_events import fit_duration
+from core.model.fit_events import FitId, fit_duration
 from core.model.node_status import FitState, FitStatus
-from core.model.records import SwarmSnapshot
+from core.model.records import Severity, SwarmSnapshot
 from core.model.verification import Verification
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import age, one_line, plain
 from net.consensus.membership import byzantine_quorum
+
+NO_MODEL: Final = "no model"
+"""Begins the kind of each alert about a fit. Webhooks receive it, so it must not change."""
+FITS_KEPT: Final = 1_000
+"""More fits than a node's own event log holds, which the node repeats to each new subscriber."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +119,51 @@ def fit_summary(snapshot: SwarmSnapshot, *, with_unreachable: bool = False) -> l
             text += f"; node {fit.node} has completed {count}, the last in {fit_duration(fit.status.last_duration_s)}"
         sentences.setdefault(fit.strategy, text)
     return list(sentences.values())
+
+
+class FitAlert(NamedTuple):
+    severity: Severity
+    text: str
+    kind: str
+    strategy: str
+    follower: int | None = None
+    """The node that alone lacks the model; None if positions are held."""
+
+
+def fit_alerts(snapshot: SwarmSnapshot) -> list[FitAlert]:
+    """Return an alert for each strategy that holds its positions, and for each follower whose fit alone has failed."""
+    found = []
+    for fit in holding_fits(snapshot):
+        state = fit.status.state
+        severity = Severity.ERROR if state is FitState.FAILED else Severity.WARNING
+        # The state is part of the kind, so that the failure of a late fit notifies again.
+        kind = f"{NO_MODEL} ({state}): {plain(fit.strategy)}"
+        found.append(FitAlert(severity, f"positions are held, because {fit.text}", kind, fit.strategy))
+    for fit in failed_follower_fits(snapshot):
+        kind = f"{NO_MODEL} on node {fit.node}: {plain(fit.strategy)}"
+        text = f"node {fit.node} cannot verify plans, because {fit.text}"
+        found.append(FitAlert(Severity.WARNING, text, kind, strategy=fit.strategy, follower=fit.node))
+    return found
+
+
+class FitEvents:
+    """Remembers the latest fits that were reported, so that each is shown once although every node reports it."""
+
+    def __init__(self) -> None:
+        self._reported: dict[int, None] = {}
+        """The hashes of the fits, because a faulty node could send names of any length."""
+
+    def admit(self, fit: FitId | None) -> bool:
+        """Record the fit that an event reports, if any. Return False if an earlier event has reported it."""
+        if fit is None:
+            return True
+        key = hash(fit)
+        if key in self._reported:
+            return False
+        self._reported[key] = None
+        if len(self._reported) > FITS_KEPT:
+            del self._reported[next(iter(self._reported))]
+        return True
 
 
 def _counted(count: int, noun: str) -> str:

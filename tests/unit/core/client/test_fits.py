@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from core.client.alerts import alerts
-from core.client.fits.status import fit_summary
+from core.client.fits import fit_summary
 from core.client.positions.protection import stops_off
 from core.client.pushes import SwarmNews
 from core.client.trading_verdict import Activity, trading_verdict
