@@ -9,7 +9,7 @@ from itertools import groupby, islice, takewhile
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
-from core.analysis.adviser.next_key import AdviceTracker, Suggestion
+from core.analysis.adviser import AdviceTracker, Suggestion
 from core.analysis.before_after import key_between
 from core.analysis.captions import profiled_cycles_text
 from core.analysis.order_path import OrderPath, median_path

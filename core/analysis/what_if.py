@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from math import inf, nan
 
-from core.analysis.adviser.cycle_model import fit_model
+from core.analysis.cycle_model import fit_model
 from core.analysis.statistics import SpanTable
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
 from core.model.records import CycleRecord, SwarmSnapshot

@@ -1,4 +1,13 @@
-"""Ranks the keys by their estimated gain. Every screen and the report take their advice from `advise`."""
+"""Chooses the key to try next. Every screen and the report take their advice from `advise`.
+
+A small model is fitted to the present mean times, and estimates each key's effect. The estimates only rank the keys.
+`tests/unit/core/analysis/test_adviser.py` checks that ranking against recordings of four nodes on two cores, each about
+15 s long, at full speed and with the built-in strategy. The model was tuned on eight of them, including the lossy link.
+
+The model overrates `c` over slow links. Its estimate for `o` in Byzantine mode uses the formula for Raft, and has not
+been checked against a measured gain. It does not foresee that a leader may still gather the opinions first, as it does
+with a slow strategy.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +16,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
-from core.analysis.adviser.cycle_model import KERNEL_SAVING, after_key, fit_model
+from core.analysis.cycle_model import KERNEL_SAVING, after_key, fit_model
 from core.analysis.key_conditions import unmet_condition
 from core.analysis.promptness import fill_times_ms
 from core.analysis.statistics import SpanTable

@@ -2,7 +2,7 @@
 
 A cycle first decides, and then sends its orders. `b`, `s`, `m`, `o` and `d` shorten the deciding. `p` and `c` change
 how the orders queue. The constants are rounded from measurements of four nodes on two cores; they only need to be good
-enough to rank the keys, which tests/unit/core/analysis/adviser/test_next_key.py checks on measured cycles.
+enough to rank the keys, which tests/unit/core/analysis/test_adviser.py checks on measured cycles.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ from itertools import groupby
 
 import pytest
 
-from core.analysis.adviser.next_key import AdviceTracker, Goal, advise
+from core.analysis.adviser import AdviceTracker, Goal, advise
 from core.analysis.statistics import span_table
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, OPTIMISED, pressed
@@ -81,7 +81,7 @@ def test_following_the_advice_switches_each_toggle_once_and_ends():
 
 
 def test_the_advice_does_not_flicker_when_a_gain_is_near_the_threshold(monkeypatch):
-    monkeypatch.setattr("core.analysis.adviser.next_key.REVIEW_NS", 0)
+    monkeypatch.setattr("core.analysis.adviser.REVIEW_NS", 0)
     snapshot = snapshot_of("b,s,m=raft,p@NONE")
     windows = [snapshot.cycles[end - 10 : end] for end in range(10, len(snapshot.cycles))]
     tracker = AdviceTracker()
