@@ -9,12 +9,12 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.accounting.profit import EquityCurve
 from core.backtest.broker import Order
 from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES
 from core.market.events import MarketData
 from core.market.spec import scaled
 from core.model.records import OrderState
-from core.report.profit import EquityCurve
 from core.state.portfolio import Fill, Portfolio
 
 _CLOSES_AT_ONCE: Final = 1 << 18

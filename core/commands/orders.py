@@ -67,7 +67,7 @@ def _show_performance(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _verify(arguments: argparse.Namespace, console: Console) -> int:
-    from core.report.verify import verify
+    from core.accounting.verify import verify
     from core.runtime.hosts.records import Part
 
     session = newest_session(arguments.session, console)

@@ -1,1 +1,1 @@
-"""Reports on finished sessions: where the time went, what each toggle gains, what to do next; and `tradetui verify`."""
+"""Reports on finished sessions: where the time went, what each toggle gains, what to do next."""

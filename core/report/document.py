@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from core.accounting.profit import EquityCurve
 from core.analysis.stages import STAGES
 from core.analysis.verdict.outcome import Fills
 from core.client.fits import fit_summary
@@ -20,7 +21,6 @@ from core.report.in_short import ALL_NOT_MEASURED, experiments, headline
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
 from core.report.optimisations import Optimisation
 from core.report.profile import summary_of_all
-from core.report.profit import EquityCurve
 from core.report.promptness import promptness_text
 from core.report.report import Report, earned_figures, under_what
 from core.report.results.document import results_section

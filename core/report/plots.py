@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from core.accounting.profit import EquityCurve
 from core.formats import format_amount
 from core.model.spans import ROOT
 from core.report.layout import safe_text
-from core.report.profit import EquityCurve
 from core.runtime.plain_text import duration
 from net.bounded import shorten
 from net.extras import install_command

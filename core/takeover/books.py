@@ -19,6 +19,8 @@ import numpy as np
 from msgspec.structs import replace
 from numpy.typing import NDArray
 
+from core.accounting.node_book import NodeBook
+from core.accounting.orders.sources import OrderSources, Report, order_sources, settled_reports, terms_of
 from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.guard import GuardError, requests_in
 from core.gateway.holdings import Holdings
@@ -31,8 +33,6 @@ from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, OrderRequest,
 from core.model.proposals import is_absent
 from core.model.records import OrderState
 from core.model.scale import scale_of
-from core.report.node_book import NodeBook
-from core.report.orders.sources import OrderSources, Report, order_sources, settled_reports, terms_of
 from core.runtime.session import Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
 from core.runtime.session.takeover import Position, SettledFill, SettledStop, read_opening, read_takeover

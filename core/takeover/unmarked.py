@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from core.accounting.node_book import NodeBook
 from core.model.orders import OrderRequest
-from core.report.node_book import NodeBook
 from core.state.entries import DecisionBatch, Payload, PayloadError, ReportBatch, decode
 from core.state.machine import SwarmState
 from net.consensus.payload_batch import PayloadBatchError, payloads_of

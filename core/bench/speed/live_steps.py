@@ -10,12 +10,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from core.accounting.node_book import NodeBook, replay_node
 from core.bench.harness import scratch
 from core.bench.installation import Installation
 from core.bench.latency.measure import OpenVenue, running_client, sleep_until_middle_of, swarm_client
 from core.bench.speed.fills import fill_times_ms
 from core.node.step_order import batch_in
-from core.report.node_book import NodeBook, replay_node
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import live_market
 from core.venue.events import VenueEvent

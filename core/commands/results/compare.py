@@ -198,7 +198,7 @@ def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
 def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     import numpy as np
 
-    from core.report.profit import ProfitVerdict, equity_curve, profit_difference
+    from core.accounting.profit import ProfitVerdict, equity_curve, profit_difference
     from core.runtime.session import find_session
 
     if arguments.after is None or arguments.keep is not None:

@@ -102,8 +102,8 @@ def _export_slow_cycles(table: TracedReader, directory: Path, console: Console) 
 def _export_orders(session: Session, directory: Path) -> Path:
     import sqlite3
 
+    from core.accounting.orders.export import export_settled_orders
     from core.market.errors import MarketDataError
-    from core.report.orders.export import export_settled_orders
     from core.runtime.session.market import market_spec
 
     try:

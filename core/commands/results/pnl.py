@@ -9,13 +9,13 @@ from typing import SupportsFloat
 from rich.console import Console
 from rich.table import Table
 
+from core.accounting.stop_trades import stop_trade_lines
+from core.accounting.trading_record import last_recorded_step, performance_of
 from core.formats import amount_decimals, format_amount
 from core.gateway.release import GatewayJournalError
 from core.market.live.live_bars import LiveBars
 from core.model.market_time import market_time, step_time_ns
 from core.recorder.recording import RecordingError
-from core.report.stop_trades import stop_trade_lines
-from core.report.trading_record import last_recorded_step, performance_of
 from core.runtime.consoles import remarks
 from core.runtime.hosts.records import Part
 from core.runtime.session import Session, SessionError

@@ -57,13 +57,13 @@ def add_report_command(commands: Commands) -> None:
 
 
 def _report(arguments: argparse.Namespace, console: Console) -> int:
+    from core.accounting.profit import equity_curve
     from core.commands.results.pnl import trading_parts
     from core.market.errors import MarketDataError
     from core.recorder.recording import RecordingError
     from core.report.document import document_of
     from core.report.evidence import read_evidence
     from core.report.plots import draw
-    from core.report.profit import equity_curve
     from core.report.report import make_report, to_dict
     from core.report.slow_causes import read_slow_causes, with_slow_causes
     from core.runtime.hosts.records import Part

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from core.accounting.verify import verify
 from core.market.live.history_need import HistoryNeed
-from core.report.verify import verify
 from core.runtime.registry.swarms import known_swarms
 from core.runtime.settings import ConfigError
 from core.strategy.trial.check import TrialResult

@@ -18,10 +18,10 @@ import duckdb
 import pytest
 from rich.console import Console
 
+from core.accounting.orders.export import export_settled_orders
+from core.accounting.verify import verify
 from core.commands.results.pnl import show_performance
 from core.gateway.adapters.binance.connector import BinanceConnector
-from core.report.orders.export import export_settled_orders
-from core.report.verify import verify
 from core.runtime.session import Session
 from core.runtime.session.market import market_spec
 from core.runtime.settings import ConfigError

@@ -16,12 +16,12 @@ from unittest import mock
 import pytest
 from rich.console import Console
 
+from core.accounting.verify import verify
 from core.commands.other_swarms import confirm_shared_restart
 from core.gateway.adapters.preflight import ExchangeLook
 from core.gateway.order_desk import OrderDesk
 from core.model.closed_trades import unpack_exits
 from core.protocols.credentials import load_credentials
-from core.report.verify import verify
 from core.runtime.hosts.invitation import invitation_to
 from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.runtime.private_file import write_private

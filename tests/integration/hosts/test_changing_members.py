@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from core.accounting.orders.sources import complete_reports, order_sources
 from core.client.client import attached
 from core.commands.hosts.admitting import admit, move, revoke
 from core.commands.hosts.founding import init_swarm
 from core.commands.swarm.limits import set_limits
-from core.report.orders.sources import complete_reports, order_sources
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import load_settings

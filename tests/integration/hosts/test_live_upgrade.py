@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
+from core.accounting.node_book import replay_node
+from core.accounting.verify import verify
 from core.client.client import SwarmClient
 from core.commands.swarm.members import begin_rules
 from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
 from core.model.toggles import parse_toggles
-from core.report.node_book import replay_node
-from core.report.verify import verify
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, SessionError
 from core.state.entries import DecisionBatch

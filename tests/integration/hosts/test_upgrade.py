@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
+from core.accounting.node_book import replay_node
 from core.client.client import running_epoch
 from core.commands.hosts.admitting import admit
 from core.commands.swarm.members import begin_rules
 from core.model.rules import NEWEST_RULES
 from core.model.verification import Verification
 from core.node.optimistic.byzantine_round import RETRY_AFTER_S
-from core.report.node_book import replay_node
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, gateway_name
 from net.storage.log import LogDamaged

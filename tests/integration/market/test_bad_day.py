@@ -25,11 +25,11 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
+from core.accounting.node_book import replay_node
+from core.accounting.verify import verify
 from core.market.live.live_market import LiveMarket
 from core.market.live.market_file import NAME
 from core.model.records import CycleRecord
-from core.report.node_book import replay_node
-from core.report.verify import verify
 from core.runtime.session import Session
 from core.runtime.session.market import live_market
 from core.state.entries import DecisionBatch, decode

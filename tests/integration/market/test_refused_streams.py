@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from core.report.verify import verify
+from core.accounting.verify import verify
 from core.runtime.session import Session
 from tests.support.processes.swarm import running_swarm
 from tests.support.venue.exchange_session import running_exchange

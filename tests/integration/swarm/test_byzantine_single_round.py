@@ -11,13 +11,13 @@ from typing import Any
 
 import pytest
 
+from core.accounting.node_book import NodeBook, replay_node
+from core.accounting.verify import verify
 from core.model.records import CycleRecord
 from core.node.cycle import CycleRunner
 from core.node.optimistic.byzantine_round import QUICK_CYCLES
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.plans.check import PlanCheck
-from core.report.node_book import NodeBook, replay_node
-from core.report.verify import verify
 from core.runtime.session import Session
 from core.strategy.trader import Trader
 from core.venue.process import Venue

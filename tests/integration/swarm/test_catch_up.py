@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from core.accounting.verify import verify
 from core.commands.swarm.members import add_node, remove_node
 from core.model.node_status import NodeStatus
 from core.model.toggles import Consensus
-from core.report.verify import verify
 from core.runtime.session import Session
 from tests.support.processes.swarm import RunningSwarm, running, running_swarm
 from tests.support.tiers import sized

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
+from core.accounting.verify import verify
 from core.client.alerts import alerts
 from core.model.records import Fault
-from core.report.verify import verify
 from core.runtime.session import sessions_root
 from core.state.signed_changes import FOLDER_LOST, TradingState
 from tests.support.market.in_turn import flat_market

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from core.report.verify import verify
+from core.accounting.verify import verify
 from core.runtime.session import Session
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm

@@ -10,12 +10,12 @@ from pathlib import Path
 import duckdb
 import pytest
 
+from core.accounting.verify import Finding, verify
 from core.client.client import SwarmClient
 from core.gateway.journal import OrderJournal
 from core.launch.start import StartedSwarm, start_swarm
 from core.model.records import OrderState
 from core.recorder.process import recording_file
-from core.report.verify import Finding, verify
 from core.runtime.session import Session, create_session, stop_session
 from core.runtime.settings import load_settings
 from tests.support.processes.books import check_books

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from core.accounting.profit import equity_curve
 from core.launch.run import trading_lines
 from core.model.records import SwarmSnapshot
 from core.report.evidence import read_evidence
-from core.report.profit import equity_curve
 from core.runtime.session import Session
 from tests.support.processes.swarm import running_swarm
 from tests.support.virtual.plugin import real_case

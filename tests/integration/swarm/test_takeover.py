@@ -19,14 +19,14 @@ from statistics import median
 import duckdb
 import pytest
 
+from core.accounting.node_book import replay_node
+from core.accounting.trading_record import performance_of
+from core.accounting.verify import verify
 from core.commands.results.export import export_recording
 from core.commands.swarm.members import begin_rules
 from core.commands.swarm.trading import is_obeyed
 from core.model.records import GatewayRow, OrderState, VenueState
 from core.model.rules import NEWEST_RULES
-from core.report.node_book import replay_node
-from core.report.trading_record import performance_of
-from core.report.verify import verify
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_data

@@ -6,9 +6,9 @@ from collections import Counter
 from contextlib import suppress
 from itertools import chain
 
+from core.accounting.node_book import NodeBook, replay_node
+from core.accounting.verify import verify
 from core.gateway.guard import GuardError, requests_in
-from core.report.node_book import NodeBook, replay_node
-from core.report.verify import verify
 from core.runtime.session import Session
 from core.venue.events import OrderAccepted, Traded
 from core.venue.journal import read_events

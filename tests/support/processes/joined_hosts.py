@@ -11,11 +11,11 @@ from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
+from core.accounting.node_book import replay_node
 from core.client.client import SwarmClient
 from core.commands.hosts.admitting import admit
 from core.commands.hosts.founding import found, invite
 from core.commands.hosts.joining import accept, ask_to_join, own_names
-from core.report.node_book import replay_node
 from core.runtime.hosts.invitation import decode_invitation
 from core.runtime.hosts.request import JoinRequest, decode_request
 from core.runtime.session import Session, free_udp_ports

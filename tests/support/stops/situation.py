@@ -19,8 +19,8 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from core.accounting.verify import verify
 from core.commands.hosts.status import read_status
-from core.report.verify import verify
 from core.runtime.session import Session
 from core.venue.process import journal_path
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, RAFT, Closes, Rig, trading

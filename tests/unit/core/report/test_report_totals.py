@@ -11,6 +11,7 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
+from core.accounting.profit import equity_curve
 from core.commands.results.pnl import show_performance
 from core.model.node_status import StrategyStatus
 from core.model.orders.ends import LATE_VETO_REASONS, NEVER_COMMITTED
@@ -24,7 +25,6 @@ from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
 from core.report.profile import summary_of_all
-from core.report.profit import equity_curve
 from core.report.report import make_report, to_dict
 from core.runtime.session import Session
 from tests.support.paths import RELEASED

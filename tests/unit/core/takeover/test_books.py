@@ -4,8 +4,8 @@ from unittest import mock
 
 import pytest
 
+from core.accounting.orders.sources import Report
 from core.model.orders import PRICED_TRANSFER, TRANSFER
-from core.report.orders.sources import Report
 from core.runtime.session import create_session
 from core.runtime.session.market import market_data
 from core.runtime.settings import Settings

@@ -10,6 +10,8 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from core.accounting.node_book import NodeBook
+from core.accounting.orders.sources import Report, terms_of
 from core.gateway.storage.rows import order_row
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import OpenedMarket
@@ -19,8 +21,6 @@ from core.model.proposals import Reason, Side, Veto, bar_rows
 from core.model.records import OrderState
 from core.model.stops import Distances
 from core.model.toggles import Consensus, Serialization
-from core.report.node_book import NodeBook
-from core.report.orders.sources import Report, terms_of
 from core.runtime.session import create_session
 from core.runtime.settings import Settings
 from core.state.entries import (

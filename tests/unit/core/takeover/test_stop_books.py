@@ -4,6 +4,7 @@ from unittest import mock
 
 import pytest
 
+from core.accounting.orders.sources import Report, terms_of
 from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.storage.rows import order_row
 from core.market.symbols import plain_symbol
@@ -11,7 +12,6 @@ from core.model.orders import TOUCH, Order, OrderRequest, TimeInForce
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.stops import Distances
-from core.report.orders.sources import Report, terms_of
 from core.runtime.session import create_session
 from core.runtime.session.market import market_spec
 from core.runtime.settings import Settings

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from core.accounting.performance import Commission
+from core.accounting.trading_record import performance_of
 from core.gateway.connector import Balances
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.market.load import load_market
-from core.report.performance import Commission
-from core.report.trading_record import performance_of
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.session.market import market_data
 from core.runtime.settings import load_settings

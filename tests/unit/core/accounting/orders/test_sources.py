@@ -11,10 +11,10 @@ from pathlib import Path
 import duckdb
 import pytest
 
+from core.accounting.orders.export import export_settled_orders
+from core.accounting.orders.sources import order_sources
+from core.accounting.trading_record import performance_of
 from core.gateway.journal import OrderJournal
-from core.report.orders.export import export_settled_orders
-from core.report.orders.sources import order_sources
-from core.report.trading_record import performance_of
 from core.runtime.session import Session
 from core.runtime.session.market import market_data
 from tests.support.sessions.past import ORDERS, flip_a_bit, session_with_past

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 from typing import cast
 
+from core.accounting.node_book import NodeBook, _undecided
 from core.model.orders import OrderRequest, TimeInForce, client_order_id
-from core.report.node_book import NodeBook, _undecided
 from core.state.machine import SwarmState
 from net.consensus.payload_batch import encode_payloads
 from net.messages import Entry, EntryKind

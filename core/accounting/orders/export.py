@@ -15,12 +15,12 @@ from typing import Final
 
 import duckdb
 
+from core.accounting.orders.by_order import FactsByOrder, Reported, StopReason, reported_orders, summed
+from core.accounting.orders.sources import FINAL_STATES, complete_reports, order_sources
 from core.market import sql
 from core.market.spec import Instruments
 from core.model.orders import STOP_PREFIX
 from core.model.proposals import EXIT_NAMES
-from core.report.orders.by_order import FactsByOrder, Reported, StopReason, reported_orders, summed
-from core.report.orders.sources import FINAL_STATES, complete_reports, order_sources
 from core.runtime.session import Session
 
 FILE_NAME: Final = "settled_orders.parquet"

@@ -23,12 +23,12 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import asdict
 
+from core.accounting.node_book import NodeBook, replay_node
 from core.gateway.storage.reader import JournalReader
 from core.gateway.storage.rows import JOURNAL_NAME, SET_ASIDE_NOTE, Row
 from core.model.orders import FINAL, WITHOUT_ORDER, OrderRequest
 from core.model.records import OrderState
 from core.node.history import HISTORY_FOLDER, EntryOrders, HistoryFile, history_files
-from core.report.node_book import NodeBook, replay_node
 from core.runtime.session import Session
 from core.runtime.session.takeover import SettledStop, read_handed_over, read_opening
 from core.state.entries import REPORT_STATES

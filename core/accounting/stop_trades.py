@@ -6,11 +6,11 @@ import sqlite3
 from collections.abc import Sequence
 from typing import Final
 
+from core.accounting.orders.sources import order_sources
+from core.accounting.performance import StopTrade
 from core.market.events import MarketData
 from core.model.market_time import market_time, step_time_ns
 from core.model.proposals import EXIT_NAMES
-from core.report.orders.sources import order_sources
-from core.report.performance import StopTrade
 from core.runtime.session import Session
 
 LISTED_MAX: Final = 10

@@ -8,13 +8,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from core.accounting.node_book import NodeBook
+from core.accounting.orders.by_order import AtVenue, Decided, Fact, Journalled, Reported, summed
+from core.accounting.orders.sources import FINAL_STATES, NEWEST, NODES, OrderSources, terms_of
 from core.model.orders import PREFIX, STOP_PREFIX, OrderRequest, TimeInForce
 from core.model.orders.ends import NEVER_REACHED, Cause, cash_cut, cause_of
 from core.model.records import OrderState as S
 from core.model.rules import RULES_OF_OWN_UNITS
-from core.report.node_book import NodeBook
-from core.report.orders.by_order import AtVenue, Decided, Fact, Journalled, Reported, summed
-from core.report.orders.sources import FINAL_STATES, NEWEST, NODES, OrderSources, terms_of
 from core.venue.events import OrderStatus
 from net.consensus.membership import majority
 

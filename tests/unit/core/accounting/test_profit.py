@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from core.report.profit import EquityCurve, ProfitVerdict, profit_difference
+from core.accounting.profit import EquityCurve, ProfitVerdict, profit_difference
 from core.runtime.session import SessionError
 
 PAIRS = 100

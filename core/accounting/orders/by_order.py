@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
+from core.accounting.orders.sources import FINAL_STATES, Report, Terms
 from core.model.orders import STOP_PREFIX, WITHOUT_ORDER
-from core.report.orders.sources import FINAL_STATES, Report, Terms
 from core.venue.events import (
     AccountOpened,
     OrderAccepted,

@@ -84,8 +84,8 @@ def equity_curve(session: Session) -> EquityCurve:
     """Compute a session's equity curve.
     Raises SessionError if nothing was traded, and RecordingError if the session has no recording."""
     # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
+    from core.accounting.trading_record import last_recorded_step, performance_of
     from core.gateway.release import GatewayJournalError
-    from core.report.trading_record import last_recorded_step, performance_of
     from core.venue.journal import JournalError
 
     settings = session.settings()

@@ -5,10 +5,10 @@ from unittest import mock
 
 import pytest
 
+from core.accounting.orders.by_order import Decided, Journalled, Reported, VenueAccount
+from core.accounting.orders.checks import OrderChecks
+from core.accounting.orders.sources import Journal
 from core.model.records import OrderState
-from core.report.orders.by_order import Decided, Journalled, Reported, VenueAccount
-from core.report.orders.checks import OrderChecks
-from core.report.orders.sources import Journal
 from core.venue.events import OrderAccepted, OrderEnded, OrderStatus
 
 TERMS = (0, -1, 10, 95, 3)
