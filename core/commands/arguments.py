@@ -69,3 +69,26 @@ def add_trust_flag(parser: argparse.ArgumentParser) -> None:
         help="restart a session copied from elsewhere without asking, even if it runs its own code or"
         " contacts addresses that it names",
     )
+
+
+def add_reason_flag(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--reason",
+        default="",
+        help="reason for the change of trading state; shown in every monitor and kept in the log",
+    )
+
+
+def add_data_flags(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--data",
+        default="us-stocks",
+        metavar="SOURCE",
+        help="market data: the name of a bundled data set, or the path of a file or folder",
+    )
+    parser.add_argument(
+        "--data-reading",
+        default="",
+        metavar="CHOICES",
+        help="options for reading the market data, as in the setting data_reading",
+    )

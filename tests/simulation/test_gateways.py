@@ -16,7 +16,7 @@ import psutil
 import pytest
 from rich.console import Console
 
-from core.commands.research.sim import replay, simulate
+from core.commands.research.sim.running import replay, simulate
 from core.simulation.runs import GATEWAY_KINDS, run_gateway_seed, run_gateway_seeds
 from tests.support.simulation.gateway_mutations import MUTATIONS, STOPS, Mutation
 
@@ -132,7 +132,7 @@ def test_the_simulation_fails_without_a_safeguard(name: str, monkeypatch: pytest
 def test_a_violation_prints_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:
     MUTATIONS["a doubt ends at the first lookup that finds nothing"].plant(monkeypatch)
     monkeypatch.setattr(
-        "core.commands.research.sim.ProcessPoolExecutor", lambda jobs, initializer: ThreadPoolExecutor(1)
+        "core.commands.research.sim.running.ProcessPoolExecutor", lambda jobs, initializer: ThreadPoolExecutor(1)
     )
     output = io.StringIO()
     assert not simulate("gateways", 12, 0, 0, 1, None, Console(file=output))

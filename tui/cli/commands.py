@@ -22,21 +22,25 @@ from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_t
 from tui.cli.profile import profile_with_monitor
 
 _ADDERS: Final = {
-    "run": "core.commands.swarm.arguments.add_run_command",
+    "run": "core.commands.swarm.run.add_run_command",
     "status": "core.commands.hosts.status.add_status_command",
-    "stop": "core.commands.swarm.arguments.add_stop_command",
+    "stop": "core.commands.hosts.stop.add_stop_command",
     "backtest": "core.commands.research.backtest.add_backtest_command",
     "bench": "core.commands.bench.add_bench_command",
-    "experiment": "core.commands.research.arguments.add_experiment_command",
+    "experiment": "core.commands.research.experiment.add_experiment_command",
     "serve": "tui.cli.serve.add_serve_command",
     "replay": "tui.cli.replay.add_replay_command",
     "export": "core.commands.results.export.add_export_command",
-    "sim": "core.commands.research.arguments.add_sim_command",
+    "sim": "core.commands.research.sim.add_sim_command",
     "resolve": "core.commands.swarm.resolve.add_resolve_command",
-    "limits": "core.commands.swarm.arguments.add_limits_command",
-    "members": "core.commands.swarm.arguments.add_members_command",
-    "init": "core.commands.hosts.arguments.add_init_command",
-    "invite join admit revoke move": "core.commands.hosts.arguments.add_host_commands",
+    "limits": "core.commands.swarm.limits.add_limits_command",
+    "members": "core.commands.swarm.members.add_members_command",
+    "init": "core.commands.hosts.init.add_init_command",
+    "invite": "core.commands.hosts.invite.add_invite_command",
+    "join": "core.commands.hosts.join.add_join_command",
+    "admit": "core.commands.hosts.admit.add_admit_command",
+    "revoke": "core.commands.hosts.revoke.add_revoke_command",
+    "move": "core.commands.hosts.move.add_move_command",
     "node gateway venue recorder": "core.commands.processes.add_process_commands",
     "start": "core.commands.hosts.start.add_start_command",
     "service": "core.commands.hosts.service.add_service_command",
@@ -45,8 +49,13 @@ _ADDERS: Final = {
     "sessions": "core.commands.sessions.add_sessions_command",
     "exchange": "core.commands.exchange.add_exchange_command",
     "flatten": "core.commands.swarm.flatten.add_flatten_command",
-    "kill reduce resume verify pnl": "core.commands.orders.add_order_commands",
-    "risk mine": "core.commands.research.arguments.add_kernel_commands",
+    "kill": "core.commands.swarm.kill.add_kill_command",
+    "reduce": "core.commands.swarm.reduce.add_reduce_command",
+    "resume": "core.commands.swarm.resume.add_resume_command",
+    "verify": "core.commands.results.verify.add_verify_command",
+    "pnl": "core.commands.results.pnl.add_pnl_command",
+    "risk": "core.commands.research.risk.add_risk_command",
+    "mine": "core.commands.research.mine.add_mine_command",
     "report": "core.commands.results.report.add_report_command",
     "watch": "core.commands.swarm.watch.add_watch_command",
     "otlp": "core.commands.swarm.otlp.add_otlp_command",
@@ -54,9 +63,9 @@ _ADDERS: Final = {
     "compare": "core.commands.results.compare.add_compare_command",
     "parameters": "core.commands.swarm.parameters.add_parameters_command",
     "new": "core.commands.new.add_new_command",
-    "doctor": "core.commands.doctor.arguments.add_doctor_command",
+    "doctor": "core.commands.doctor.add_doctor_command",
 }
-"""The function that adds each group of commands to the parser. It is imported only if the group may be needed."""
+"""The function that adds each command to the parser. It is imported only if the command may be needed."""
 
 
 def _version() -> str:

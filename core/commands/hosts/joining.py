@@ -1,4 +1,4 @@
-"""`tradetui join`: turns an invitation into this host's session directory, and creates the host's own key.
+"""Turns an invitation into this host's session directory, and creates the host's own key.
 
 The address and files are checked first, because admitting a host that cannot run leaves the swarm one member short.
 """

@@ -2,28 +2,52 @@
 
 from __future__ import annotations
 
+import argparse
+import asyncio
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.text import Text
 
-from core.model.records import StopState, VenueState
+from core.commands.arguments import Commands
+from core.commands.profile import stop_program
+from core.commands.session_argument import add_session_argument, profiled_program, running_session
 from core.runtime.consoles import PlainConsole, print_error, remarks
-from core.runtime.exit_problems import read_exit_problems
-from core.runtime.left_stops import (
-    describe_left_stops,
-    describe_unchecked,
-    describe_unprotected,
-    read_left_open,
-    with_other_positions,
-)
+from core.runtime.errors import SessionError
 from core.runtime.plain_text import plain
-from core.runtime.registry.account import stored_account
-from core.runtime.registry.stranded import stop_swarm, stranded_swarm
-from core.runtime.session import Session, SessionError, stop_session
+
+if TYPE_CHECKING:
+    from core.runtime.session import Session
 
 _NO_STOP_LISTED = "any open position stays at the venue, and no stop order is known to protect it"
+
+
+def add_stop_command(commands: Commands) -> None:
+    stop = commands.add_parser("stop", help="stop a running swarm, on all its hosts, or a profiled program by name")
+    add_session_argument(stop)
+    stop.add_argument(
+        "--local", action="store_true", help="for a swarm on several hosts: stop only what `start` runs on this host"
+    )
+    stop.set_defaults(run=_stop)
+
+
+def _stop(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.other_swarms import deleted_session, name_other_swarms
+
+    if (program := profiled_program(arguments.session)) is not None:
+        asyncio.run(stop_program(program, console))
+        return 0
+    session = deleted_session(arguments.session) or running_session(arguments.session)
+    if arguments.session is None and not arguments.local:
+        confirm_stop(session)
+    session.mark_finished()
+    try:
+        return 0 if asyncio.run(stop(session, console, local=arguments.local)) else 1
+    finally:
+        if arguments.session is None:
+            name_other_swarms(session, "stop", console)
 
 
 def confirm_stop(session: Session) -> None:
@@ -48,6 +72,12 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
 
     Raises SessionError if the swarm cannot be reached.
     """
+    from core.runtime.exit_problems import read_exit_problems
+    from core.runtime.left_stops import read_left_open
+    from core.runtime.registry.account import stored_account
+    from core.runtime.registry.stranded import stop_swarm, stranded_swarm
+    from core.runtime.session import stop_session
+
     name = session.directory.name
     began_ns = time.time_ns()
     if stranded_swarm(session) is not None or not session.is_remote():
@@ -95,6 +125,16 @@ def print_undelivered(session: Session, console: Console) -> None:
 async def _stop_everywhere(session: Session, console: Console) -> bool:
     from core.client.client import linked
     from core.client.remote.stop import stop_members
+    from core.model.records import StopState, VenueState
+    from core.runtime.exit_problems import read_exit_problems
+    from core.runtime.left_stops import (
+        describe_left_stops,
+        describe_unchecked,
+        describe_unprotected,
+        with_other_positions,
+    )
+    from core.runtime.registry.account import stored_account
+    from core.runtime.session import stop_session
 
     began_ns = time.time_ns()
     async with linked(session, past_cycles=False) as client:

@@ -2,22 +2,73 @@
 
 from __future__ import annotations
 
+import argparse
+import math
 import time
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-import numpy as np
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from core.runtime.consoles import remarks
-from core.strategy.mining.clustering import MinedLibrary, MiningSettings, mine, remove_work, save_library
-from core.strategy.mining.workers import DaskCluster, LocalProcesses, Workers
-from kernels import cache
+from core.commands.arguments import Commands, add_data_flags, add_number
+from core.cores import usable_cores
+from core.runtime.consoles import print_error, remarks
+
+if TYPE_CHECKING:
+    from core.strategy.mining.clustering import MinedLibrary, MiningSettings
 
 SHOWN = 8
 SIGNIFICANT = 0.05
 """Largest p-value at which a library is reported as better than chance."""
+
+
+def add_mine_command(commands: Commands) -> None:
+    mine = commands.add_parser(
+        "mine", help="build a library of price patterns from market history, and test it out of sample"
+    )
+    add_data_flags(mine)
+    mine.add_argument(
+        "--out", type=Path, default=Path("patterns.npz"), metavar="FILE", help="file to write the pattern library to"
+    )
+    add_number(mine, "--window", 64, "length of each pattern, in market steps")
+    add_number(mine, "--k", 1_000, "number of patterns in the library")
+    add_number(mine, "--horizon", 1, "number of market steps over which the return after a pattern is measured")
+    add_number(mine, "--stride", 1, "number of market steps between the starts of candidate patterns")
+    add_number(mine, "--iterations", 5, "maximum number of iterations when clustering price windows into patterns")
+    add_number(mine, "--seed", 1, "random seed for shuffling returns in the significance test")
+    add_number(mine, "--processes", usable_cores(), "number of processes that mine patterns in parallel")
+    mine.add_argument(
+        "--scheduler",
+        metavar="ADDRESS",
+        help="mine patterns on this Dask cluster (tcp://host:port), not in local processes",
+    )
+    mine.set_defaults(run=run_mine)
+
+
+def run_mine(arguments: argparse.Namespace, console: Console) -> int:
+    """Run `tradetui mine`. Return exit code 2 for invalid market data or arguments, 1 if workers are unavailable."""
+    from core.market.errors import MarketDataError
+    from core.strategy.mining.clustering import MiningSettings
+    from core.strategy.mining.workers import WorkersError
+
+    settings = MiningSettings(
+        source=arguments.data,
+        window=arguments.window,
+        patterns=arguments.k,
+        horizon=arguments.horizon,
+        stride=arguments.stride,
+        iterations=arguments.iterations,
+        seed=arguments.seed,
+        reading=arguments.data_reading,
+    )
+    try:
+        mine_library(settings, arguments.processes, arguments.scheduler, arguments.out, console)
+    except (MarketDataError, ValueError, OSError, WorkersError) as error:
+        print_error(error, console)
+        return 1 if isinstance(error, WorkersError) else 2
+    return 0
 
 
 def mine_library(
@@ -28,6 +79,10 @@ def mine_library(
     Finished tasks are kept in `OUT.work` until the library is written, so that an interrupted run can resume. Raises
     what `mine` raises, OSError if `out` cannot be written, and ValueError if `processes` < 1.
     """
+    from core.strategy.mining.clustering import mine, remove_work, save_library
+    from core.strategy.mining.workers import DaskCluster, LocalProcesses, Workers
+    from kernels import cache
+
     if processes < 1:
         raise ValueError(f"--processes {processes}: must be at least 1")
     # Select the cache folder of compiled kernels first, so that the workers inherit it.
@@ -90,6 +145,6 @@ def _table(settings: MiningSettings, library: MinedLibrary) -> Table:
             f"{library.members[k]}",
             f"{100 * library.forward_return[k]:+.3f}",
             f"{library.members_out[k]}",
-            "" if np.isnan(out) else f"{100 * out:+.3f}",
+            "" if math.isnan(out) else f"{100 * out:+.3f}",
         )
     return table

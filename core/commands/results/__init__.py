@@ -1,1 +1,1 @@
-"""The commands that read a session's records: `pnl`, `report`, `compare` and `export`."""
+"""The commands that read a session's records: `verify`, `pnl`, `report`, `compare` and `export`."""

@@ -2,32 +2,45 @@
 
 from __future__ import annotations
 
+import argparse
 import sys
 from math import floor, log10
-from typing import SupportsFloat
+from typing import TYPE_CHECKING, SupportsFloat
 
 from rich.console import Console
 from rich.table import Table
 
-from core.accounting.stop_trades import stop_trade_lines
-from core.accounting.trading_record import last_recorded_step, performance_of
+from core.commands.arguments import Commands
+from core.commands.hosts.gather import add_local_flag, gathered
+from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.formats import amount_decimals, format_amount
-from core.gateway.release import GatewayJournalError
-from core.market.live.live_bars import LiveBars
-from core.model.market_time import market_time, step_time_ns
-from core.recorder.recording import RecordingError
 from core.runtime.consoles import remarks
+from core.runtime.errors import SessionError
 from core.runtime.hosts.records import Part
-from core.runtime.session import Session, SessionError
-from core.runtime.session.market import market_data
-from core.venue.journal import JournalError
-from core.venue.process import journal_path
+
+if TYPE_CHECKING:
+    from core.runtime.session import Session
 
 _COLUMNS = (
     "Columns: 'FIFO' is realised profit after fees; 'average' is realised profit at average cost, before fees; "
     "'open' is unrealised profit after entry fees, from the price 'at' of the lots that FIFO leaves open; "
     "'slip' is the cost relative to the mid price at the order's market step"
 )
+
+
+def add_pnl_command(commands: Commands) -> None:
+    pnl = commands.add_parser("pnl", help="show the profit, drawdown, turnover, hit rate and slippage of a session")
+    add_session_argument(pnl, NEWEST)
+    add_local_flag(pnl)
+    pnl.set_defaults(run=_pnl)
+
+
+def _pnl(arguments: argparse.Namespace, console: Console) -> int:
+    session = newest_session(arguments.session, console)
+    with gathered(session, trading_parts(session), console, local=arguments.local) as found:
+        found.warn(console)
+        show_performance(found.session, console, found.last_step)
+    return 0
 
 
 def trading_parts(session: Session) -> tuple[Part, ...]:
@@ -42,6 +55,16 @@ def show_performance(session: Session, console: Console, last_step: int | None =
 
     Raises SessionError if its record of trades is missing or damaged.
     """
+    from core.accounting.stop_trades import stop_trade_lines
+    from core.accounting.trading_record import last_recorded_step, performance_of
+    from core.gateway.release import GatewayJournalError
+    from core.market.live.live_bars import LiveBars
+    from core.model.market_time import market_time, step_time_ns
+    from core.recorder.recording import RecordingError
+    from core.runtime.session.market import market_data
+    from core.venue.journal import JournalError
+    from core.venue.process import journal_path
+
     settings = session.settings()
     if not settings.venue_address and session.is_spread() and not journal_path(session.directory / "venue").exists():
         raise SessionError("the trades are recorded on the gateway's host, and its records could not be fetched")

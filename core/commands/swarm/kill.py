@@ -2,27 +2,51 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import io
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.other_swarms import deleted_session, name_other_swarms, name_swarm, session_elsewhere
-from core.commands.session_argument import running_session
-from core.commands.swarm.protection import print_stops_after_halt
-from core.commands.swarm.trading import cancel_stops, change_trading
+from core.commands.arguments import Commands, add_reason_flag
+from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.consoles import PlainConsole, print_error, remarks
+from core.runtime.errors import SessionError
 from core.runtime.home import home_directory
-from core.runtime.registry.stranded import stop_swarm
-from core.runtime.registry.swarms import KnownSwarm, active_swarms
-from core.runtime.session import Session, SessionError
-from core.runtime.session.presence import has_folder
-from core.state.signed_changes import TradingState
+
+if TYPE_CHECKING:
+    from core.runtime.registry.swarms import KnownSwarm
+    from core.runtime.session import Session
+
+
+def add_kill_command(commands: Commands) -> None:
+    kill = commands.add_parser("kill", help="kill switch: send no further order and cancel the open ones, except stops")
+    add_reason_flag(kill)
+    add_session_argument(kill)
+    kill.add_argument("--all", action="store_true", help="halt all your swarms, wherever their folders are")
+    kill.add_argument(
+        "--cancel-stops",
+        action="store_true",
+        help="also cancel the stop orders that rest at the exchange; `tradetui resume` places them again",
+    )
+    kill.set_defaults(run=_kill)
+
+
+def _kill(arguments: argparse.Namespace, console: Console) -> int:
+    if not arguments.all:
+        halt = kill_one(arguments.session, arguments.reason, console, cancels_stops=arguments.cancel_stops)
+        return 0 if asyncio.run(halt) else 1
+    if arguments.session is not None:
+        raise SessionError("nothing was halted: give either --all or a session")
+    return 0 if asyncio.run(kill_all(arguments.reason, console, cancels_stops=arguments.cancel_stops)) else 1
 
 
 async def kill_one(directory: Path | None, reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
     """Halt the swarm in `directory`, or else the default one, and return whether it halted. Raises SessionError."""
+    from core.commands.other_swarms import deleted_session, name_other_swarms, session_elsewhere
+
     if directory is not None:
         named = deleted_session(directory) or running_session(directory)
         return await _halt(named, reason, console, cancels_stops=cancels_stops)
@@ -39,6 +63,8 @@ async def kill_one(directory: Path | None, reason: str, console: Console, *, can
 
 async def kill_all(reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
     """Halt all swarms at once, and return whether each has halted. Raises SessionError if none is running."""
+    from core.runtime.registry.swarms import active_swarms
+
     swarms = active_swarms()
     if not swarms:
         raise SessionError(f"no swarm is running with the home directory {home_directory()}, so nothing was halted")
@@ -67,6 +93,13 @@ async def _halt_among_others(swarm: KnownSwarm, reason: str, console: Console, *
 
 
 async def _halt(session: Session, reason: str, console: Console, *, cancels_stops: bool) -> bool:
+    from core.commands.other_swarms import name_swarm
+    from core.commands.swarm.protection import print_stops_after_halt
+    from core.commands.swarm.trading import cancel_stops, change_trading
+    from core.runtime.registry.stranded import stop_swarm
+    from core.runtime.session.presence import has_folder
+    from core.state.signed_changes import TradingState
+
     if has_folder(session):
         has_halted = await change_trading(session, TradingState.HALTED, reason, console)
         is_cancelling = cancels_stops and await cancel_stops(session, reason, console)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import os
 import signal
@@ -9,18 +10,22 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain, compress
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
 
-from core.client.client import SwarmClient, attached, change_members, running_epoch
-from core.client.remote.contacts import contact_gateways
-from core.model.records import Fault
+from core.commands.arguments import Commands
+from core.commands.session_argument import add_session_argument, running_session
 from core.model.rules import NEWEST_RULES
-from core.runtime.session import NODES_MAX, Session, SessionError
+from core.runtime.errors import SessionError
 from core.runtime.waiting import wait_until
-from net.consensus.effects import ReplicaStatus
 from net.consensus.membership import Member, Membership, MembershipError
+
+if TYPE_CHECKING:
+    from core.client.client import SwarmClient
+    from core.runtime.session import Session
+    from net.consensus.effects import ReplicaStatus
 
 TIMEOUT_S = 120.0
 LEADER_S = 15.0
@@ -28,8 +33,41 @@ NEAR_ENTRIES = 64
 """A learner is promoted to voter once it is within this many entries of the highest commit index."""
 
 
+def add_members_command(commands: Commands) -> None:
+    members = commands.add_parser("members", help="show the voting nodes (the default), or add and remove nodes")
+    actions = members.add_subparsers(dest="action", metavar="ACTION")
+    for name, text in (("show", "list every member"), ("add", "start another node and add it to the voting nodes")):
+        add_session_argument(actions.add_parser(name, help=text))
+    remove = actions.add_parser("remove", help="remove a node from the swarm and end its process")
+    remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
+    add_session_argument(remove)
+    add_session_argument(
+        actions.add_parser(
+            "rules",
+            help="upgrade the swarm to the newest version of the rules by which nodes apply log entries; every "
+            "voting node must support it",
+        )
+    )
+    members.set_defaults(run=_members, session=None)
+
+
+def _members(arguments: argparse.Namespace, console: Console) -> int:
+    session = running_session(arguments.session)
+    if arguments.action == "add":
+        asyncio.run(add_node(session, console))
+    elif arguments.action == "remove":
+        asyncio.run(remove_node(session, arguments.id, console))
+    elif arguments.action == "rules":
+        asyncio.run(begin_rules(session, console))
+    else:
+        asyncio.run(show_members(session, console))
+    return 0
+
+
 async def show_members(session: Session, console: Console) -> None:
     """Print each node's voting status, commit index, reachability and newest supported log version."""
+    from core.client.client import attached, running_epoch
+
     async with attached(session, LEADER_S, read_only=session.is_remote()) as client:
         epoch = await running_epoch(client)
         await asyncio.gather(*(client.reach(node) for node in epoch.membership.nodes))
@@ -59,6 +97,9 @@ async def add_node(session: Session, console: Console) -> int:
     A learner left by an earlier call is chosen first, and the id of a former member last. Raises SessionError if no
     node is available, or if a step takes longer than `TIMEOUT_S`.
     """
+    from core.client.client import attached, change_members, running_epoch
+    from core.runtime.session import NODES_MAX
+
     _refuse_if_joined(session, "`tradetui invite`, `join` and `admit` add a host")
     async with attached(session, TIMEOUT_S) as client:
         membership = (await running_epoch(client)).membership
@@ -100,6 +141,8 @@ async def remove_node(session: Session, node: int, console: Console) -> None:
 
     Raises SessionError if the node is neither a member nor running, or if the swarm needs its vote.
     """
+    from core.client.client import attached, change_members, running_epoch
+
     _refuse_if_joined(session, f"`tradetui revoke node-{node}` removes the node")
     async with attached(session, TIMEOUT_S) as client:
         before = (await running_epoch(client)).membership
@@ -139,6 +182,8 @@ async def begin_rules(session: Session, console: Console) -> None:
 
     Raises SessionError if a voter or a connected gateway has not reported support for that version.
     """
+    from core.client.client import attached, change_members, running_epoch
+
     async with attached(session, TIMEOUT_S) as client:
         rules = (await running_epoch(client)).rules
         if rules >= NEWEST_RULES:
@@ -154,6 +199,8 @@ async def begin_rules(session: Session, console: Console) -> None:
 
 async def _check_gateways(client: SwarmClient, console: Console) -> None:
     """Refuse an upgrade after which a gateway would deny every order. The leader checks only the voters."""
+    from core.client.remote.contacts import contact_gateways
+
     for gateway in await contact_gateways(client):
         if gateway.rules_known >= NEWEST_RULES:
             continue
@@ -185,6 +232,8 @@ def _want(session: Session, nodes: tuple[int, ...]) -> None:
 
 
 def _dismiss(session: Session, node: int) -> None:
+    from core.model.records import Fault
+
     _want(session, tuple(each for each in session.wanted_nodes() if each != node))
     session.set_fault(node, Fault.NONE)  # A later node with this id must not inherit the injected fault.
 

@@ -18,7 +18,7 @@ from rich.text import Text
 
 import tui.cli.commands
 from core.commands import keys
-from core.commands.research.arguments import market_of
+from core.commands.research.risk import market_of
 from core.commands.session_argument import named_session, newest_session, running_session, session_directory
 from core.commands.usage.completion import SHELLS, script
 from core.runtime.consoles import ResultsConsole, print_error, remarks
@@ -265,7 +265,7 @@ def test_an_experiment_takes_its_session_as_a_word_too(
         asked.append((session and session.directory, keys))
         return keys == ["s"]
 
-    monkeypatch.setattr("core.commands.research.experiment.run_experiments", note)
+    monkeypatch.setattr("core.commands.research.experiment.running.run_experiments", note)
     older = sessions[0].directory
     for words in (("b", "aa"), (older.name, "b", "bp"), ("b", "--session", older.name)):
         assert said(capsys, monkeypatch, "experiment", *words) == (0, "", "")
@@ -352,7 +352,7 @@ def test_an_experiment_checks_its_arguments_before_a_swarm_starts(
     words: tuple[str, ...], answer: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        "core.commands.research.experiment.new_session", lambda *_, **__: pytest.fail("a swarm was started")
+        "core.commands.research.experiment.running.new_session", lambda *_, **__: pytest.fail("a swarm was started")
     )
     code, _, err = said(capsys, monkeypatch, "experiment", *words)
     assert code == 2

@@ -31,6 +31,7 @@ main()
     ("words", "unwanted"),
     [
         pytest.param("--help", "pydantic rich asyncio numpy", marks=pytest.mark.slow),
+        pytest.param("help commands", "textual numpy aioquic duckdb", marks=pytest.mark.slow),
         pytest.param("sessions", "textual numba aiohttp", marks=pytest.mark.slow),
         pytest.param(
             "backtest --strategy docs/examples/moving_averages.py --from 2022-01-01",

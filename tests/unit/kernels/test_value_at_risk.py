@@ -14,7 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
-from core.commands.research.risk import FRESH, METHODS, SOBOL, show_risk
+from core.commands.research.risk import show_risk
+from core.commands.research.risk_methods import FRESH, METHODS, SOBOL
 from kernels.backtest import christoffersen, conditional_coverage, kupiec, traffic_light
 from kernels.risk import parametric_var_es
 from kernels.value_at_risk import (

@@ -12,7 +12,7 @@ from core.analysis.experiment_log import from_dict, state_of, to_dict
 from core.analysis.interleaved import InterleavedExperiment, Plan
 from core.analysis.overload import OtherLoad, processor_totals
 from core.analysis.what_if import Projection
-from core.commands.research.experiment import lines_of
+from core.commands.research.experiment.running import lines_of
 from core.model.loop import SWARM_SPANS, Span, SpanTree
 from core.model.toggles import BASELINE
 from tests.support.sessions.interleaved import BATCHED, DESIGN, noise, record

@@ -9,7 +9,7 @@ from core.analysis.designs import pair_design, toggle_design
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import from_dict, to_dict
 from core.analysis.interleaved import InterleavedExperiment, Plan
-from core.commands.research.experiment import lines_of
+from core.commands.research.experiment.running import lines_of
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE

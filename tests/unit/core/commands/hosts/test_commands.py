@@ -143,7 +143,7 @@ def test_stop_without_a_name_asks_at_a_terminal_before_it_stops_other_hosts(
     host, typed = host_of(session, "operator-0"), io.StringIO(answer)
     typed.isatty = lambda: is_terminal
     monkeypatch.setattr("sys.stdin", typed)
-    monkeypatch.setattr("core.commands.swarm.arguments.running_session", lambda directory: host)
+    monkeypatch.setattr("core.commands.hosts.stop.running_session", lambda directory: host)
     with served(session, monkeypatch) as swarm:
         code, _, err = said(capsys, monkeypatch, "stop", *[str(host.directory)] * is_named)
     assert ("on all its hosts?" in err) == is_asked

@@ -15,8 +15,8 @@ import pytest
 from rich.console import Console
 
 import core.analysis.experiment_run
-import core.commands.research.experiment
-from core.commands.research.experiment import run_experiments
+import core.commands.research.experiment.running
+from core.commands.research.experiment.running import run_experiments
 from core.model.phase import RunState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, Toggles, pressed
@@ -67,7 +67,7 @@ class Swarm:
 
 
 def attach(monkeypatch: pytest.MonkeyPatch, swarm: Swarm) -> None:
-    monkeypatch.setattr(core.commands.research.experiment, "SwarmClient", lambda *_, **__: swarm)
+    monkeypatch.setattr(core.commands.research.experiment.running, "SwarmClient", lambda *_, **__: swarm)
 
 
 @pytest.mark.parametrize("how", ["Ctrl-C", "SIGTERM"])

@@ -12,7 +12,7 @@ import pytest
 from nacl.signing import SigningKey
 from rich.console import Console
 
-from core.commands.swarm.limits import NAMES, changed, known_limits, parse_changes, set_limits
+from core.commands.swarm.limits import changed, known_limits, limit_names, parse_changes, set_limits
 from core.gateway.in_force import LimitsGate
 from core.model.proposals import Side, Veto
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
@@ -124,7 +124,7 @@ def test_changes_are_read_in_money_and_refused_whole() -> None:
     ):
         with pytest.raises(SessionError, match=bad.split("=")[0]):
             parse_changes(["price_band_bps=50", bad])
-    told = {name: getattr(NARROW, name) * (1.0 if name.endswith("_bps") else 0.01) for name in NAMES}
+    told = {name: getattr(NARROW, name) * (1.0 if name.endswith("_bps") else 0.01) for name in limit_names()}
     assert known_limits(told, 0.01) == NARROW
     with pytest.raises(SessionError, match="orders_a_day_max: use a later release"):
         known_limits(told | {"orders_a_day_max": 9.0}, 0.01)

@@ -1,4 +1,4 @@
-"""`tradetui sim`: runs consensus and gateways under seeded, simulated faults, and checks them after every event."""
+"""Simulates many seeds in worker processes, or replays one, and prints the results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`tradetui experiment`: runs interleaved experiments without the monitor, on a running or a temporary swarm."""
+"""Runs interleaved experiments on a running or a temporary swarm, and prints their results."""
 
 from __future__ import annotations
 

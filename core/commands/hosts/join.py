@@ -1,0 +1,66 @@
+"""`tradetui join`: reads an invitation, and prints this host's request to join."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import sys
+from pathlib import Path
+
+from rich.console import Console
+
+from core.commands.arguments import Commands, add_new_session_flag
+from core.commands.hosts.common import ROLES, check_fingerprint, say
+from core.runtime.home import sessions_root
+from core.runtime.settings import ConfigError
+
+
+def add_join_command(commands: Commands) -> None:
+    join = commands.add_parser("join", help="create this host's key from an invitation, and print its request to join")
+    join.add_argument("file", metavar="FILE", help="the invitation; - reads standard input")
+    join.add_argument("--role", choices=ROLES, default="", help="what to join as; without it, only update the members")
+    join.add_argument("--address", default="", metavar="HOST:PORT", help="UDP address at which the others reach it")
+    join.add_argument("--listen", default="", metavar="HOST:PORT", help="local address, if it differs, as behind NAT")
+    join.add_argument("--fingerprint", metavar="TEXT", help="refuse an invitation that has another fingerprint")
+    join.add_argument("--new-key", action="store_true", help="join as a new member although this host is one already")
+    add_new_session_flag(join, "the session's")
+    join.add_argument("--config", type=Path, metavar="FILE", help="TOML file with this host's own settings and secrets")
+    join.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one of this host's settings")
+    join.add_argument("--venue-keys", metavar="FILE", help="for a gateway: this host's file with the venue's keys")
+    join.add_argument("--on-alert", metavar="COMMAND|URL", help="for a recorder: where this host sends alerts")
+    join.set_defaults(run=_join)
+
+
+def _join(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
+    from core.runtime.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
+    from core.runtime.hosts.own_keys import store_listen_address
+    from core.runtime.session import Session
+    from core.runtime.session.use import is_in_use
+
+    role, address = arguments.role, arguments.address
+    if arguments.file == "-" and sys.stdin.isatty():
+        raise ConfigError("an invitation cannot pass through a terminal; pipe it from `tradetui invite`, with `ssh -T`")
+    with contextlib.nullcontext(sys.stdin.buffer) if arguments.file == "-" else open(arguments.file, "rb") as file:
+        invitation, seal = decode_invitation(file.read(INVITATION_BYTES_MAX))
+    say(f"invitation fingerprint {fingerprint(seal.digest)} (swarm {invitation.swarm})")
+    check_fingerprint("invitation", seal.digest, arguments.fingerprint)
+    if any("=" not in each for each in arguments.set):
+        raise ConfigError("--set needs NAME=VALUE, such as --set http_port=9100")
+    given = dict(each.split("=", 1) for each in arguments.set)
+    given |= {name: value for name in ("venue_keys", "on_alert") if (value := getattr(arguments, name)) is not None}
+    session = Session((arguments.session or sessions_root() / invitation.swarm).resolve())
+    check_address(role, address, arguments.listen, is_running=is_in_use(session.directory))
+    accept(session, invitation, seal, role, host_settings(invitation, arguments.config, given), say)
+    if role:
+        store_listen_address(session, role, arguments.listen)
+        print(ask_to_join(session, role, address, seal, say, new_key=arguments.new_key), flush=True)
+    elif names := own_names(session):
+        say(f"this host is {' and '.join(names)} of swarm {invitation.swarm}")
+    else:
+        raise ConfigError(
+            "this host is not a member; join with --role, and pass the request to `tradetui admit`"
+            if invitation.is_founded
+            else "the invitation is from before the swarm was founded; write one with `tradetui invite --found`"
+        )
+    return 0

@@ -1,0 +1,29 @@
+"""`tradetui move`: gives a node or gateway another address."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+
+from rich.console import Console
+
+from core.commands.arguments import Commands
+from core.commands.hosts.common import add_joined_session_flag
+from core.commands.session_argument import running_session
+
+
+def add_move_command(commands: Commands) -> None:
+    move = commands.add_parser("move", help="give a node or gateway another address")
+    move.add_argument("name", metavar="NAME", help="the member's name, such as node-2")
+    move.add_argument("address", metavar="HOST:PORT", help="the member's new UDP address")
+    add_joined_session_flag(move)
+    move.set_defaults(run=_move)
+
+
+def _move(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.admitting import move
+    from core.runtime.hosts.admission import member_text
+
+    entry = asyncio.run(move(running_session(arguments.session), arguments.name, arguments.address))
+    console.print(f"moved {member_text(entry)}", highlight=False, markup=False)
+    return 0

@@ -1,0 +1,48 @@
+"""`tradetui revoke`: removes a member, and says what the operator must still do."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+
+from core.commands.arguments import Commands
+from core.commands.hosts.common import add_joined_session_flag, say
+from core.commands.session_argument import running_session
+
+if TYPE_CHECKING:
+    from core.runtime.session import Session
+
+
+def add_revoke_command(commands: Commands) -> None:
+    revoke = commands.add_parser("revoke", help="remove a member from the swarm and cut off its key")
+    revoke.add_argument("name", metavar="NAME", help="the member's name, such as node-2")
+    add_joined_session_flag(revoke)
+    revoke.set_defaults(run=_revoke)
+
+
+def _revoke(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.admitting import revoke
+
+    session = running_session(arguments.session)
+    asyncio.run(revoke(session, arguments.name))
+    console.print(f"revoked {arguments.name}", highlight=False, markup=False)
+    advise_after_revoking(session, arguments.name)
+    return 0
+
+
+def advise_after_revoking(session: Session, revoked: str) -> None:
+    from core.commands.hosts.founding import known_members
+    from core.gateway.adapters.live_venue import needs_leave
+
+    if revoked.startswith("gateway"):
+        say(f"{revoked} may still hold the venue's keys; if its host is not yours any more, revoke them at the venue")
+    if revoked.startswith("operator") and needs_leave(session.settings()):
+        say(
+            f"a gateway whose only permit is from {revoked} stops within seconds; sign another with `tradetui permit`, "
+            "and pass it to `tradetui start --permit` or `tradetui service --start --permit` on each gateway's host"
+        )
+    if revoked.startswith("operator") and len(known_members(session).roster.of_role("operator")) == 1:
+        say("only one operator is left; admit another, or losing that machine leaves nobody to control the swarm")

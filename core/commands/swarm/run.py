@@ -1,0 +1,40 @@
+"""`tradetui run`: trades a number of cycles without the monitor."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+
+from rich.console import Console
+
+from core.commands.arguments import Commands, add_live_flag, add_new_session_flag
+from core.commands.settings_flags import add_settings_flags, settings_of
+from core.runtime.consoles import remarks
+from core.runtime.output_file import add_json_flag
+from core.runtime.settings import ConfigError
+
+
+def add_run_command(commands: Commands) -> None:
+    run = commands.add_parser(
+        "run", help="trade without the monitor; --json records how long each stage of the cycle took"
+    )
+    run.add_argument(
+        "--cycles", type=int, required=True, metavar="N", help="number of trading cycles to run, 1 or more"
+    )
+    add_json_flag(run)
+    add_new_session_flag(run)
+    add_live_flag(run)
+    add_settings_flags(run)
+    run.set_defaults(run=_run)
+
+
+def _run(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.swarm.starting import start_new_swarm
+    from core.launch.run import follow_run
+
+    if arguments.cycles < 1:
+        raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
+    settings = settings_of(arguments).model_copy(update={"cycles": arguments.cycles})
+    started = start_new_swarm(settings, arguments.session, remarks(console), owned=True, live=arguments.live)
+    work = follow_run(started, started.session.settings(), json_file=arguments.json, console=console)
+    return 0 if asyncio.run(work) else 1
