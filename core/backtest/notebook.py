@@ -69,7 +69,7 @@ def run_backtest(
             raise ValueError(str(error).replace(str(frame_file), "the DataFrame")) from cause
     figures, said = outcome.to_dict(), notes(outcome, search)
     for sentence in said:
-        console.print(sentence, style="yellow", highlight=False, soft_wrap=True)
+        console.print(sentence, style="yellow", soft_wrap=True)
     lines = [title(outcome), conditions(outcome), *(f"{name:<28}{text:>20}" for name, text in summary_rows(outcome))]
     if search is not None:
         start, until = search.dates

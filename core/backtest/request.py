@@ -58,12 +58,12 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     backtester = Backtester(settings, FillRule(request.fill), request.strategy_class)
     data = backtester.data
     if data.understood:
-        console.print(f"{data.spec.name}: {data.understood}", style="dim", highlight=False, soft_wrap=True)
+        console.print(f"{data.spec.name}: {data.understood}", style="dim", soft_wrap=True)
     remarks.extend(data.remarks)
     period = backtester.period(request.start, request.until)
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
         remarks.append(f"the market data ends at {time_text(data, -1)}, before the date given with --until")
-        console.print(remarks[-1], style="dim", highlight=False)
+        console.print(remarks[-1], style="dim")
     label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
     can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
     with Progress(console=console, transient=True, disable=not can_draw) as bar:
@@ -83,7 +83,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
                 progress=progress,
             )
     if found is not None and found.failed and found.failed[0].traceback:
-        console.print(found.failed[0].traceback, markup=False, highlight=False, soft_wrap=True)
+        console.print(found.failed[0].traceback, soft_wrap=True)
     if request.whole_account:
         outcome = mark_whole_account(outcome)
     outcome = with_advice(outcome, settings)
@@ -92,7 +92,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
         remarks.append(warning)
     outcome = reviewed(outcome, starting_portfolio(settings, data.spec), remarks)
     for problem in request.outputs.write(outcome, found):
-        console.print(problem, style="yellow", highlight=False)
+        console.print(problem, style="yellow")
     return outcome, found
 
 

@@ -97,14 +97,14 @@ class Run:
     """The start time and a random suffix. `tradetui bench table` tells runs apart by this text."""
 
     def say(self, text: str) -> None:
-        remarks(self.console).print(text, style="dim", highlight=False)
+        remarks(self.console).print(text, style="dim")
 
     def report(self, rows: Sequence[Row], json_file: Path | None) -> None:
         """Print the results, and write the machine, the settings and the rows to `json_file`. Raises OSError."""
         if self.title:
             self.console.print(table_of(self.title, rows))
         for detail in self.details:
-            self.console.print(detail, highlight=False)
+            self.console.print(detail)
         if json_file is not None:
             settings = {"taken": timestamp(), "run": self.identity} | self.settings
             document = {"machine": machine(), "settings": settings, "rows": [asdict(row) for row in rows]}

@@ -188,9 +188,7 @@ def retry_after_s(value: str | None) -> float | None:
 
 def _tell(sent: int, failed: str, console: Console) -> None:
     remarks(console).print(
-        f"traces of {sent:,} cycles sent{(f'; last failure: {failed}' if failed else '')}",
-        highlight=False,
-        markup=False,
+        f"traces of {sent:,} cycles sent{(f'; last failure: {failed}' if failed else '')}", markup=False
     )
 
 

@@ -169,7 +169,7 @@ def _control(arguments: argparse.Namespace, console: Console) -> int:
         ]
         refused = ", ".join(f"{count:,} {kind}" for kind, count in status["refused"].items())
         lines.append(f"refused by a rate limit: {refused}; bans: {status['bans']}")
-    console.print("\n".join(lines), highlight=False, markup=False, emoji=False, soft_wrap=True)
+    console.print("\n".join(lines), emoji=False, soft_wrap=True)
     return 0
 
 
@@ -197,7 +197,7 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
                 ("streams", f"ws://{at}/ws and ws://{at}/stream"),
                 ("API key", str(venue.settings.keys_file)),
             ):
-                console.print(f"{what:8} {address}", highlight=False, soft_wrap=True)
+                console.print(f"{what:8} {address}", soft_wrap=True)
             assert venue.control is not None
             listed = zip(data.spec.symbols, venue.exchange.scale.instruments, strict=False)
             renamed = [f"{name} is listed as {symbol}" for name, symbol in listed if name != symbol]
@@ -206,7 +206,7 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
             venue.control.on_injected = lambda fault: remark(f"injected: {fault}")
 
         def remark(text: str) -> None:
-            remarks(console).print(without_controls(text), style="dim", highlight=False, markup=False, emoji=False)
+            remarks(console).print(without_controls(text), style="dim", emoji=False)
 
         uvloop.run(serve(venue, ready))
     return 0

@@ -24,6 +24,6 @@ def report_failure(error: Exception, console: Console) -> int:
         if kind.__name__ in EXIT_CODES:
             print_error(explained(error) if isinstance(error, OSError) else error, console)
             for note in getattr(error, "__notes__", ()):
-                remarks(console).print(note, highlight=False, soft_wrap=True)
+                remarks(console).print(note, soft_wrap=True)
             return EXIT_CODES[kind.__name__]
     raise error

@@ -71,16 +71,16 @@ def _new(arguments: argparse.Namespace, console: Console) -> int:
         raise ConfigError(
             f"{path} exists; overwriting it would lose the key: remove it yourself or choose another file"
         )
-    console.print(_load(path).public_key.hex(), highlight=False)
+    console.print(_load(path).public_key.hex())
     said = f"{path}: the private key, mode 0600; give others the line above"
-    remarks(console).print(said, style="dim", highlight=False)
+    remarks(console).print(said, style="dim")
     return 0
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
     if not arguments.file.exists():
         raise ConfigError(f"{arguments.file} does not exist; make it with `tradetui keys new {arguments.file}`")
-    console.print(_load(arguments.file).public_key.hex(), highlight=False)
+    console.print(_load(arguments.file).public_key.hex())
     return 0
 
 

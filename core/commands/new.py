@@ -80,8 +80,7 @@ def add_new_command(commands: Commands) -> None:
 def _new(arguments: argparse.Namespace, console: Console) -> int:
     files = new_strategy(arguments.name, Path())
     console.print(
-        f"wrote {files[0]} and {files[1]}; see the strategy's result with `tradetui backtest --strategy {files[0]}`",
-        highlight=False,
+        f"wrote {files[0]} and {files[1]}; see the strategy's result with `tradetui backtest --strategy {files[0]}`"
     )
     return 0
 

@@ -44,7 +44,7 @@ def session_and_venue(session: Session) -> str:
 def name_swarm(session: Session, console: Console) -> None:
     """Print the session and the venue on which a command acts."""
     text = f"this applies to {session_and_venue(session)}"
-    remarks(console).print(text, highlight=False, markup=False, soft_wrap=True)
+    remarks(console).print(text, soft_wrap=True)
 
 
 def name_other_swarms(chosen: Session, command: str, console: Console) -> None:
@@ -96,7 +96,7 @@ def confirm_shared_account(
         _warn(f"warning: {overlap.warning}", console)
     if not overlaps or not can_ask():
         return
-    remarks(console).print("Start another swarm on this account? [y/N] ", end="", highlight=False, markup=False)
+    remarks(console).print("Start another swarm on this account? [y/N] ", end="")
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise SessionError("another swarm on this account was not confirmed, so nothing was started")
 
@@ -116,4 +116,4 @@ def confirm_shared_restart(session: Session, settings: Settings, console: Consol
 
 
 def _warn(text: str, console: Console) -> None:
-    remarks(console).print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)
+    remarks(console).print(text, style="yellow", soft_wrap=True)

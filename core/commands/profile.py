@@ -53,7 +53,7 @@ def add_profile_command(
         environment = dict(os.environ)  # Importing the kernels sets variables that the program must not inherit.
         plan, settings = plan_of(arguments), load_settings(None)
         if warning := delay_warning(plan):
-            remarks(console).print(f"tradetui: {warning}", style="yellow", highlight=False, soft_wrap=True)
+            remarks(console).print(f"tradetui: {warning}", style="yellow", soft_wrap=True)
         if arguments.json is not None:
             return _run_without_screen(plan, arguments, environment, settings, remarks(console))
         must_have_terminal("`tradetui profile --json FILE` profiles without one")
@@ -210,7 +210,7 @@ def _new_session(plan: Plan, directory: Path | None, settings: Settings, console
     from core.runtime.retention import prune_sessions
 
     for sentence in prune_sessions(settings.kept_sessions, programs=True) if prune and directory is None else ():
-        console.print(sentence, style="dim", highlight=False, soft_wrap=True)
+        console.print(sentence, style="dim", soft_wrap=True)
     return create_program_session(mask_command(plan.command), directory, settings.recording_mb_max)
 
 
@@ -257,7 +257,7 @@ async def _collect(
             if text in collector.errors:
                 print_error(text, console)
             else:
-                console.print(mask_text(f"tradetui: {text}"), style="yellow", highlight=False, soft_wrap=True)
+                console.print(mask_text(f"tradetui: {text}"), style="yellow", soft_wrap=True)
 
     def worth_printing(hangs: Sequence[Hang]) -> tuple[Hang, ...]:
         """Keep brief stalls out of a redirected stderr, which is the program's own log."""
@@ -274,7 +274,7 @@ async def _collect(
                 if overdue and not had_hang:
                     text = f"tradetui: {hang_text(overdue[0])}"
                     with contextlib.suppress(OSError, SystemExit):  # A closed pipe must not end the profile.
-                        console.print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)
+                        console.print(text, style="yellow", soft_wrap=True)
                 had_hang = bool(overdue)
             following.result()
     finally:
@@ -306,9 +306,9 @@ async def _collect(
         if is_watched and seen.cycles_total:
             _print_stages(summary, seen.cycles_counted, console)
             if status.untimed_note:
-                console.print(status.untimed_note, highlight=False, markup=False)
+                console.print(status.untimed_note)
             _print_run(status.run, console)
-            console.print(f"{file}: written; session {collector.session.directory.name}", style="dim", highlight=False)
+            console.print(f"{file}: written; session {collector.session.directory.name}", style="dim")
         print_findings(replace(status, hangs=worth_printing(status.hangs)), console)
         report_errors()
     assert collector.exit_code is not None
@@ -321,7 +321,7 @@ async def stop_program(session: Session, console: Console) -> None:
     from core.profiling.session import why_not_running
 
     if session.running() is None:
-        console.print(why_not_running(session), highlight=False)
+        console.print(why_not_running(session))
         return
     source = ProgramSource(session)
     await source.connect()
@@ -331,7 +331,7 @@ async def stop_program(session: Session, console: Console) -> None:
         await source.stop_swarm()
     finally:
         await source.close()
-    console.print(f"{session.directory.name}: the program {source.program.outcome}", highlight=False)
+    console.print(f"{session.directory.name}: the program {source.program.outcome}")
 
 
 def warn_before_stop(program: ProgramStatus, console: Console) -> None:
@@ -342,7 +342,7 @@ def warn_before_stop(program: ProgramStatus, console: Console) -> None:
     if hang := program.open_hang:
         kill = "kill -KILL" if hang.cause is CycleCause.STOPPED else "kill"
         text = f"{hang_sentence(hang)}\nIf the interrupt does not end the program, run `{kill} {program.pid}`."
-        console.print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)
+        console.print(text, style="yellow", soft_wrap=True)
 
 
 def final_code(exit_code: int, *, was_interrupted: bool, errors: Sequence[str]) -> int:
@@ -361,12 +361,12 @@ def _print_stages(summary: Summary, cycles: int, console: Console) -> None:
         table.add_row(name, *shares, f"{span['count']:,}" if span["count"] else "", f"{span['total_ms']:,.1f}")
     covered = f"{whole['count']:,} of {cycles:,}" if whole["count"] != cycles else f"{cycles:,}"
     times = f"p50 {whole['p50_ms']:,.3f} ms, p99 {whole['p99_ms']:,.3f} ms"
-    console.print(f"{root}: {covered} cycles timed, {times}", style="bold", highlight=False)
+    console.print(f"{root}: {covered} cycles timed, {times}", style="bold")
     console.print(table)
     if len(ranked) > STAGES_SHOWN:
-        console.print(f"and {len(ranked) - STAGES_SHOWN} smaller stages", style="dim", highlight=False)
+        console.print(f"and {len(ranked) - STAGES_SHOWN} smaller stages", style="dim")
     for note in summary.notes:
-        console.print(note, style="yellow", highlight=False)
+        console.print(note, style="yellow")
 
 
 def _print_run(parts: Sequence[RunPart], console: Console) -> None:
@@ -403,4 +403,4 @@ def print_findings(program: ProgramStatus, console: Console) -> None:
         ]
     lines += [(NOT_A_SANDBOX, "dim")] * any(not each.error for each in tries)
     for line, style in (*lines, *((f"tradetui: {warning}", "yellow") for warning in warnings)):
-        console.print(mask_text(line), style=style, highlight=False, soft_wrap=True)
+        console.print(mask_text(line), style=style, soft_wrap=True)

@@ -88,7 +88,7 @@ def running_session(directory: Path | None) -> Session:
         raise
     if (count := len(active_sessions())) > 1:
         PlainConsole(stderr=True).print(
-            f"using session {session.directory.name}, the newest of {count} sessions that are running", highlight=False
+            f"using session {session.directory.name}, the newest of {count} sessions that are running"
         )
     return session
 
@@ -155,5 +155,5 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
         )
     if not found:
         raise SessionError(f"there is no session in {sessions_root()}; give the path of a session directory")
-    remarks(console).print(f"session {found[0].directory.name}", style="dim", highlight=False)
+    remarks(console).print(f"session {found[0].directory.name}", style="dim")
     return found[0]

@@ -65,7 +65,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
     if rows:
         console.print(table)
     count = f"{len(rows) or 'no'} session{'' if len(rows) == 1 else 's'}"
-    remarks(console).print(f"{count} in {sessions_root()}", style="dim", highlight=False)
+    remarks(console).print(f"{count} in {sessions_root()}", style="dim")
     elsewhere = _list_elsewhere(console)
     if arguments.json is not None:
         write_json(arguments.json, {"sessions": rows, "elsewhere": elsewhere})
@@ -81,7 +81,7 @@ def _list_elsewhere(console: Console) -> list[dict[str, object]]:
     for swarm in active_swarms():
         if swarm.is_in_home and swarm.has_folder:
             continue
-        remarks(console).print(swarm_sentence(swarm), highlight=False, soft_wrap=True)
+        remarks(console).print(swarm_sentence(swarm), soft_wrap=True)
         state = swarm.activity.name.lower()
         rows.append({"directory": str(swarm.session.directory), "state": state, "has_folder": swarm.has_folder})
     return rows
@@ -114,7 +114,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         try:
             if stored.is_active or stored.is_disposable or arguments.force:
                 remove_session(stored)
-                console.print(f"{name}: removed", highlight=False)
+                console.print(f"{name}: removed")
                 continue
             traded = "traded" if stored.venue == "outside" else "may have traded"
             reason = f"{name} {traded} at an outside venue and holds the order journal; add --force to remove it"
@@ -126,7 +126,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
             print_error(reason, console)
             code = 2
         else:
-            remarks(console).print(f"kept: {reason}", highlight=False)
+            remarks(console).print(f"kept: {reason}")
     return code
 
 

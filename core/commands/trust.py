@@ -31,7 +31,7 @@ def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callabl
     lines = [f"{session.directory} is not a trusted session. Restarting it would, with your permissions:"]
     lines += [f"  - {action.text}" for action in actions]
     for line in lines:
-        console.print(plain(line), highlight=False, markup=False, soft_wrap=True)
+        console.print(plain(line), soft_wrap=True)
     if not agreed and not _says_yes(ask or input):
         raise SessionError(
             f"the session was not trusted, so nothing was started; `tradetui replay {place}` shows the session "

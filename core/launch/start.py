@@ -98,14 +98,14 @@ def _warn_of_no_takeover(session: Session, settings: Settings, console: Console 
         )
         session.add_event(Severity.WARNING, "takeover", text)
         output = remarks(console or PlainConsole(stderr=True))
-        output.print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)
+        output.print(text, style="yellow", markup=False, soft_wrap=True)
 
 
 def prune_old_sessions(settings: Settings, console: Console | None) -> list[str]:
     """Remove the stored sessions beyond `kept_sessions`. Print and return the messages that name them."""
     sentences = prune_sessions(settings.kept_sessions)
     for sentence in sentences:
-        remarks(console or PlainConsole(stderr=True)).print(sentence, highlight=False, markup=False, soft_wrap=True)
+        remarks(console or PlainConsole(stderr=True)).print(sentence, markup=False, soft_wrap=True)
     return sentences
 
 

@@ -29,10 +29,13 @@ _GROUPED: Final = re.compile(r"[-+]?\d{1,3}(,\d{3})+(\.\d+)?")
 
 
 class PlainConsole(Console):
-    """A console that prints text literally: it interprets no markup or emoji codes, and strips control characters."""
+    """A console that prints text literally: no markup, emoji codes, automatic colours or control characters.
+
+    A released function may be given any of rich's consoles, so it still passes `markup=False` with untrusted text.
+    """
 
     def __init__(self, **options: Any) -> None:
-        super().__init__(**({"markup": False, "emoji": False} | options))
+        super().__init__(**({"markup": False, "emoji": False, "highlight": False} | options))
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         for segment in super().render(renderable, options):
@@ -85,7 +88,7 @@ class ResultsConsole(PlainConsole):
             yield self._text(table.caption)
 
     def _text(self, cell: RenderableType) -> str:
-        text = cell.plain if isinstance(cell, Text) else self.render_str(str(cell), highlight=False).plain
+        text = cell.plain if isinstance(cell, Text) else self.render_str(str(cell)).plain
         return " ".join(text.split())
 
     def on_broken_pipe(self) -> None:

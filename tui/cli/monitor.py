@@ -101,7 +101,7 @@ def attach_elsewhere(place: RemotePlace, read_only: bool, console: Console) -> i
     except Exception as error:
         error.add_note(f"this does not stop the swarm at {place.name}; `tradetui stop` on its machine does")
         raise
-    remarks(console).print(left_elsewhere(place.name, last), highlight=False)
+    remarks(console).print(left_elsewhere(place.name, last))
     return 0
 
 
@@ -252,13 +252,13 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
             began_ns = time.time_ns()
             asyncio.run(stop_swarm(session))
             if is_finished and (text := "\n".join(read_left_stops(session, began_ns)) or stop_warning(last)):
-                PlainConsole(stderr=True).print(text, style="yellow", highlight=False, markup=False)
+                PlainConsole(stderr=True).print(text, style="yellow")
             print_undelivered(session, console)
             attendance.waive()
         else:
             if opening.was_unattended and not attendance.is_required:
-                console.print("the demonstration now runs at full speed, even without a monitor", highlight=False)
-            console.print(way_back(session), highlight=False)
+                console.print("the demonstration now runs at full speed, even without a monitor")
+            console.print(way_back(session))
 
 
 def _existing_swarm(
@@ -291,10 +291,10 @@ def _existing_swarm(
         confirm_shared_restart(session, settings, console)
         start_swarm(settings, owned=False, session=session, live=arguments.live)
         if changed := changed_strategy_notice(session):
-            console.print(changed, style="yellow", highlight=False, markup=False)
+            console.print(changed, style="yellow")
     console.print(f"attaching to {session.directory.name}", style="dim")
     if notice := _unused_settings(arguments, session):
-        console.print(notice, style="yellow", highlight=False)
+        console.print(notice, style="yellow")
     mismatch = _mismatch(arguments, session) if notice else ""
     return session, _Opening(keymap, read_only, owns_swarm=must_start, notice=notice, mismatch=mismatch)
 
@@ -473,6 +473,6 @@ async def _leave(app: MonitorApp, client: SwarmClient) -> SwarmSnapshot:
     for sentence in (*problems, *strategy_faults(last.nodes)):
         print_error(sentence, console)
     for sentence in strategy_warnings(last.nodes):
-        console.print(sentence, style="yellow", highlight=False, markup=False)
+        console.print(sentence, style="yellow")
     await client.close()
     return last

@@ -43,7 +43,7 @@ def profile_with_monitor(
             wait_until_serving(collector, session)
             last = asyncio.run(_show(session, keymap, console, started_here=True, read_only=False))
         except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
-            console.print(_way_back(session, bool(plan.pid)), highlight=False, soft_wrap=True)
+            console.print(_way_back(session, bool(plan.pid)), soft_wrap=True)
             return 130
     return _say_goodbye(session, last, console, cycles_max=plan.cycles)
 
@@ -128,7 +128,7 @@ def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Co
     with contextlib.suppress(OSError):  # The terminal may be closed.
         has_failed = bool(program.exit_code) and not was_interrupted
         if (has_failed or (program.exit_code == 0 and not snapshot.cycles)) and (tail := log_tail(log_file(session))):
-            console.print(tail, highlight=False, soft_wrap=True)
+            console.print(tail, soft_wrap=True)
         print_findings(program, console)
         for error in program.errors:
             print_error(error, console)
@@ -139,7 +139,7 @@ def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Co
             output = "" if program.exit_code is None else f"; its output is in {log_file(session)}"
             lines = [f"the program {program.outcome}{output}"]
             lines += [f"`tradetui report {_argument(session)}` sums up its cycles"] * bool(snapshot.cycles)
-        console.print("\n".join(lines), highlight=False, soft_wrap=True)
+        console.print("\n".join(lines), soft_wrap=True)
     return shell_code(code)
 
 

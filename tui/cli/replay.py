@@ -38,7 +38,7 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
     client = Replay(SessionRecording(file, read_only=True), arguments.speed)
     if arguments.csv is not None:
         write_csv(client, arguments.cycle, arguments.csv)
-        remarks(console).print(f"{arguments.csv}: written", style="dim", highlight=False)
+        remarks(console).print(f"{arguments.csv}: written", style="dim")
         return 0
     from core.analysis.experiment_log import read_experiments
     from core.runtime.session import Session

@@ -101,6 +101,6 @@ def serve(
     lines += [f"through the proxy: {proxy}/{token and f'#token={token}'}" for proxy in listed]
     if not access.is_loopback:
         lines.append(f"listening on {host or 'all addresses'} without encryption: anybody who reaches it can watch")
-    console.print("\n".join(lines), highlight=False, markup=False, soft_wrap=True)
+    console.print("\n".join(lines), soft_wrap=True)
     console.file.flush()
     MonitorServer(session, host, port, access).serve()

@@ -101,5 +101,5 @@ def _table(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.md is not None:
         arguments.md.write_text(text, encoding="utf-8")
     if arguments.md is None and arguments.readme is None:
-        console.print(text, highlight=False, soft_wrap=True)
+        console.print(text, soft_wrap=True)
     return 0

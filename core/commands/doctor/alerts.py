@@ -39,7 +39,7 @@ def _check_heartbeat(url: str, console: Console) -> bool:
         print_error(f"the test heartbeat failed: {failure}; check heartbeat_url", console)
         return False
     text = f"{shown_value('heartbeat_url', url)} accepted a heartbeat; it should notify you if no swarm sends the next"
-    console.print(text, markup=False, highlight=False)
+    console.print(text)
     return True
 
 
@@ -55,5 +55,5 @@ def _check_message(settings: Settings, name: str, console: Console) -> bool:
     receiver = "the command of on_alert"
     if is_web_address(target):
         receiver = f"{shown_value('on_alert', target)} (format {format_of(target, settings.alert_format)})"
-    console.print(f"{receiver} accepted the test message; check that you received it", markup=False, highlight=False)
+    console.print(f"{receiver} accepted the test message; check that you received it")
     return True

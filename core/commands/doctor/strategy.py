@@ -18,7 +18,7 @@ from core.strategy.trial.patience import Patience
 
 def strategy_findings(settings: Settings, console: Console) -> list[Finding]:
     """Return the results of the trial. Its progress and any traceback are printed."""
-    say = partial(remarks(console).print, style="dim", highlight=False, markup=False, soft_wrap=True)
+    say = partial(remarks(console).print, style="dim", soft_wrap=True)
     try:
         with contextlib.closing(Trial(settings, Patience(say))) as trial:
             result = trial.finish(checked_market(settings))

@@ -52,7 +52,7 @@ def _admit(arguments: argparse.Namespace, console: Console) -> int:
         _confirm(wanted, arguments)
     entry = asyncio.run(admit(session, wanted, arguments.replace, arguments.wait, say))
     revoked = f"; revoked {arguments.replace}" if arguments.replace else ""
-    console.print(f"admitted {member_text(entry)}{revoked}", highlight=False, markup=False)
+    console.print(f"admitted {member_text(entry)}{revoked}")
     advise_after_revoking(session, arguments.replace)
     return 0
 

@@ -16,7 +16,7 @@ ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
 
 
 def say(text: str) -> None:
-    PlainConsole(stderr=True).print(text, highlight=False, markup=False, soft_wrap=True)
+    PlainConsole(stderr=True).print(text, soft_wrap=True)
 
 
 def add_joined_session_flag(parser: argparse.ArgumentParser) -> None:

@@ -101,7 +101,7 @@ def _from_members(session: Session, parts: Collection[Part], console: Console) -
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            remarks(console).print(f"waiting for another command that uses {cache}", style="dim", highlight=False)
+            remarks(console).print(f"waiting for another command that uses {cache}", style="dim")
             fcntl.flock(lock, fcntl.LOCK_EX)
         found = asyncio.run(_gather(session, Session(Path(scratch, session.directory.name)), parts, console))
         with in_use(found.session.directory):  # Makes `verify` allow for orders in flight.
@@ -129,9 +129,7 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
     from core.runtime.hosts.records import Part
 
     def announce(size_bytes: int) -> None:
-        remarks(console).print(
-            f"fetching up to {size_bytes / 1e6:,.1f} MB from the members", style="dim", highlight=False
-        )
+        remarks(console).print(f"fetching up to {size_bytes / 1e6:,.1f} MB from the members", style="dim")
 
     wants_cycles = Part.RECORDING in parts
     async with linked(

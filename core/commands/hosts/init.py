@@ -51,6 +51,6 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
 
         warn_of_positions(settings, traded, say)
     session = init_swarm(settings, arguments.session or sessions_root() / name, traded)
-    console.print(f"created {session.directory} with the key of operator-0", highlight=False, markup=False)
+    console.print(f"created {session.directory} with the key of operator-0")
     say(NEXT_STEPS.format(nodes=settings.nodes))
     return 0

@@ -25,5 +25,5 @@ def _move(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.hosts.admission import member_text
 
     entry = asyncio.run(move(running_session(arguments.session), arguments.name, arguments.address))
-    console.print(f"moved {member_text(entry)}", highlight=False, markup=False)
+    console.print(f"moved {member_text(entry)}")
     return 0

@@ -78,7 +78,7 @@ def _permit(arguments: argparse.Namespace, console: Console) -> int:
         f"orders to {mask_url(settings.venue_address)} are permitted until you run `tradetui permit --revoke`; for a"
         " gateway on another host, pass the printed line to `tradetui start --permit` or `tradetui service --permit`"
     )
-    remarks(console).print(text, highlight=False, markup=False)
+    remarks(console).print(text)
     return 0
 
 

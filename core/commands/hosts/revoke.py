@@ -28,7 +28,7 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
 
     session = running_session(arguments.session)
     asyncio.run(revoke(session, arguments.name))
-    console.print(f"revoked {arguments.name}", highlight=False, markup=False)
+    console.print(f"revoked {arguments.name}")
     advise_after_revoking(session, arguments.name)
     return 0
 

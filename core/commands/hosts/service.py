@@ -78,7 +78,7 @@ def _service(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.start:
         return _start_units(names)
     hint = f"nothing was started; with the units in {SYSTEM_UNITS}, run: systemctl enable --now {' '.join(names)}"
-    remarks(console).print(hint, highlight=False, markup=False, soft_wrap=True)
+    remarks(console).print(hint, soft_wrap=True)
     return 0
 
 

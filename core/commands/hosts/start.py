@@ -73,9 +73,9 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     if state is not None and not is_idle and not arguments.restart:
         if not (absent := absent_members(session, state)):
             take_permit(session, session.settings(), arguments.permit)
-            console.print(f"{session.directory.name}: already running; --restart restarts it", markup=False)
+            console.print(f"{session.directory.name}: already running; --restart restarts it")
             return 0
-        console.print(f"restarting this host's processes, to start its {' and '.join(absent)}", highlight=False)
+        console.print(f"restarting this host's processes, to start its {' and '.join(absent)}")
     confirm_trust(session, getattr(arguments, "trust", False), console)
     settings, processes = prepare(session, arguments)
     if any(name.startswith("gateway") for name in processes):
@@ -84,23 +84,23 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     _refuse_second_copies(session)
     failure = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
     outcome = failure or f"started {', '.join(processes)}"
-    console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
+    console.print(f"{session.directory.name}: {outcome}", soft_wrap=True)
     if failure:
         return 1
     if any(name.startswith("node") for name in processes):
         checks = asyncio.run(_describe_checks(session, settings))
-        remarks(console).print(checks, highlight=False, markup=False, soft_wrap=True)
+        remarks(console).print(checks, soft_wrap=True)
     if changed := changed_strategy_notice(session):
-        remarks(console).print(changed, style="yellow", highlight=False, markup=False, soft_wrap=True)
+        remarks(console).print(changed, style="yellow", soft_wrap=True)
     if logout_kills_processes():
         warning = (
             "systemd may end these processes when this login ends, because KillUserProcesses is on; stop them with "
             f"`tradetui stop --local`, and run `sudo tradetui service {session.directory} --start`"
         )
-        console.print(warning, style="yellow", highlight=False, markup=False, soft_wrap=True)
+        console.print(warning, style="yellow", soft_wrap=True)
     for text in dict.fromkeys(awaited(session, role) for role in processes if session.is_joined and role != "venue"):
         if text:
-            console.print(text, highlight=False, markup=False, soft_wrap=True)
+            console.print(text, soft_wrap=True)
     return 0
 
 

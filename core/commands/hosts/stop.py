@@ -88,7 +88,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
         if was_running:
             _print_warnings(read_exit_problems(session, began_ns), console)
             print_undelivered(session, console)
-        console.print(f"{name}: {'stopped' if was_running else 'was not running'}", highlight=False)
+        console.print(f"{name}: {'stopped' if was_running else 'was not running'}")
         return True
     from core.client.connection_keys import (
         MissingKeyError,  # Imported late: it loads QUIC, which would delay a local stop.
@@ -106,13 +106,13 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
             "and foreground processes with SIGTERM"
         )
     _print_warnings(read_exit_problems(session, began_ns), console)
-    console.print(f"{name}: stopped on this host only; the other hosts keep running", highlight=False)
+    console.print(f"{name}: stopped on this host only; the other hosts keep running")
     return True
 
 
 def _print_warnings(lines: list[str], console: Console) -> None:
     for line in lines:
-        remarks(console).print(line, style="yellow", highlight=False, markup=False)
+        remarks(console).print(line, style="yellow")
 
 
 def print_undelivered(session: Session, console: Console) -> None:
@@ -155,5 +155,5 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
     if left:
         print_error(f"{', '.join(left)} may still be running; repeat this command, or stop each on its host", console)
     else:
-        console.print(f"{session.directory.name}: stopped", highlight=False)
+        console.print(f"{session.directory.name}: stopped")
     return not left

@@ -117,7 +117,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
         outcome, search = carry_out(request, remarks(console))
     except StrategyError as error:
         if not is_broken_output(error) and (traceback := user_traceback(error)):
-            remarks(console).print(traceback, markup=False, highlight=False, soft_wrap=True)
+            remarks(console).print(traceback, soft_wrap=True)
         raise
     _show(outcome, search, console)
     return 0
@@ -129,12 +129,12 @@ def _show(outcome: BacktestOutcome, search: Search | None, console: Console) -> 
     if search is not None:
         found = search_table(search)
         console.print(_table(found.columns, found.rows))
-        console.print(f"{found.caption}\n", highlight=False)
-    console.print(title(outcome), style="bold", highlight=False)
-    console.print(conditions(outcome), highlight=False)
+        console.print(f"{found.caption}\n")
+    console.print(title(outcome), style="bold")
+    console.print(conditions(outcome))
     console.print(_table(("", ""), summary_rows(outcome)))
     for sentence in notes(outcome, search):
-        console.print(sentence, style="yellow", highlight=False)
+        console.print(sentence, style="yellow")
 
 
 def _table(columns: tuple[str, ...], rows: tuple[tuple[str, ...], ...]) -> Table:

@@ -104,7 +104,7 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.keep is not None:
         save_series(chosen[-1], arguments.keep)
         said = f"{arguments.keep}: {len(chosen[-1].own_ms)} cycles of {chosen[-1].name}"
-        remarks(console).print(said, highlight=False)
+        remarks(console).print(said)
     if arguments.after is None:
         return 0
     before, after = chosen
@@ -119,15 +119,15 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     except ValueError as error:
         raise SessionError(str(error)) from None
     for line in differences(before, after):
-        console.print(line, style="yellow", highlight=False)
+        console.print(line, style="yellow")
     if None in (before.facts.waiting_share, after.facts.waiting_share):
         console.print("the waits for a CPU were not recorded in both sessions", style="dim")
     means = overall(before, after)
     console.print(table_of(found, before, after))
-    console.print(where_it_went(found), highlight=False)
+    console.print(where_it_went(found))
     for line in _overall_lines(means, before, after):
-        console.print(line, highlight=False)
-    console.print(_whole_verdict(found, means), style="bold", highlight=False)
+        console.print(line)
+    console.print(_whole_verdict(found, means), style="bold")
     is_slower = means.is_slower(found.threshold)
     is_sure = is_slower or any(change.exceeds_drift for change in found.slowdowns)
     is_worse = is_slower or bool(found.slowdowns)
@@ -226,9 +226,7 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     console.print(table)
     signed = partial(format_amount, account=account, signed=True)
     interval = f"{signed(found.difference)} ({signed(found.low)} to {signed(found.high)})"
-    console.print(
-        f"profit of the second session minus the first: {interval}: {found.verdict}", style="bold", highlight=False
-    )
+    console.print(f"profit of the second session minus the first: {interval}: {found.verdict}", style="bold")
     remarks(console).print(
         f"paired comparison over the {found.steps:,} market steps that both sessions traded; the 95 % interval comes "
         "from resampling blocks of steps",

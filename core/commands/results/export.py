@@ -70,15 +70,15 @@ def export_recording(path: Path, directory: Path, console: Console) -> None:
     recording = SessionRecording(recording_of(path), read_only=True)
     try:
         for written in recording.export_parquet(directory):
-            console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
+            console.print(f"{written}  {written.stat().st_size:,} bytes")
         for remark in _export_slow_cycles(recording.traced, directory, console):
-            remarks(console).print(remark, style="yellow", highlight=False)
+            remarks(console).print(remark, style="yellow")
     finally:
         recording.close()
     session = Session(recording_of(path).resolve().parent)
     if session.settings_file.exists() and any(session.directory.glob("node-*/log")):
         written = _export_orders(session, directory)
-        console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
+        console.print(f"{written}  {written.stat().st_size:,} bytes")
 
 
 def _export_slow_cycles(table: TracedReader, directory: Path, console: Console) -> list[str]:
@@ -90,7 +90,7 @@ def _export_slow_cycles(table: TracedReader, directory: Path, console: Console) 
         return [f"{SLOW_CYCLES_FILE} was not written: the recording is from a release that did not trace slow cycles"]
     (traced, damaged), (_, slow, _), path = table.kept(), table.totals(), directory / SLOW_CYCLES_FILE
     path.write_text(slow_cycle_trace(traced), encoding="utf-8")
-    console.print(f"{path}  {path.stat().st_size:,} bytes", highlight=False)
+    console.print(f"{path}  {path.stat().st_size:,} bytes")
     messages = [damage_sentence(damaged)] if damaged else []
     if (count := sum(each.verdict is not None for each in traced)) + len(damaged) < slow:
         messages.append(

@@ -105,36 +105,35 @@ def show_performance(session: Session, console: Console, last_step: int | None =
         f"equity {money(found.equity)}, profit {money(profit)}; largest drawdown {money(found.drawdown)}"
         f" ({found.drawdown_fraction:.2%}); turnover {money(found.turnover)}; {found.winning_trades} of"
         f" {found.closed_trades} closed trades won ({found.hit_rate:.1%}); slippage {found.slippage_bps:.2f} bp against"
-        " the quote at decision time",
-        highlight=False,
+        " the quote at decision time"
     )
     for line in stop_trade_lines(session, data, found.stop_trades):
-        console.print(line, highlight=False, markup=False)
+        console.print(line, markup=False)
     if found.transfers:
         net = money(found.transferred, signed=True)
         text = f"transfers, such as deposits and trades by hand: {found.transfers:,}, worth {net}"
-        console.print(f"{text}; that amount counts in equity, but not in profit or drawdown", highlight=False)
+        console.print(f"{text}; that amount counts in equity, but not in profit or drawdown")
     valued = f"open positions are valued at the close of step {found.step:,}"
     valued += f" ({market_time(step_time_ns(data, found.step), with_zone=True)})"
     if last_step < 0:
         valued += f", the last with an order; equity and drawdown leave out any later steps, because {unknown}"
     if spec.is_live and len(data.ts_ns) <= data.layout.first_trading_row:
         valued = "no bar of this session is recorded, so open positions are valued at the last close before it began"
-    console.print(valued, highlight=False, markup=False)
+    console.print(valued, markup=False)
     if isinstance(data.events, LiveBars):
         known = data.events.known(0, data.layout.row_of(found.step) + 1)
         for name, row, is_known in zip(spec.symbols, found.instruments, known.T, strict=True):
             if row.position_lots and not is_known[-1]:
                 stale = f"the price of {name} is stale: its last {int(is_known[::-1].argmax()):,} bars are unknown"
-                console.print(stale, highlight=False, markup=False, style="yellow")
+                console.print(stale, markup=False, style="yellow")
     for paid in commissions:
         rate = f"{paid.quanta / paid.turnover:.3%} of {money(paid.turnover)}"
         amount = f"{paid.amount:,.8g} {paid.asset}" if paid.asset else format_amount(paid.amount, account)
         text = f"fees as {'maker' if paid.is_maker else 'taker'}: {amount}, {rate}"
-        console.print(text, highlight=False, markup=False)
+        console.print(text, markup=False)
     if round(found.rounding * spec.quantum, amount_decimals(account)):
         text = f"rounding to whole lots and ticks changed profit by {money(-found.rounding, signed=True)}"
-        console.print(f"{text}; a leftover fraction of a lot stays in the account, but is not valued", highlight=False)
+        console.print(f"{text}; a leftover fraction of a lot stays in the account, but is not valued")
     remarks(console).print(_COLUMNS, style="dim")
 
 

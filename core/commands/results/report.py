@@ -138,13 +138,13 @@ def _write(
         try:
             drawn = plots()
         except PlotLibraryError as error:
-            remarks(console).print(f"{arguments.html} has no plots; {error}", style="yellow", highlight=False)
+            remarks(console).print(f"{arguments.html} has no plots; {error}", style="yellow")
             # The page may be shared, so it omits the error text, which names this machine's Python.
             page = replace(document, subtitle=f"{document.subtitle}. {_WITHOUT_PLOTS}")
         arguments.html.write_text(to_html(page, drawn), encoding="utf-8")
     written = [str(path) for path in (arguments.html, arguments.md, arguments.json) if path is not None]
     if written:
-        remarks(console).print(f"{', '.join(written)}: {about}", highlight=False)
+        remarks(console).print(f"{', '.join(written)}: {about}")
     else:
         from rich.markdown import Markdown
 

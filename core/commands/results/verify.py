@@ -41,9 +41,9 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
         table.add_row(f"parameter {name}", f"{value:,.10g}")
     console.print(table)
     for finding in verdict.findings:
-        console.print(str(finding), style="bold red", highlight=False)
+        console.print(str(finding), style="bold red")
     for text in verdict.unchecked:
-        console.print(f"not checked: {text}", style="yellow", highlight=False, markup=False)
+        console.print(f"not checked: {text}", style="yellow")
     if arguments.json is not None:
         found = [asdict(finding) for finding in verdict.findings]
         document: dict[str, Any] = {"session": session.directory.name, "counts": verdict.counts, "findings": found}

@@ -62,11 +62,11 @@ async def _connected(session: Session, names: list[str], arguments: argparse.Nam
     from core.runtime.waiting import wait_until
 
     def say(text: str) -> None:
-        console.print(text, highlight=False, markup=False)
+        console.print(text)
 
     def warn_of_replacement(earlier: set[int]) -> None:
         if warning := replacement_warning(client.snapshot(), earlier, instruments):
-            remarks(console).print(warning, style="yellow", highlight=False, markup=False)
+            remarks(console).print(warning, style="yellow")
 
     finish_loading()
     async with attached(session, CONNECT_TIMEOUT_S, past_cycles=False) as client:
@@ -89,7 +89,7 @@ async def _connected(session: Session, names: list[str], arguments: argparse.Nam
 
 async def _is_confirmed(console: Console) -> bool:
     """Ask on the terminal without blocking the event loop, which keeps the links alive."""
-    console.print("Close at market prices, and then only reduce? [y/N] ", end="", highlight=False, markup=False)
+    console.print("Close at market prices, and then only reduce? [y/N] ", end="")
     loop, typed = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(sys.stdin, typed.set)
     try:

@@ -54,7 +54,7 @@ async def kill_one(directory: Path | None, reason: str, console: Console, *, can
     if session is None:
         session = running_session(None)
     else:
-        remarks(console).print(f"using session {session.directory}", highlight=False, soft_wrap=True)
+        remarks(console).print(f"using session {session.directory}", soft_wrap=True)
     try:
         return await _halt(session, reason, console, cancels_stops=cancels_stops)
     finally:
@@ -88,7 +88,7 @@ async def _halt_among_others(swarm: KnownSwarm, reason: str, console: Console, *
     except Exception as error:  # No failure may keep the other swarms from halting.
         print_error(f"{swarm.name}: {error}", console)
     for line in output.getvalue().splitlines():
-        console.print(f"{swarm.name}: {line}", highlight=False, soft_wrap=True)
+        console.print(f"{swarm.name}: {line}", soft_wrap=True)
     return has_halted
 
 
@@ -110,9 +110,8 @@ async def _halt(session: Session, reason: str, console: Console, *, cancels_stop
     await stop_swarm(session)
     console.print(
         "swarm: stopped, because the key that signs a halt is gone with its folder; check the venue for open orders "
-        "and positions",
-        highlight=False,
+        "and positions"
     )
     if cancels_stops:
-        console.print("no stop order was cancelled; cancel them at the exchange", highlight=False)
+        console.print("no stop order was cancelled; cancel them at the exchange")
     return not cancels_stops

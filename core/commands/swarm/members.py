@@ -85,10 +85,7 @@ async def show_members(session: Session, console: Console) -> None:
                 f"up to {status.rules_known}" if status is not None else "-",
             )
         console.print(table)
-        console.print(
-            f"this session uses rules version {epoch.rules}, which fixes how the nodes apply log entries",
-            highlight=False,
-        )
+        console.print(f"this session uses rules version {epoch.rules}, which fixes how the nodes apply log entries")
 
 
 async def add_node(session: Session, console: Console) -> int:
@@ -188,13 +185,12 @@ async def begin_rules(session: Session, console: Console) -> None:
         rules = (await running_epoch(client)).rules
         if rules >= NEWEST_RULES:
             console.print(
-                f"nothing to upgrade: rules version {rules} is already in use; this release supports no newer version",
-                highlight=False,
+                f"nothing to upgrade: rules version {rules} is already in use; this release supports no newer version"
             )
             return
         await _check_gateways(client, console)
         await change_members(client, lambda members: members, NEWEST_RULES)
-        console.print(f"the swarm was upgraded from rules version {rules} to {NEWEST_RULES}", highlight=False)
+        console.print(f"the swarm was upgraded from rules version {rules} to {NEWEST_RULES}")
 
 
 async def _check_gateways(client: SwarmClient, console: Console) -> None:
@@ -213,8 +209,6 @@ async def _check_gateways(client: SwarmClient, console: Console) -> None:
             f"{gateway.entry.name} did not respond, so its release is unknown; an earlier release sends no orders "
             "under the new rules",
             style="yellow",
-            highlight=False,
-            markup=False,
         )
 
 

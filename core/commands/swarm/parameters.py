@@ -51,7 +51,7 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
     async with attached(session, TIMEOUT_S, read_only=not changes and session.is_remote()) as client:
         known = own_parameters(client.snapshot().nodes)
         if changes:
-            console.print(await client.change_parameters(checked(changes, known)), highlight=False)
+            console.print(await client.change_parameters(checked(changes, known)))
         else:
             console.print(_table(known))
 

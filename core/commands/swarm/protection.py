@@ -42,7 +42,7 @@ async def print_stops_after_halt(session: Session, console: Console, *, cancelle
             describe = stops_after_cancel if cancelled else stops_after_halt
             lines = describe(client.snapshot())
     for line in lines:
-        console.print(plain(line), highlight=False, markup=False)
+        console.print(plain(line))
 
 
 def _are_cancelled(snapshot: SwarmSnapshot) -> bool:

@@ -30,7 +30,7 @@ def start_new_swarm(
     At an exchange, the session takes over what earlier sessions left open. For `owned` and `live`, see `start_swarm`.
     Raises ConfigError or SessionError.
     """
-    say = partial(console.print, style="dim", highlight=False, markup=False)
+    say = partial(console.print, style="dim")
     patience = Patience(partial(say, soft_wrap=True), is_urgent=partial(_has_waiting_stops, settings))
     traded, readiness = check_new_session(settings, patience, describe=say, with_dates=True)
     if readiness.refusals and not _swarms_at_venue(settings):

@@ -45,7 +45,7 @@ def _is_wanted(position: str, console: Console) -> bool:
         f"Take over {position}? The swarm may then sell that amount. Answer no if you have sold that position by "
         "hand, or regard it as your own. [yes/no] "
     )
-    remarks(console).print(question, end="", highlight=False, markup=False, soft_wrap=True)
+    remarks(console).print(question, end="", soft_wrap=True)
     answer = sys.stdin.readline().strip().lower()
     if answer not in ("y", "yes", "n", "no"):
         raise SessionError("the answer was neither yes nor no, so nothing was taken over or started")
@@ -56,6 +56,6 @@ def confirm_flatten(inheritance: Inheritance, console: Console) -> None:
     """In a terminal, ask before an inherited `flatten` sells the user's own holdings. Raises SessionError."""
     if not inheritance.flattens_own_holdings or not can_ask():
         return
-    remarks(console).print("Also sell what no session left? [y/N] ", end="", highlight=False, markup=False)
+    remarks(console).print("Also sell what no session left? [y/N] ", end="")
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise SessionError("nothing was started; add --existing-holdings keep to sell only what the swarm bought")

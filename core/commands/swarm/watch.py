@@ -86,10 +86,10 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
                 if (look.toggles, look.leader, look.condition) != place:
                     place = (look.toggles, look.leader, look.condition)
                     setting = f"the swarm now runs with toggles {look.toggles.label()}, led by node {look.leader}"
-                    console.print("; ".join((setting, *look.condition.captions)), style="dim", highlight=False)
+                    console.print("; ".join((setting, *look.condition.captions)), style="dim")
                 word = "DRIFT" if look.slower else "faster" if look.drifting else "moved" if look.moved else "steady"
                 line = f"{format_time(time.time_ns(), TimeForm.CLOCK)}  cycle {look.cycle:,}  {word}: {look.text}"
-                console.print(line, style="bold red" if look.slower else "", highlight=False)
+                console.print(line, style="bold red" if look.slower else "")
                 if said == looks:
                     break
             if not looks or said < looks:

@@ -35,7 +35,7 @@ def add_completion_command(commands: Commands, whole: argparse.ArgumentParser) -
 
 
 def _completion(whole: argparse.ArgumentParser, arguments: argparse.Namespace, console: Console) -> int:
-    console.out(script(whole, arguments.shell), highlight=False)
+    console.out(script(whole, arguments.shell))
     return 0
 
 

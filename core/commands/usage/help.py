@@ -26,10 +26,10 @@ def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None
 
 def _help(whole: argparse.ArgumentParser, commands: Commands, arguments: argparse.Namespace, console: Console) -> int:
     if get_close_matches(" ".join(arguments.topic), ["settings"], cutoff=0.8):
-        console.out(_settings_help(), highlight=False)
+        console.out(_settings_help())
         return 0
     if get_close_matches(" ".join(arguments.topic), ["commands"], cutoff=0.8):
-        console.out(_commands_help(commands), highlight=False)
+        console.out(_commands_help(commands))
         return 0
     whole.parse_args([*arguments.topic, "--help"])  # prints and exits, unless the command takes the flag as a value
     raise ConfigError(f"there is no help on {' '.join(arguments.topic)!r}; try `tradetui help {arguments.topic[0]}`")

@@ -66,7 +66,7 @@ def _experiment(arguments: argparse.Namespace, console: Console) -> int:
     try:
         keys = [experiment_keys(word, settings) for word in keys]
         if session is None:
-            say = partial(remarks(console).print, highlight=False, markup=False)
+            say = partial(remarks(console).print)
             _, readiness = check_new_session(settings, Patience(say), toggle_keys="".join(keys))
             for text in readiness.accept():
                 say(text, style="yellow")

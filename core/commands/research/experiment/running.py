@@ -119,7 +119,7 @@ async def _run(
         for keys in experiments:  # Validate the keys now: only the nodes know a strategy's switches.
             design_of(client, keys)
         if not own:  # Take control, so that the monitor that had it shows the new controller.
-            remarks(console).print(await client.take_control(), style="dim", highlight=False)
+            remarks(console).print(await client.take_control(), style="dim")
         for keys in experiments:
             plan = await _plan(client, replicates_max)
             state = await _one(client, settings, keys, plan, console)
@@ -215,9 +215,9 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
                 await work
             if not not_back:
                 text = f"{keys}: stopped; the swarm runs under {design.cells[0].label()} again"
-                remarks(console).print(text, style="yellow", highlight=False)
+                remarks(console).print(text, style="yellow")
         for sentence in not_back:
-            remarks(console).print(f"{keys}: {sentence}", style="yellow", highlight=False)
+            remarks(console).print(f"{keys}: {sentence}", style="yellow")
     if not_back:
         raise SessionError(
             f"after the experiment on {keys}, the toggles could not be restored, so no further experiment was started"
@@ -226,9 +226,9 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
     client.keep_experiment(to_dict(state))
     shown = from_off_to_on(state, switches)
     for line in lines_of(shown):
-        console.print(line, highlight=False)
+        console.print(line)
     if hint := condition_hint(shown, client.snapshot()):
-        console.print(f"  in the monitor: {hint}", highlight=False)
+        console.print(f"  in the monitor: {hint}")
     return state
 
 

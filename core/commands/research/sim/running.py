@@ -94,7 +94,7 @@ def replay(name: str, seed: int, events: int, console: Console) -> bool:
     except BROKEN as error:
         failed = error
     for line in scenario.cluster.trace:
-        console.print(line, highlight=False)
+        console.print(line)
     cluster = scenario.cluster
     said = f"{type(failed).__name__}: {failed}" if failed is not None else "no violation"
     console.print(f"{name}, seed {seed}: {cluster.events:,} events, {len(cluster.truth):,} decisions; {said}")
@@ -105,20 +105,20 @@ def _replay_gateways(name: str, seed: int, console: Console) -> bool:
     scenario, error = run_gateway_seed(name, seed)
     world = scenario.world
     for line in world.trace:
-        console.print(line, highlight=False, markup=False)
+        console.print(line)
     counts = f"{world.scheduler.events:,} events, {world.counts['orders']} orders, {world.counts['fills']} fills"
-    console.print(f"{name}, seed {seed}: {counts}; {error or 'no violation'}", markup=False)
+    console.print(f"{name}, seed {seed}: {counts}; {error or 'no violation'}")
     return not error
 
 
 def _show(violation: Violation, events: int, console: Console) -> None:
-    console.print(f"{violation.kind}, seed {violation.seed}: {violation.error}", style="bold red", markup=False)
+    console.print(f"{violation.kind}, seed {violation.seed}: {violation.error}", style="bold red")
     for line in violation.trace:
-        console.print(f"  {line}", highlight=False, markup=False)
+        console.print(f"  {line}")
     if violation.steps:
         console.print(f"  shortened to {len(violation.steps)} simulation steps that still cause the violation:")
     for step in violation.steps:
-        console.print(f"  {step}", highlight=False)
+        console.print(f"  {step}")
     command = f'tradetui sim --replay {violation.seed} --kind "{violation.kind}"'
     length = "" if violation.kind in GATEWAY_KINDS else f" --events {events}"
     console.print(f"  to replay this failure: {command}{length}", soft_wrap=True)

@@ -3,9 +3,9 @@
 import io
 
 import pytest
-from rich.console import Console
 
 from core.commands.other_swarms import confirm_shared_account, confirm_shared_restart
+from core.runtime.consoles import PlainConsole
 from core.runtime.session import SessionError, sessions_root
 from core.runtime.session.use import in_use
 from tests.support.processes.registered import account_settings, stored_session
@@ -26,7 +26,7 @@ def first(tmp_path, monkeypatch):
 
 def printed(settings, *symbols):
     output = io.StringIO()
-    confirm_shared_account(settings, symbols, Console(file=output))
+    confirm_shared_account(settings, symbols, PlainConsole(file=output))
     return output.getvalue()
 
 
@@ -54,5 +54,5 @@ def test_a_terminal_must_confirm(first, monkeypatch):
 
 def test_a_swarm_does_not_overlap_with_itself(first):
     output = io.StringIO()
-    confirm_shared_restart(first, first.settings(), Console(file=output))
+    confirm_shared_restart(first, first.settings(), PlainConsole(file=output))
     assert output.getvalue() == ""
