@@ -30,8 +30,8 @@ class Installation:
             return module_command(module, *arguments)
         return [self.python, "-P", "-m", module, *arguments]
 
-    def swarm_command(self, directory: Path, settings: Mapping[str, object]) -> list[str]:
-        """Return the command that runs a new session in `directory` until its standard input closes."""
+    def swarm_command(self, directory: Path, settings: Mapping[str, object] | None) -> list[str]:
+        """Return the command that runs a session until its standard input closes; with `settings`, a new session."""
         return self.script_command("swarm_process", str(directory), json.dumps(settings))
 
     def script_command(self, name: str, *arguments: str) -> list[str]:

@@ -1,16 +1,19 @@
-"""Runs a temporary swarm for a benchmark."""
+"""Starts a temporary swarm for a benchmark, waits for it, and reads its CPU time."""
 
 from __future__ import annotations
 
 import asyncio
+import os
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
+from core.bench.installation import Installation
+from core.bench.worker import ClusterError, running_worker
 from core.client.client import SwarmClient
-from core.launch.start import start_swarm
+from core.client.link import SwarmLink
 from core.model.phase import RunState
 from core.runtime.process_care import processor_s
 from core.runtime.push_schedule import PUSH_INTERVAL_S
@@ -18,6 +21,68 @@ from core.runtime.session import Session, SessionError, SupervisorStatus, create
 from core.runtime.settings import Settings
 
 START_TIMEOUT_S: Final = 240.0
+STOP_TIMEOUT_S: Final = 120.0
+SILENCE_MAX_S: Final = 120.0
+"""How long a swarm that has begun to trade may make no progress."""
+POLL_S: Final = 0.05
+
+
+@asynccontextmanager
+async def running_swarm(
+    installation: Installation,
+    session: Session,
+    settings: Mapping[str, object] | None = None,
+    environment: Mapping[str, str] = os.environ,
+) -> AsyncIterator[None]:
+    """Run the swarm of `session` during the block. Raises SessionError if it cannot be started.
+
+    A child process owns the swarm, so that any installation can run it. Given `settings`, that process also creates the
+    session, in its own release's format.
+    """
+    command = installation.swarm_command(session.directory, settings)
+    async with running_worker(installation.name, command, environment, STOP_TIMEOUT_S) as owner:
+        try:
+            await owner.ready()
+        except ClusterError as error:
+            raise SessionError(f"{command[0]} did not start a swarm: {error}") from None
+        yield
+
+
+@asynccontextmanager
+async def connected(session: Session, push_interval_s: float = PUSH_INTERVAL_S) -> AsyncIterator[SwarmClient]:
+    """Yield a client of the swarm, which may still be starting."""
+    client = SwarmClient(session, owns_swarm=False, push_interval_s=push_interval_s)
+    try:
+        await client.connect()
+        yield client
+    finally:
+        await client.close()
+
+
+async def wait_for(
+    link: SwarmLink,
+    is_done: Callable[[], object],
+    what: str,
+    *,
+    progress: Callable[[], object] = lambda: None,
+    timeout_s: float = START_TIMEOUT_S,
+    poll_s: float = POLL_S,
+) -> None:
+    """Wait until `is_done`. The timeout begins again whenever the value of `progress` changes.
+
+    Raises SessionError if the swarm fails or the time is up. It names `what` was awaited, and the latest events.
+    """
+    reached = progress()
+    deadline_s = time.monotonic() + timeout_s
+    while not is_done():
+        if (now := progress()) != reached:
+            reached = now
+            deadline_s = time.monotonic() + timeout_s
+        if link.run_state is RunState.FAILED or time.monotonic() > deadline_s:
+            status = link.phase or "the swarm does not respond"
+            events = [event.text for event in link.snapshot().events[-3:]]
+            raise SessionError("; ".join([f"the benchmark gave up waiting for {what}: {status}", *events]))
+        await asyncio.sleep(poll_s)
 
 
 @asynccontextmanager
@@ -28,28 +93,14 @@ async def trading_swarm(
     first_cycles: int = 20,
     push_interval_s: float = PUSH_INTERVAL_S,
 ) -> AsyncIterator[tuple[Session, SwarmClient]]:
-    """Start a swarm, yield its session and client after `first_cycles` cycles, and stop it on exit.
+    """Run a new swarm of this installation, and yield its session and client after `first_cycles` cycles.
 
     Raises SessionError if the swarm does not start trading.
     """
     session = create_session(settings, directory)
-    started = start_swarm(settings, owned=True, session=session)
-    client = SwarmClient(session, owns_swarm=True, push_interval_s=push_interval_s)
-    try:
-        await client.connect()
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while len(client.cycles) < first_cycles:
-            if client.run_state is RunState.FAILED or time.monotonic() > deadline:
-                last = [event.text for event in client.snapshot().events[-3:]]
-                said = client.phase or "the swarm does not respond"
-                raise SessionError(
-                    "; ".join([f"the swarm has not completed its first {first_cycles} cycles: {said}", *last])
-                )
-            await asyncio.sleep(0.1)
+    async with running_swarm(Installation(), session), connected(session, push_interval_s) as client:
+        await wait_for(client, lambda: len(client.cycles) >= first_cycles, f"the first {first_cycles} cycles")
         yield session, client
-    finally:
-        await client.close()
-        await started.stop()
 
 
 def _status(session: Session) -> SupervisorStatus:

@@ -20,7 +20,7 @@ from core.bench.latency.measure import OpenVenue, client_environment
 from core.bench.overhead.monitor import Screen
 from core.bench.rows import Figure, Row
 from core.bench.speed.against import check_same_python
-from core.bench.swarm import START_TIMEOUT_S, process_ids
+from core.bench.swarm import START_TIMEOUT_S, process_ids, running_swarm, wait_for
 from core.client.link import SwarmLink
 from core.model.records import SwarmSnapshot, VenueState
 from core.runtime.process_care import processor_s, resident_bytes
@@ -59,8 +59,7 @@ async def _ready_snapshot(session: Session) -> SwarmSnapshot:
 
     try:
         await link.connect()
-        if not await wait_until(is_ready, START_TIMEOUT_S, 0.2):
-            raise SessionError(f"the measured swarm is not able to trade: {link.phase}")
+        await wait_for(link, is_ready, "a leader and a connected venue", poll_s=0.2)
         return link.snapshot()
     finally:
         await link.close()
@@ -100,17 +99,7 @@ async def _live_swarm(
             "venue_keys": str(venue.settings.keys_file),
         }
         session = Session(folder / "session")
-        command = installation.swarm_command(session.directory, settings)
-        pipe = asyncio.subprocess.PIPE
-        owner = await asyncio.create_subprocess_exec(
-            *command, stdin=pipe, stdout=pipe, env=client_environment(), start_new_session=True
-        )
-        assert owner.stdin is not None
-        assert owner.stdout is not None
-        stack.push_async_callback(owner.wait)
-        stack.callback(owner.stdin.close)
-        if not await owner.stdout.readline():
-            raise SessionError(f"the swarm of {installation.name} did not start; its error is printed above")
+        await stack.enter_async_context(running_swarm(installation, session, settings, client_environment()))
         await _ready_snapshot(session)
         pids = await _started_process_ids(session)
         if (state := session.running()) is not None:

@@ -6,7 +6,6 @@ appointed the new one and it has reconciled with the venue. CPU time is shown to
 
 from __future__ import annotations
 
-import asyncio
 import os
 import signal
 import statistics
@@ -16,20 +15,19 @@ from typing import Final
 
 from core.bench.harness import Rows, Run, scratch
 from core.bench.history.past import write_past
+from core.bench.installation import Installation
 from core.bench.rows import Row
+from core.bench.swarm import connected, process_ids, running_swarm, wait_for
 from core.bench.worker import run_watched
 from core.client.client import SwarmClient
-from core.launch.start import start_swarm
-from core.model.phase import RunState
 from core.model.records import VenueState
 from core.runtime.module_command import module_command
 from core.runtime.process_care import processor_s, resident_bytes
-from core.runtime.session import Session, SessionError, create_session
+from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
 
 STARTS: Final = 3
 """Restarts of the gateway per session; the medians are shown."""
-START_TIMEOUT_S: Final = 120.0
 POLL_S: Final = 0.02
 
 _FOLDERS: Final = {"gateway": "gateway", "venue": "venue", "one_node": "node-0/history"}
@@ -55,33 +53,25 @@ def _bytes(session: Session, folder: str) -> int:
 
 
 async def _measure_gateway(session: Session) -> list[tuple[str, str, float]]:
-    started = start_swarm(session.settings(), owned=True, session=session)
-    client = SwarmClient(session, owns_swarm=True)
     starts = []
-    try:
-        await client.connect()
+    async with running_swarm(Installation(), session), connected(session) as client:
         pid = await _connected_gateway(session, client, 0)
         for _ in range(STARTS):
             os.kill(pid, signal.SIGKILL)
             killed_ns = time.time_ns()
             pid = await _connected_gateway(session, client, killed_ns)
             starts.append(((time.time_ns() - killed_ns) / 1e9, processor_s(pid), resident_bytes(pid) / 1e6))
-    finally:
-        await client.close()
-        await started.stop()
     elapsed_s, used_s, memory_mb = map(statistics.median, zip(*starts, strict=True))
     return [("gateway.start", "s", elapsed_s), ("gateway.start_cpu", "s", used_s), ("gateway.memory", "MB", memory_mb)]
 
 
 async def _connected_gateway(session: Session, client: SwarmClient, after_ns: int) -> int:
     """Wait until a gateway has reconciled with the venue after `after_ns`, and return its process id."""
-    deadline_s, connected = time.monotonic() + START_TIMEOUT_S, f"venue is {VenueState.CONNECTED.value}"
-    while time.monotonic() < deadline_s and client.run_state is not RunState.FAILED:
-        await asyncio.sleep(POLL_S)
-        events = client.snapshot().events
-        if any(each.time_ns > after_ns and each.text.startswith(connected) for each in events) and (
-            state := session.running()
-        ):
-            return next(each.pid for each in state.processes if each.name == "gateway")
-    last = "; ".join(each.text for each in client.snapshot().events[-5:])
-    raise SessionError(f"the gateway did not connect to the venue ({client.phase}): {last}")
+
+    def is_connected() -> bool:
+        texts = (each.text for each in client.snapshot().events if each.time_ns > after_ns)
+        has_reported = any(text.startswith(f"venue is {VenueState.CONNECTED.value}") for text in texts)
+        return has_reported and "gateway" in process_ids(session)
+
+    await wait_for(client, is_connected, "the gateway to connect to the venue", poll_s=POLL_S)
+    return process_ids(session)["gateway"]

@@ -12,14 +12,13 @@ from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import newer_than
 from core.bench.harness import alternate
 from core.bench.rows import Figure, Row, Samples
-from core.bench.swarm import cpu_by_process
+from core.bench.swarm import SILENCE_MAX_S, cpu_by_process, wait_for
 from core.client.client import SwarmClient
 from core.model.records import CycleRecord
 from core.runtime.session import Session, SessionError
 
 COUNTING_PUSH_S = 1.0
 """Update interval of the client that counts cycles. Its cost is small, and equal on both sides of a comparison."""
-SILENCE_MAX_S = 60.0
 
 Feature = TypeVar("Feature")
 
@@ -109,15 +108,14 @@ async def cycles_from_now(client: SwarmClient, count: int, ran_so: Callable[[Cyc
     Raises SessionError if no such cycle arrives for `SILENCE_MAX_S`.
     """
     last = client.cycles[-1].cycle
-    deadline = time.monotonic() + SILENCE_MAX_S
     found: list[CycleRecord] = []
-    while len(found) < WARM_UP_CYCLES + count:
-        fresh = [record for record in newer_than(client.cycles, last) if ran_so(record)]
-        if fresh:
-            deadline = time.monotonic() + SILENCE_MAX_S
-        elif time.monotonic() > deadline:
-            raise SessionError("no cycle ran with the requested toggles; the leader may have changed")
-        found += fresh
+
+    def collect() -> bool:
+        nonlocal last
+        found.extend(filter(ran_so, newer_than(client.cycles, last)))
         last = client.cycles[-1].cycle
-        await asyncio.sleep(0.02)
+        return len(found) >= WARM_UP_CYCLES + count
+
+    what = "cycles with the requested toggles"
+    await wait_for(client, collect, what, progress=lambda: len(found), timeout_s=SILENCE_MAX_S, poll_s=0.02)
     return [record.wall_ms for record in found[WARM_UP_CYCLES : WARM_UP_CYCLES + count]]

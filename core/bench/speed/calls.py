@@ -28,8 +28,8 @@ from rich.text import Text
 from core.bench.harness import Rows, Run, scratch
 from core.bench.installation import Installation, python_of
 from core.bench.rows import Row
-from core.bench.speed.cycles import POLL_S, sized, stepped_swarm
-from core.bench.swarm import cpu_by_process, process_ids
+from core.bench.speed.cycles import sized, stepped_swarm
+from core.bench.swarm import POLL_S, cpu_by_process, process_ids
 from core.runtime.session import Session, SessionError
 
 REPORT_TIMEOUT_S: Final = 30.0

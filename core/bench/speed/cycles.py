@@ -11,8 +11,7 @@ import itertools
 import os
 import subprocess
 import sys
-import time
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -26,21 +25,18 @@ from core.bench.harness import Rows, Run, alternate, scratch
 from core.bench.installation import Installation, python_of
 from core.bench.resampled import with_resampled
 from core.bench.rows import ROUNDS_MIN, Row, row_of_pairs
-from core.bench.swarm import START_TIMEOUT_S, cpu_by_process
-from core.bench.worker import ClusterError, running_worker
+from core.bench.swarm import POLL_S, SILENCE_MAX_S, connected, cpu_by_process, running_swarm, wait_for
 from core.client.client import SwarmClient
 from core.cores import usable_cores
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
 from core.runtime.endpoints import transport_settings
-from core.runtime.session import Session, SessionError
+from core.runtime.session import Session
 from core.runtime.settings import ConfigError, load_settings
 from core.strategy.patterns.library import PATTERNS
 
 WARM_UP_CYCLES: Final = 5
 BLOCK_CYCLES_MIN: Final = 4
-SILENCE_MAX_S: Final = 120.0
-POLL_S: Final = 0.05
 SETTLE_S: Final = 0.1
 STAGES: Final = tuple(name for name, parent in PARENT.items() if parent == ROOT)
 _BUSY: Final = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(100_000))"
@@ -70,20 +66,25 @@ class SteppedSwarm:
     async def trade(self, cycles: int) -> None:
         """Trade `cycles` more cycles. Raises SessionError if the swarm stalls."""
         self.cycles += cycles
-        moved_s, total = time.monotonic(), 0
         await self.client.trade_on(self.cycles)
-        while total < self.cycles:
-            if (now := self.client.snapshot().cycles_total) > total:
-                total, moved_s = now, time.monotonic()
-            elif time.monotonic() - moved_s > SILENCE_MAX_S:
-                raise self.stall_error()
-            await asyncio.sleep(POLL_S)
+        await self.wait_for_cycle(self.cycles, self.committed_cycle)
 
-    def stall_error(self) -> SessionError:
-        """Return the error for a swarm that has stalled, with its latest events."""
-        last = [event.text for event in self.client.snapshot().events[-3:]]
-        return SessionError(
-            "; ".join([f"the benchmark stopped: the swarm reported no cycle within {SILENCE_MAX_S:g} s", *last])
+    def committed_cycle(self) -> int:
+        return self.client.snapshot().cycles_total
+
+    def reported_cycle(self) -> int:
+        """Return the number of the latest cycle whose record has arrived."""
+        return self.client.cycles[-1].cycle if self.client.cycles else 0
+
+    async def wait_for_cycle(self, cycle: int, latest: Callable[[], int], poll_s: float = POLL_S) -> None:
+        """Wait until `latest` returns at least `cycle`. Raises SessionError if the swarm stalls."""
+        await wait_for(
+            self.client,
+            lambda: latest() >= cycle,
+            f"cycle {cycle}",
+            progress=latest,
+            timeout_s=SILENCE_MAX_S,
+            poll_s=poll_s,
         )
 
     async def block(self, cycles: int) -> list[CycleRecord]:
@@ -94,11 +95,7 @@ class SteppedSwarm:
         before = self.cycles
         await self.trade(cycles)
         # A follower may report that all cycles are committed before the leader sends their records.
-        deadline_s = time.monotonic() + SILENCE_MAX_S
-        while not self.client.cycles or self.client.cycles[-1].cycle < self.cycles:
-            if time.monotonic() > deadline_s:
-                raise SessionError(f"the benchmark stopped: the leader did not report cycle {self.cycles}")
-            await asyncio.sleep(POLL_S)
+        await self.wait_for_cycle(self.cycles, self.reported_cycle)
         # The leader does not wait for the venue. A backlog would go uncounted, and slow the other swarm's block.
         venue_s = None
         while venue_s != (venue_s := cpu_by_process(self.session).get("venue")):
@@ -123,10 +120,6 @@ class SteppedSwarm:
             "denied": fmean(each.decisions_denied for each in records),
         }
         return found | _stages(records) | work
-
-    def term(self) -> int:
-        """Return the highest term among the nodes, which increases with each change of leader or view renewal."""
-        return max((node.replica.term for node in self.client.snapshot().nodes if node.replica), default=0)
 
 
 def period_ms(records: Sequence[CycleRecord]) -> float:
@@ -158,23 +151,13 @@ async def stepped_swarm(
     installation: Installation, settings: Settings, environment: Mapping[str, str] = os.environ
 ) -> AsyncIterator[SteppedSwarm]:
     """Run a swarm of `installation`, and wait for its first cycles. Raises SessionError."""
-    async with contextlib.AsyncExitStack() as stack:
-        session = Session(stack.enter_context(scratch()) / "session")
-        command = installation.swarm_command(session.directory, {**settings, "cycles": WARM_UP_CYCLES})
-        worker = await stack.enter_async_context(running_worker(installation.name, command, environment, SILENCE_MAX_S))
-        try:
-            await worker.ready()
-            client = SwarmClient(session, owns_swarm=False)
-            stack.push_async_callback(client.close)
-            await client.connect()
-            async with asyncio.timeout(START_TIMEOUT_S):
-                while client.snapshot().cycles_total < WARM_UP_CYCLES:
-                    await asyncio.sleep(POLL_S)
-        except ClusterError as error:
-            raise SessionError(f"{command[0]} did not start a swarm: {error}") from None
-        except TimeoutError:
-            raise SessionError(f"the swarm did not complete its warm-up cycles within {START_TIMEOUT_S:g} s") from None
-        yield SteppedSwarm(session, client)
+    with scratch() as folder:
+        session = Session(folder / "session")
+        values = {**settings, "cycles": WARM_UP_CYCLES}
+        async with running_swarm(installation, session, values, environment), connected(session) as client:
+            swarm = SteppedSwarm(session, client)
+            await wait_for(client, lambda: swarm.committed_cycle() >= WARM_UP_CYCLES, "the warm-up cycles")
+            yield swarm
 
 
 @contextlib.contextmanager

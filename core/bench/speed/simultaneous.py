@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import fmean
@@ -18,7 +17,7 @@ from typing import Final
 from core.bench.harness import Run
 from core.bench.installation import Installation
 from core.bench.rows import Row, row_of_any_pairs
-from core.bench.speed.cycles import SILENCE_MAX_S, Settings, SteppedSwarm, stepped_swarm
+from core.bench.speed.cycles import Settings, SteppedSwarm, stepped_swarm
 from core.bench.swarm import total_cpu_s
 
 MEASURED_CYCLES: Final = range(150, 550)
@@ -36,30 +35,17 @@ class Efficiency:
     orders_per_cycle: float
 
 
-async def _wait_for_cycle(swarm: SteppedSwarm, cycle: int) -> int:
-    """Wait until `cycle` is reported, and return the latest reported cycle. Raises SessionError if the swarm stalls."""
-    latest = 0
-    moved_s = time.monotonic()
-    while latest < cycle:
-        await asyncio.sleep(POLL_S)
-        records = swarm.client.cycles
-        if records and records[-1].cycle > latest:
-            latest = records[-1].cycle
-            moved_s = time.monotonic()
-        elif time.monotonic() - moved_s > SILENCE_MAX_S:
-            raise swarm.stall_error()
-    return latest
-
-
 async def measure_efficiency(swarm: SteppedSwarm, cycles: range) -> Efficiency:
     """Measure `cycles`, and leave the swarm trading: a slower swarm must not get the machine to itself.
 
     Cycles are reported in batches, so the CPU time covers a range that may start and end a few cycles later.
     """
     await swarm.client.trade_on(NO_LIMIT_CYCLES)
-    first = await _wait_for_cycle(swarm, cycles.start)
+    await swarm.wait_for_cycle(cycles.start, swarm.reported_cycle, POLL_S)
+    first = swarm.reported_cycle()
     before_s = total_cpu_s(swarm.session)
-    last = await _wait_for_cycle(swarm, max(cycles.stop, first + 1))
+    await swarm.wait_for_cycle(max(cycles.stop, first + 1), swarm.reported_cycle, POLL_S)
+    last = swarm.reported_cycle()
     used_s = total_cpu_s(swarm.session) - before_s
     orders = fmean(record.orders_sent for record in swarm.client.cycles if record.cycle in cycles)
     return Efficiency((last - first) / used_s, orders)

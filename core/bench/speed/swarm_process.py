@@ -12,14 +12,22 @@ from pathlib import Path
 from typing import Any
 
 from core.launch.start import start_swarm
-from core.runtime.session import create_session
+from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
 
 
-async def run_swarm(directory: Path, values: dict[str, Any]) -> None:
-    """Run a swarm with the settings `values` until standard input closes. Print `started` once it is launched."""
-    settings = load_settings(**values)
-    started = start_swarm(settings, owned=True, session=create_session(settings, directory))
+async def run_swarm(directory: Path, values: dict[str, Any] | None) -> None:
+    """Run the session in `directory` until standard input closes, and print `started` once it is launched.
+
+    Unless `values` is None, the session is first created with these settings.
+    """
+    if values is None:
+        session = Session(directory)
+        settings = session.settings()
+    else:
+        settings = load_settings(**values)
+        session = create_session(settings, directory)
+    started = start_swarm(settings, owned=True, session=session)
     try:
         print("started", flush=True)
         await asyncio.to_thread(sys.stdin.read)

@@ -70,9 +70,9 @@ def test_cpu_time_is_divided_among_the_cycles_between_its_two_readings(monkeypat
 
 
 def test_a_stalled_swarm_ends_the_comparison(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(simultaneous, "SILENCE_MAX_S", 0.0)
+    monkeypatch.setattr("core.bench.speed.cycles.SILENCE_MAX_S", 0.0)
     client = Mock(cycles=[cycle(1)], trade_on=AsyncMock(), snapshot=lambda: Mock(events=[Mock(text="no quorum")]))
-    with pytest.raises(SessionError, match=r"reported no cycle.*no quorum"):
+    with pytest.raises(SessionError, match=r"gave up waiting for cycle 10.*no quorum"):
         asyncio.run(simultaneous.measure_efficiency(SteppedSwarm(Mock(), client), range(10, 20)))
 
 
