@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from core.model.messages import NodeReport
-from net.consensus.membership import byzantine_faults
+from net.consensus.membership import weak_quorum
 
 VOTERS_MIN: Final = 4
 """Minimum size of a Byzantine swarm. A smaller reported size is ignored: the first node to report may be lying."""
@@ -38,7 +38,7 @@ class SwarmDates:
 
     def are_known(self) -> bool:
         """Return whether at least f + 1 nodes have reported their timestamps."""
-        return len(self._told) > self._faults()
+        return len(self._told) >= self._quorum()
 
     def for_change(self, signer: int) -> int:
         """Return the timestamp for a signed change. Operators who sign at the same moment get different ones."""
@@ -66,12 +66,12 @@ class SwarmDates:
         One of those nodes is honest, so lying nodes cannot push the result ahead.
         """
         latest_first = sorted(dates, reverse=True)
-        faults = self._faults()
-        return latest_first[faults] if len(latest_first) > faults else 0
+        quorum = self._quorum()
+        return latest_first[quorum - 1] if len(latest_first) >= quorum else 0
 
-    def _faults(self) -> int:
-        """Return f, the number of faulty nodes tolerated. It uses the median voter count, because nodes may lie."""
+    def _quorum(self) -> int:
+        """Return f + 1 for the median of the reported voter counts, because nodes may lie."""
         replicas = (report.status.replica for report, _ in self._told.values())
         voters = sorted(len(each.voters) for each in replicas if each is not None)
         middle = voters[len(voters) // 2] if voters else 0
-        return byzantine_faults(max(middle, VOTERS_MIN))
+        return weak_quorum(max(middle, VOTERS_MIN))

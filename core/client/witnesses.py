@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from core.model.node_status import NodeStatus
 from core.model.records import SwarmSnapshot
-from net.consensus.membership import byzantine_faults
+from net.consensus.membership import weak_quorum
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,4 +31,4 @@ class Witnesses:
     @property
     def enough(self) -> int:
         """f + 1, the fewest voters that are sure to include an honest one."""
-        return byzantine_faults(max(1, self.voters)) + 1
+        return weak_quorum(max(1, self.voters))

@@ -30,7 +30,13 @@ from core.state.signed_changes import (
     encode_trading,
 )
 from net.consensus.certificate import FIRST_RULES
-from net.consensus.membership import Membership, MembershipError, byzantine_faults, decode_membership, encode_membership
+from net.consensus.membership import (
+    Membership,
+    MembershipError,
+    decode_membership,
+    encode_membership,
+    includes_honest_voter,
+)
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from net.consensus.replica.warrant import Warrants, as_entry
 from net.messages import Committed, Mode
@@ -300,10 +306,8 @@ class GatewayMembers:
             return False
         membership = decode_membership(data)
         said = self._said[sender] = (epoch, mode, data, rules)
-        if not any(
-            sum(self._said.get(voter) == said for voter in voters) > byzantine_faults(len(voters))
-            for voters in electorates
-        ):
+        agreeing = [node for node, each in self._said.items() if each == said]
+        if not any(includes_honest_voter(agreeing, voters) for voters in electorates):
             return False
         modes, by_epoch = {**self.modes, epoch: mode}, {**self.rules, epoch: rules}
         while len(modes) > EPOCHS_KEPT:
@@ -346,8 +350,8 @@ class GatewayToggles:
     def hear(self, node: int, toggles: LinkToggles, voters: Collection[int]) -> None:
         """Record a node's toggles. Raises OSError if a change cannot be stored; it applies nevertheless."""
         self._reported[node] = toggles
-        agreeing = sum(self._reported.get(voter) == toggles for voter in voters)
-        if toggles != self._current and node in voters and agreeing > byzantine_faults(len(voters)):
+        agreeing = [voter for voter in voters if self._reported.get(voter) == toggles]
+        if toggles != self._current and node in voters and includes_honest_voter(agreeing, voters):
             self._current = toggles
             toggles.apply(self._links)
             replace_file(self._file, pack(toggles.to_dict()))

@@ -16,6 +16,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+from net.consensus.membership import weak_quorum
+
 # NumPy takes four times as long to compare an array with a member of an enum as with its `value`.
 
 
@@ -209,7 +211,7 @@ def veto_quorum(node_count: int) -> int:
     """
     if node_count < 1:
         raise ValueError(f"cannot use {node_count} nodes; must be 1 or more")
-    return (node_count - 1) // 3 + 1
+    return weak_quorum(node_count)
 
 
 def tally(

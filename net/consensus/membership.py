@@ -7,7 +7,7 @@ Votes never cross epochs, so no quorum mixes two memberships. This replaces Raft
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import astuple, dataclass
 from functools import cached_property
 
@@ -152,6 +152,16 @@ def majority(n: int) -> int:
 def byzantine_faults(n: int) -> int:
     """Return the number f of Byzantine nodes that `n` nodes tolerate: f = floor((n - 1) / 3)."""
     return (n - 1) // 3
+
+
+def weak_quorum(n: int) -> int:
+    """Return f + 1, the fewest of `n` nodes that are sure to include an honest one."""
+    return byzantine_faults(n) + 1
+
+
+def includes_honest_voter(nodes: Iterable[int], voters: Collection[int]) -> bool:
+    """Return whether f + 1 of the `voters` are among `nodes`, so that a report which they all make is true."""
+    return len(set(nodes).intersection(voters)) >= weak_quorum(len(voters))
 
 
 def byzantine_quorum(n: int) -> int:

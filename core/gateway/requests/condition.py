@@ -12,7 +12,7 @@ from core.model.conditions import Condition
 from core.protocols.credentials import load_credentials
 from core.runtime.session import Session
 from core.state.order_messages import ConditionApplied, ConditionReport
-from net.consensus.membership import byzantine_faults
+from net.consensus.membership import includes_honest_voter
 
 
 class GatewayCondition:
@@ -32,8 +32,8 @@ class GatewayCondition:
         reported = (report.condition, report.signed_ns)
         self._reported[node] = reported
         voters = self._swarm.members.membership.voters
-        agreeing = sum(self._reported.get(voter) == reported for voter in voters)
-        if report.signed_ns > self._signed_ns and agreeing > byzantine_faults(len(voters)):
+        agreeing = [voter for voter in voters if self._reported.get(voter) == reported]
+        if report.signed_ns > self._signed_ns and includes_honest_voter(agreeing, voters):
             self._signed_ns = report.signed_ns
             self._condition = report.condition
             self._swarm.wire.inject(report.condition.effect.link)

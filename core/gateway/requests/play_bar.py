@@ -11,9 +11,9 @@ from collections.abc import Callable
 
 from core.gateway.generations.active import ActiveGateway
 from core.gateway.parts import GatewayParts
-from core.model.proposals import veto_quorum
 from core.model.records import Severity
 from core.state.order_messages import PlayBar, StopsSigned
+from net.consensus.membership import includes_honest_voter
 
 
 class BarPlayer:
@@ -41,9 +41,8 @@ class BarPlayer:
             await asyncio.gather(self._task, return_exceptions=True)
 
     def _is_confirmed(self, step: int) -> bool:
-        voters = self._parts.swarm.members.membership.voters
-        reports = filter(None, map(self._parts.stops_wanted.get, voters))
-        return sum(each.due_bar == step for each in reports) >= veto_quorum(len(voters))
+        agreeing = [node for node, report in self._parts.stops_wanted.items() if report.due_bar == step]
+        return includes_honest_voter(agreeing, self._parts.swarm.members.membership.voters)
 
     async def _serve(self) -> None:
         while nodes := [node for node, request in self._requests.items() if self._is_confirmed(request.step)]:

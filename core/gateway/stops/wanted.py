@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from core.model.proposals import veto_quorum
 from core.state.order_messages import StopsWanted
 from core.state.stops import WantedStop
+from net.consensus.membership import weak_quorum
 
 
 class WantedStops:
@@ -44,7 +44,7 @@ class WantedStops:
 
     def tally(self, by_node: Mapping[int, StopsWanted], voters: Sequence[int]) -> None:
         """Adopt what enough of the voters' latest reports agree on."""
-        quorum = veto_quorum(len(voters))
+        quorum = weak_quorum(len(voters))
         reports = [by_node[voter] for voter in voters if voter in by_node]
         named = Counter(name for report in reports for name in set(report.unwanted))
         self.unwanted = {name for name, count in named.items() if count >= quorum}

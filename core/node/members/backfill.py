@@ -21,7 +21,7 @@ from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import Severity
 from core.node.history import EntryOrders, OrderHistoryWriter, history_files, history_path
-from net.consensus.membership import byzantine_faults
+from net.consensus.membership import weak_quorum
 from net.messages import Application, Channel
 from net.storage.compressed import DamagedFileError, write_compressed
 from net.transport.endpoint import Endpoint
@@ -167,7 +167,7 @@ class HistoryBackfill:
 
     async def _fill(self, after: int, last: int) -> None:
         while after < last:
-            needed = byzantine_faults(len(self._voters())) + 1
+            needed = weak_quorum(len(self._voters()))
             excerpts = await self._ask(after, last, needed)
             if (agreed := agreed_excerpt(excerpts, after, needed)) is not None:
                 path = history_path(self._history.folder, after, agreed.last)

@@ -22,10 +22,10 @@ from net.consensus.epoch import Epoch, make_epoch
 from net.consensus.membership import (
     Membership,
     MembershipError,
-    byzantine_faults,
     decode_membership,
     encode_membership,
     majority,
+    weak_quorum,
 )
 from net.messages import CheckpointCertificate, CheckpointVote, Mode
 from net.storage.records import WarrantRecord
@@ -153,7 +153,7 @@ def check_certificate(certificate: CheckpointCertificate, membership: Membership
         for node, signature in zip(certificate.signers, certificate.signatures, strict=True)
         if node in voters
     ]
-    wanted = byzantine_faults(len(voters)) + 1
+    wanted = weak_quorum(len(voters))
     if (known := sum(signed)) < wanted:
         kind = UnknownSigners if all(signed) and len(certificate.signers) >= wanted else CheckpointError
         raise kind(

@@ -25,7 +25,7 @@ from net.consensus.certificate import (
     wrapped,
 )
 from net.consensus.epoch import Epoch, first_epoch
-from net.consensus.membership import all_voters, byzantine_faults, byzantine_quorum, majority
+from net.consensus.membership import all_voters, byzantine_faults, byzantine_quorum, includes_honest_voter, majority
 from net.messages import Certificate, Committed, Entry, EntryKind, Mode, Phase
 from net.simulation.keys import roster_of, signer
 from net.storage.records import RecordError, encode_witness
@@ -188,3 +188,11 @@ def test_quorums_share_an_honest_node_and_the_honest_make_one(n: int) -> None:
     assert quorum <= n - faults
     assert 2 * (quorum - 1) - n <= faults, "one vote less would not do"
     assert 2 * majority(n) > n
+
+
+@pytest.mark.parametrize(("n", "needed"), [(1, 1), (3, 1), (4, 2), (6, 2), (7, 3)])
+def test_a_report_needs_one_voter_more_than_may_lie(n: int, needed: int) -> None:
+    voters = range(n)
+    too_few = list(range(needed - 1))
+    assert includes_honest_voter(range(needed), voters)
+    assert not includes_honest_voter([*too_few, *too_few, n], voters), "neither a repetition nor an outsider counts"
