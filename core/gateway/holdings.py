@@ -8,17 +8,15 @@ make a whole one. Positions therefore always equal the account's balances, round
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from typing import Final
 
-from core.gateway.connector import Balances, VenueTrade
+from core.gateway.connector import VenueTrade
 from core.model.scale import DecimalScale
 
 _PLACES: Final = 12
 """Decimal places kept for a fraction of a lot: more than an exchange's 8, but few enough to drop division errors."""
-_RESIDUE: Final = Decimal("1e-9")
 
 
 def in_steps(amount: Decimal, scale: DecimalScale) -> Decimal:
@@ -29,16 +27,6 @@ def in_steps(amount: Decimal, scale: DecimalScale) -> Decimal:
 def whole_lots(before: Decimal, quantity: Decimal, lot: DecimalScale) -> int:
     """Return how many whole lots an order gains when its filled quantity grows from `before` by `quantity`."""
     return int((before + quantity) / lot.step) - int(before / lot.step)
-
-
-@dataclass(frozen=True, slots=True)
-class EarlierBooks:
-    """What a gateway that starts with an empty journal knows about the trading of earlier gateways."""
-
-    positions: Callable[[], Sequence[int]]
-    """Returns the swarm's positions in lots, including every journalled fill."""
-    generations: int
-    """Number of earlier gateway appointments. Each may have lost a fraction of a lot together with its journal."""
 
 
 class Holdings:
@@ -79,24 +67,6 @@ class Holdings:
     def adopt(self, rests: Sequence[Decimal]) -> None:
         """Replace the unreported fractions of cash and lots with the venue's. Cash deferred to a later fill is kept."""
         self._rests = {at + 1: Decimal() for at in self._waiting_quanta} | dict(enumerate(rests))
-
-    def lots_lost(self, account: Balances, earlier: EarlierBooks) -> dict[int, int]:
-        """Return, by instrument, the whole lots in the account that went unreported because a journal was lost.
-
-        A new journal counts each fraction of a lot from 0, while the account keeps its earlier fraction. If the
-        account's fraction is now below ours, the account has completed one more lot than we reported. An earlier
-        gateway that stopped before this check may have left a lot unreported too, so a surplus of up to one lot per
-        earlier gateway also counts.
-        """
-        lost = {}
-        each = zip(account.base_lots, account.rests[1:], earlier.positions(), strict=False)
-        for at, (held, theirs, booked) in enumerate(each):
-            ours, gap = self._rests.get(at + 1, Decimal()), held - booked
-            if (ours or theirs) and 0 < gap <= earlier.generations:
-                lost[at] = gap
-            elif gap > 0 and ours - theirs > _RESIDUE:
-                lost[at] = 1
-        return lost
 
     def book(self, instrument: int, side: int, trade: VenueTrade) -> tuple[int, int]:
         """Book a trade, and return the lots and the fee to report for it, which match its effect on the account.

@@ -9,7 +9,7 @@ from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Reversible, Sequence
 from functools import lru_cache
 from itertools import takewhile
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from core.gateway.connector import BookSource, ConnectorError
 from core.market.live.quiet_period import QUIET
@@ -39,6 +39,19 @@ EVENTS_KEPT = 200
 
 
 Item = TypeVar("Item")
+
+
+class ActiveChecks(Protocol):
+    """What only the active gateway can tell the monitors."""
+
+    def count_doubts(self) -> tuple[int, int]:
+        """Return how many orders have an unknown outcome, and how many of those may need an operator's decision."""
+
+    def check_books(self) -> BooksCheck: ...
+
+    def check_exits(self) -> dict[str, ExitCheck]: ...
+
+    def check_stops(self) -> dict[str, StopCheck]: ...
 
 
 class MonitorFeed:
@@ -71,11 +84,8 @@ class MonitorFeed:
         self.generation = 0
         self.is_standby = False
         self.shared_account = ""
-        self.count_doubts: Callable[[], tuple[int, int]] = lambda: (0, 0)
-        """Returns how many orders have an unknown outcome, and how many of those may need an operator's decision."""
-        self.check_books: Callable[[], BooksCheck] = BooksCheck
-        self.check_exits: Callable[[], dict[str, ExitCheck]] = dict
-        self.check_stops: Callable[[], dict[str, StopCheck]] = dict
+        self.active: ActiveChecks | None = None
+        """None on a standby."""
         self._fill_steps: dict[str, int] = {}
         """The market step at which each stop order in `_rows` was filled."""
         self._sent: set[str] = set()
@@ -213,13 +223,15 @@ class MonitorFeed:
         if lost := self._untold.pop(operator, 0):
             self.event(Severity.WARNING, f"{lost:,} order updates were dropped because a monitor could not keep up")
         had = self._had[operator]
-        in_doubt, to_resolve = self.count_doubts()
+        active = self.active
+        connected = active if self.venue is VenueState.CONNECTED else None
+        in_doubt, to_resolve = (0, 0) if active is None else active.count_doubts()
         report = GatewayReport(
             orders_in_doubt=in_doubt,
             orders_to_resolve=to_resolve,
-            books=self.check_books() if self.venue is VenueState.CONNECTED else BooksCheck(),
-            exit_checks=self.check_exits() if self.venue is VenueState.CONNECTED else {},
-            stop_checks=self.check_stops(),
+            books=BooksCheck() if connected is None else connected.check_books(),
+            exit_checks={} if connected is None else connected.check_exits(),
+            stop_checks={} if active is None else active.check_stops(),
             pid=os.getpid(),
             venue=self.venue.value,
             trading=str(self.trading),

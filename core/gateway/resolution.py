@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from core.gateway.connector import ConnectorError
-from core.gateway.gateway import Gateway
+from core.gateway.gateway import OrderGateway
 from core.gateway.monitors import MonitorAnswers
 from core.market.live.responses import decimal_of
 from core.model.messages import unpack
@@ -36,7 +36,7 @@ class Resolutions(MonitorAnswers):
     def __init__(
         self,
         wire: Wire,
-        gateway: Gateway[Any],
+        gateway: OrderGateway[Any],
         scale: MarketScale,
         operators: Mapping[int, bytes],
         event: Callable[[Severity, str], None],

@@ -25,7 +25,7 @@ from core.bench.orders.venue import CLOSE_TICKS, INSTRUMENTS, SCALE, keys_file
 from core.bench.rows import DisagreementError, Figure, Row, row_of_pairs
 from core.bench.worker import running_worker
 from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.gateway import Gateway
+from core.gateway.former.gateway import Gateway
 from core.gateway.release import Authority
 from core.gateway.settings import GatewaySettings
 from core.model.orders import ExecutionReport, OrderRequest, TimeInForce, client_order_id

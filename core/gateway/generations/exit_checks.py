@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from core.gateway.gateway import Gateway
+from core.gateway.gateway import OrderGateway
 from core.gateway.parts import GatewayParts
 from core.gateway.rules.grids import OrderGrids
 from core.model.records import ExitCheck, OrderState
@@ -12,7 +12,7 @@ from net.messages import Committed
 class ExitChecks:
     """Checks the positions against what the gateway already knows. It sends no request to the venue."""
 
-    def __init__(self, parts: GatewayParts, gateway: Gateway[Committed], *, can_request_books: bool) -> None:
+    def __init__(self, parts: GatewayParts, gateway: OrderGateway[Committed], *, can_request_books: bool) -> None:
         self._parts = parts
         self._gateway = gateway
         self._can_request_books = can_request_books

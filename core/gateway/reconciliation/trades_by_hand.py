@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from core.gateway.books import SwarmBooks
@@ -26,6 +27,16 @@ from core.model.orders import Order
 _AT_ONCE: Final = 256
 
 
+@dataclass(frozen=True, slots=True)
+class LiveAccount:
+    """What following trades by hand takes on a live market. On recorded prices nobody trades by hand."""
+
+    prices: TransferPrices
+    entry_pause: EntryPause
+    inherited: InheritedTrades | None
+    """The trades by hand that the books already have. If this is known, the gateway books the other earlier ones."""
+
+
 class TradesByHand:
     """Follows the owner's trades from the venue's history into the journal."""
 
@@ -39,6 +50,7 @@ class TradesByHand:
         tell: Callable[[Difference], None],
         commit: Callable[[], None],
         lags: bool,
+        live_account: LiveAccount | None,
     ) -> None:
         """`lags` is True for an outside exchange, whose account may have earlier trades."""
         self._connector = connector
@@ -48,18 +60,12 @@ class TradesByHand:
         self._tell = tell
         self._commit = commit
         self._lags = lags
-        self.prices: TransferPrices | None = None
-        """None on recorded prices, which do not move between two closes."""
-        self.entry_pause: EntryPause | None = None
-        """None on recorded prices, where nobody trades by hand."""
-        self._inherited: InheritedTrades | None = None
+        self.prices = None if live_account is None else live_account.prices
+        self.entry_pause = None if live_account is None else live_account.entry_pause
+        has_history = isinstance(connector, AccountHistory)
+        self._inherited = live_account.inherited if live_account is not None and has_history else None
         self._seen_unbooked: dict[int, int] = {}
         """By instrument, the newest trade that `prices` may still need. After a crash, such trades are read again."""
-
-    def inherit(self, trades: InheritedTrades) -> None:
-        """Book the trades by hand from before this gateway that the books still lack, if the account has a history."""
-        if isinstance(self._connector, AccountHistory):
-            self._inherited = trades
 
     @property
     def has_inherited(self) -> bool:

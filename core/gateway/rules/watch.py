@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from core.gateway.connector import ConnectorError, RulesSource
+from core.gateway.connector import Connector, ConnectorError, RulesSource
 from core.market.live.quiet_period import QUIET
 from core.market.symbol_rules import TRADING, SymbolRules
 from core.model.orders import ExecutionReport
@@ -25,13 +25,26 @@ A position has no stop until the halt's end is noticed, and the nodes may never 
 """
 
 
+def rules_source_of(connector: Connector) -> RulesSource | None:
+    """Return the connector if it can read order rules that may change. Those of a recording never do."""
+    return connector if isinstance(connector, RulesSource) and not connector.replays else None
+
+
 class RulesWatch:
     """Fetches a venue's order rules periodically and on request, and calls `on_change` when they change."""
 
-    def __init__(self, source: RulesSource, interval_s: float, on_error: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        source: RulesSource,
+        interval_s: float,
+        on_error: Callable[[str], None],
+        on_change: Callable[[tuple[InstrumentRules, ...]], None],
+    ) -> None:
+        """`on_change` receives the previous rules when `current` has changed."""
         self.source = source
         self._interval_s = interval_s * source.rules_interval_factor
         self._on_error = on_error
+        self._on_change = on_change
         self._wanted = asyncio.Event()
         self._has_failed = False
         self._unchanged_s = 0.0
@@ -41,8 +54,6 @@ class RulesWatch:
         """The logged halts that are newer than the latest attempt to read the rules."""
         self.current: tuple[InstrumentRules, ...] = ()
         """The rules by instrument; empty before the first reading."""
-        self.on_change: Callable[[tuple[InstrumentRules, ...]], None] = lambda before: None
-        """Called with the previous rules when `current` has changed."""
 
     def read_soon(self) -> None:
         self._wanted.set()
@@ -73,7 +84,7 @@ class RulesWatch:
             return False
         self.current = found
         self._unchanged_s = 0.0
-        self.on_change(before)
+        self._on_change(before)
         return True
 
     async def run(self, is_connected: Callable[[], bool]) -> None:

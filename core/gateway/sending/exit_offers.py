@@ -8,7 +8,7 @@ from collections.abc import Callable
 class ExitOffers:
     """The latest encoded `ExitBatch` that each node received. Using one of them voids all."""
 
-    def __init__(self, last_firing: Callable[[], int] = lambda: 0) -> None:
+    def __init__(self, last_firing: Callable[[], int]) -> None:
         """`last_firing` returns the sequence number of the latest report with which a stop fired."""
         self._last_firing = last_firing
         self._by_node: dict[int, tuple[bytes, int]] = {}

@@ -41,8 +41,17 @@ class StopGate(Protocol):
 class Outbox:
     """The queue of orders to be sent. `send` is called once for each order, unless the order is dropped first."""
 
-    def __init__(self, send: Callable[[EncodedOrder], None], queued_max: int, *, stops: StopGate | None = None) -> None:
+    def __init__(
+        self,
+        send: Callable[[EncodedOrder], None],
+        queued_max: int,
+        *,
+        stops: StopGate | None = None,
+        cash: CashGate | None = None,
+    ) -> None:
+        """An order stays in the queue while `stops` or `cash` holds it back."""
         self._stops = stops
+        self._cash = cash
         self._send = send
         self._queued_max = queued_max
         self._queue: list[_Waiting | _Turn] = []
@@ -50,11 +59,6 @@ class Outbox:
         self._busy: set[int] = set()
         self._exits: set[str] = set()
         """The ids of the exits that were queued at the last call of `expedite`."""
-        self._cash: CashGate | None = None
-
-    def hold_purchases(self, cash: CashGate) -> None:
-        """From now on, leave a purchase in the queue while `cash` holds it back."""
-        self._cash = cash
 
     def room(self) -> int:
         return self._queued_max - len(self._queue)

@@ -13,7 +13,7 @@ from typing import Final
 
 from core.gateway.connector import Connector
 from core.gateway.exits.signing import last_closed_step, sign_orders
-from core.gateway.gateway import Gateway
+from core.gateway.gateway import OrderGateway
 from core.gateway.parts import GatewayParts
 from core.gateway.stops.keeper import StopKeeper
 from core.gateway.stops.wanted import WantedStops
@@ -33,7 +33,7 @@ class StopDesk:
     """Asks the leader to place the due stops and to commit their reports, and signs the orders."""
 
     def __init__(
-        self, parts: GatewayParts, gateway: Gateway[Committed], connector: Connector, *, last_report: int
+        self, parts: GatewayParts, gateway: OrderGateway[Committed], connector: Connector, *, last_report: int
     ) -> None:
         """`last_report` is the last execution report that was in the log when this gateway took over."""
         self._parts = parts

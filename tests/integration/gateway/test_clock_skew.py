@@ -13,7 +13,7 @@ from core.gateway import process as gateway_process
 from core.gateway.adapters.binance.connector import BinanceConnector
 from core.gateway.adapters.ccxt.connector import CcxtConnector
 from core.gateway.adapters.ccxt.exchange import CcxtVenue
-from core.gateway.gateway import Gateway
+from core.gateway.gateway import OrderGateway
 from core.gateway.settings import GatewaySettings
 from core.market.live.exchange_address import parse_address
 from core.market.live.opening import source_of
@@ -24,13 +24,10 @@ from core.runtime.session import Session
 from core.runtime.settings import load_settings
 from core.venue.process import write_port
 from tests.support.gateway.fake_connector import authority
+from tests.support.gateway.sending import make_gateway, send
 from tests.support.market.live_exchange import market_now
 from tests.support.venue.exchange_session import keys_of, running_exchange
 from tests.support.venue.session import running_venue
-
-
-def _ignore(*arguments: object) -> None:
-    pass
 
 
 @pytest.mark.slow
@@ -51,20 +48,12 @@ def test_orders_fill_while_the_clock_is_wrong_and_after_it_jumps(
             if protocol == "ccxt":
                 local = CcxtVenue(sandbox=False, address=parse_address(f"http://{address}"))
                 connector = CcxtConnector(local, lambda: keys, scale, settings)
-            gateway: Gateway[Any] = Gateway(
-                settings,
-                scale,
-                connector,
-                verify=_ignore,
-                on_report=_ignore,
-                on_venue_state=_ignore,
-                on_difference=_ignore,
-            )
+            gateway: OrderGateway[Any] = make_gateway(settings, scale, connector)
 
             async def buy(index: int, lifetime_ms: int) -> OrderState:
                 terms = (0, 1, 100, venue.exchange.closes[0] * 2, TimeInForce.IOC, 0, 1, index, 0)
                 request = OrderRequest(client_order_id(1, index, 0, b"test"), *terms, venue.now_ms() + lifetime_ms)
-                (outcome,) = await gateway.submit([request], authority()).answered()
+                (outcome,) = await send(gateway, [request], authority()).answered()
                 return outcome.state
 
             async with asyncio.timeout(60), keeping_time(source):

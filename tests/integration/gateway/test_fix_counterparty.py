@@ -19,6 +19,7 @@ from core.protocols.fix.party import Counterparty
 from core.protocols.fix.session import FixSession, SessionIdentity
 from core.protocols.fix.store import MessageStore
 from tests.support.gateway.acceptance import state_of
+from tests.support.gateway.sending import send
 from tests.support.venue.session import HOST, SCALE, Trader, authority, request
 from tests.support.waiting import until
 
@@ -114,7 +115,7 @@ def test_fills_without_numbers_count_once_and_stay_after_a_reconnect(tmp_path: P
                 broker.report(message, "F", "1", 2, 1)
 
             broker.on_order = fills
-            (outcome,) = await trader.gateway.execute([order], authority())
+            (outcome,) = await send(trader.gateway, [order], authority()).answered()
             assert (outcome.state, outcome.cumulative_quantity) == (S.PARTIALLY_FILLED, 2)
             logon, sent = broker.logons[0], broker.heard[-1]
             assert (logon.get(49), logon.get(56), logon.get(141)) == ("DESK-7", "BROKER", "Y")
@@ -152,7 +153,7 @@ def test_what_is_refused_by_the_number_of_its_message_is_rejected_with_the_reaso
                 broker.link.send("j", [(45, message.sequence), (372, "D"), (380, 2), (58, "no such security here")])
 
             broker.on_order = refuses
-            (outcome,) = await trader.gateway.execute([request(1)], authority())
+            (outcome,) = await send(trader.gateway, [request(1)], authority()).answered()
             assert (outcome.state, outcome.reason) == (S.REJECTED, "no such security here")
 
     run(work)
@@ -164,8 +165,8 @@ def test_a_cancel_is_over_when_it_is_done_and_a_trade_taken_back_is_looked_into(
     async def work() -> None:
         async with trading(tmp_path) as (broker, trader):
             broker.on_order = lambda message: broker.report(message, "0", "0")
-            await trader.gateway.execute([order], authority())
-            trader.gateway.cancel([order.client_order_id], authority())
+            await send(trader.gateway, [order], authority()).answered()
+            trader.gateway.halt("a test")
             await until(lambda: state_of(trader, order) is S.CANCELLED)
             cancel = broker.heard[-1]
             assert (cancel.kind, cancel.get(38), cancel.get(1), cancel.get(21)) == ("F", "3", "ACC", None)

@@ -13,6 +13,7 @@ from core.model.orders import TRANSFER, initialise
 from core.model.records import OrderState as S
 from core.model.records import VenueState
 from tests.support.gateway.acceptance import both, run, state_of
+from tests.support.gateway.sending import send
 from tests.support.venue.session import Trader, authority, request, running_gateway
 from tests.support.waiting import until
 
@@ -26,9 +27,9 @@ def test_a_successor_books_the_fills_of_sent_orders_and_expires_the_others(tmp_p
     async def work() -> None:
         async with both(tmp_path, protocol) as (_, first):
             sent, unsent = request(2), request(2, 1)
-            await first.gateway.execute([request(1)], authority())
+            await send(first.gateway, [request(1)], authority()).answered()
             first.reports.clear()
-            await first.gateway.execute([sent], authority())
+            await send(first.gateway, [sent], authority()).answered()
             await first.gateway._link.stop()
             shutil.copytree(tmp_path / "keys", tmp_path / "new" / "keys")
             shutil.copy(tmp_path / "ws-port", tmp_path / "new")
@@ -44,7 +45,7 @@ def test_a_successor_books_the_fills_of_sent_orders_and_expires_the_others(tmp_p
                 assert fills(second) == fills(first)
                 assert TRANSFER not in [report.client_order_id for report in second.reports]
                 assert {difference.kind for difference in second.differences} == {"order"}
-                (outcome,) = await second.gateway.execute([request(3, 1)], authority())
+                (outcome,) = await send(second.gateway, [request(3, 1)], authority()).answered()
                 assert outcome.state is S.FILLED
             finally:
                 await second.gateway.stop()
@@ -60,7 +61,7 @@ def test_a_fix_gateway_logs_on_again_after_another_one_has_used_the_session(tmp_
             await first.gateway._link.stop()
             shutil.copytree(tmp_path / "keys", tmp_path / "other" / "keys")
             async with running_gateway(tmp_path / "other", first.port, "fix") as other:
-                await other.gateway.execute([request(step) for step in range(1, 4)], authority())
+                await send(other.gateway, [request(step) for step in range(1, 4)], authority()).answered()
             first.connector.distrust_numbers()
             first.states.clear()
             await first.gateway.start(wait=False)

@@ -14,6 +14,7 @@ import pytest
 from core.gateway.connector import EncodedOrder
 from core.model.orders import OrderRequest
 from core.model.records import OrderState as S
+from tests.support.gateway.sending import send
 from tests.support.tiers import sized
 from tests.support.venue.cuts import CuttingProxy, ask, entries_through_cuts
 from tests.support.venue.session import (
@@ -183,10 +184,10 @@ def test_a_gateway_that_dies_between_journal_and_wire(
 
             monkeypatch.setattr(trader.connector, "place", dying)
             with pytest.raises(Died):
-                trader.gateway.submit(distinct(), authority(), in_flight=8)
+                send(trader.gateway, distinct(), authority(), in_flight=8)
             abandon(trader)
             async with running_gateway(tmp_path, port, **SOON_OVER) as following:
-                outcomes = await following.gateway.execute(distinct(), authority(), in_flight=8)
+                outcomes = await send(following.gateway, distinct(), authority(), in_flight=8).answered()
                 assert all(o.duplicate for o in outcomes)
                 assert [o.state for o in outcomes].count(S.EXPIRED) == 5 - sent_before
 
@@ -222,10 +223,10 @@ def test_a_gateway_that_dies_before_its_journal_is_written_has_sent_nothing(
 
             monkeypatch.setattr(trader.gateway._journal, "write", dying)
             with pytest.raises(Died):
-                trader.gateway.submit(entry(1), authority(), in_flight=8)
+                send(trader.gateway, entry(1), authority(), in_flight=8)
             abandon(trader)
             async with running_gateway(tmp_path, port) as following:
-                outcomes = await following.gateway.execute(entry(1), authority(), in_flight=8)
+                outcomes = await send(following.gateway, entry(1), authority(), in_flight=8).answered()
                 assert not any(o.duplicate for o in outcomes)
 
     asyncio.run(work())

@@ -59,7 +59,7 @@ def before(owner, name, act):
 
 def install(folder):
     import core.launch.process
-    from core.gateway.gateway import Gateway
+    from core.gateway.gateway import OrderGateway
     from core.strategy.trader import Trader
     from core.venue.order_times import OrderTimes
 
@@ -73,7 +73,7 @@ def install(folder):
         IN_STRATEGY.append(planter)
         before(Trader, "match_patterns", lambda *_: planter.stall_if_requested("leader"))
         before(Trader, "judge", lambda *_: planter.stall_if_requested("follower"))
-        before(Gateway, "send", lambda *_: planter.stall_if_requested("gateway"))
+        before(OrderGateway, "send", lambda *_: planter.stall_if_requested("gateway"))
         before(OrderTimes, "order", lambda *_: planter.stall_if_requested("venue"))
 
     before(core.launch.process, "_run", hook)

@@ -21,6 +21,7 @@ from core.gateway.connector import (
     VenueTrade,
     VenueUpdate,
 )
+from core.gateway.settings import GatewaySettings
 from core.model.orders import Order, OrderRequest
 from core.model.proposals import Side
 from core.model.records import OrderState
@@ -141,13 +142,13 @@ class StopVenue(FakeConnector):
 class StopDesk(Desk):
     def __init__(self, directory: Path) -> None:
         self.venue = StopVenue()
-        super().__init__(directory, connector=self.venue)
+        books = SwarmBooks(lambda: self.guard.portfolio, SCALE, GatewaySettings(directory))
+        super().__init__(directory, connector=self.venue, books=books)
         self.guard._portfolio = Portfolio(INSTRUMENTS, self.guard.portfolio.cash)
         self.guard._marks = np.zeros(INSTRUMENTS, np.int64)
         for instrument in (0, 1):
             self.guard.portfolio.transfer(instrument, 100, 0, 100)
         self.venue.cash_quanta = self.guard.portfolio.cash
-        self.gateway.reconciler.books = SwarmBooks(lambda: self.guard.portfolio, SCALE, self.gateway.settings)
         self.guard.generation = 1
         self._index = 0
 

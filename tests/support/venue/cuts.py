@@ -6,6 +6,7 @@ import asyncio
 
 from core.gateway.release import VenueUnavailable
 from core.model.records import OrderState as S
+from tests.support.gateway.sending import send
 from tests.support.venue.session import HOST, Trader, authority, entry
 
 
@@ -93,7 +94,7 @@ async def ask(trader: Trader, index: int) -> None:
     while True:
         try:
             trader.gateway.advance(index)
-            outcomes = await trader.gateway.execute(entry(index), authority(), in_flight=8)
+            outcomes = await send(trader.gateway, entry(index), authority(), in_flight=8).answered()
         except VenueUnavailable:
             await trader.gateway.connected()
             continue

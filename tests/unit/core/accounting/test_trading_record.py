@@ -21,6 +21,7 @@ from core.runtime.settings import load_settings
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import ScriptedExchange
+from tests.support.gateway.sending import send
 from tests.support.waiting import until
 
 
@@ -40,7 +41,7 @@ def test_commissions_by_asset_and_role(tmp_path: Path, monkeypatch: pytest.Monke
             await trader.gateway.start()
             await until(lambda: "BNB" in trader.connector._messages.prices)
             for name, side, lots in (("tt-a", 1, 1_000), ("tt-b", -1, 999)):
-                await trader.gateway.submit([request(name, side=side, lots=lots)], authority()).answered()
+                await send(trader.gateway, [request(name, side=side, lots=lots)], authority()).answered()
             await trader.gateway.stop()
 
     asyncio.run(work())
@@ -77,7 +78,7 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
             await trader.gateway.start()
             await until(lambda: "BNB" in trader.connector._messages.prices)
             for name, side in orders:
-                await trader.gateway.submit([request(name, side=side)], authority()).answered()
+                await send(trader.gateway, [request(name, side=side)], authority()).answered()
             await trader.gateway.stop()
             return trader
 

@@ -12,6 +12,7 @@ from core.gateway.connector import NoAnswer, VenueTrade, VenueUpdate
 from core.model.records import OrderState as S
 from core.model.records import VenueState
 from tests.support.gateway.fake_connector import FakeTrader, authority, request, run_gateway
+from tests.support.gateway.sending import send
 from tests.support.waiting import until
 
 
@@ -49,16 +50,16 @@ def test_an_order_that_cannot_be_asked_after_frees_its_place(tmp_path: Path) -> 
     async def work(trader: FakeTrader) -> None:
         gateway, connector = trader.gateway, trader.connector
         await gateway.start()
-        release = gateway.submit([request("tt-a")], authority(), in_flight=1)
+        sending = send(gateway, [request("tt-a")], authority(), in_flight=1)
         connector.fail_query = [ValueError("no number")]
         connector.at_venue["tt-a"] = VenueUpdate("tt-a", 7, 0, S.EXPIRED, 0, (), "", 1)
         connector.answers["tt-a"](NoAnswer("no answer in time"))
-        (outcome,) = await release.answered()
+        (outcome,) = await sending.answered()
         assert outcome.state is S.EXPIRED
         assert connector.connects == 2
         assert "ValueError" in trader.errors[0]
         await gateway.connected()
-        gateway.submit([request("tt-b")], authority(), in_flight=1)
+        send(gateway, [request("tt-b")], authority(), in_flight=1)
         assert [each.client_order_id for each in connector.placed] == ["tt-a", "tt-b"]
 
     run(tmp_path, work)
@@ -73,7 +74,7 @@ def test_a_halt_cancels_what_rests_though_the_journal_cannot_be_written(
     async def work(trader: FakeTrader) -> None:
         gateway, connector = trader.gateway, trader.connector
         await gateway.start()
-        gateway.submit([request("tt-a")], authority())
+        send(gateway, [request("tt-a")], authority())
         connector.answers["tt-a"](VenueUpdate("tt-a", 7, 0, S.ACCEPTED, 0, (), "", 1))
         with monkeypatch.context() as patched:
             patched.setattr(gateway._journal, "write", fail)
@@ -88,11 +89,11 @@ def test_a_trade_told_of_two_orders_is_shown_and_counted_once(tmp_path: Path) ->
     async def work(trader: FakeTrader) -> None:
         gateway, connector = trader.gateway, trader.connector
         await gateway.start()
-        gateway.submit([request("tt-a"), request("tt-b")], authority(), in_flight=8)
+        send(gateway, [request("tt-a"), request("tt-b")], authority(), in_flight=8)
         fills = (VenueTrade(5, 10, 100, 1, 1),)
         connector.answers["tt-a"](VenueUpdate("tt-a", 7, 0, S.FILLED, 10, fills, "", 1))
         connector.answers["tt-b"](VenueUpdate("tt-b", 8, 0, S.FILLED, 10, fills, "", 1))
-        gateway.submit([request("tt-c", 1)], authority())  # commits what was staged
+        send(gateway, [request("tt-c", 1)], authority())  # commits what was staged
         assert gateway.order("tt-a").state is S.FILLED  # type: ignore[union-attr]
         assert gateway.order("tt-b").state is S.EXPIRED  # type: ignore[union-attr]
         assert [(each.kind, each.journal) for each in trader.differences] == [("repeated trade", "a fill of tt-a")]
@@ -108,7 +109,7 @@ def test_responses_share_a_commit_while_orders_wait_but_do_not_wait_for_those(tm
             trader.gateway._link.drained()
 
         await trader.gateway.start()
-        trader.gateway.send([request(name) for name in "abcd"], authority())
+        send(trader.gateway, [request(name) for name in "abcd"], authority())
         expire("a")
         expire("b")
         assert not trader.reports
@@ -131,7 +132,7 @@ def test_responses_wait_briefly_to_share_a_sync_with_the_last_queued_order(
 
         await trader.gateway.start()
         orders = [request("a", 0), request("b", 1), request("c", 0)]
-        trader.gateway.send(orders, authority(0, 0), in_flight=2)  # a new term would reconcile, which commits
+        send(trader.gateway, orders, authority(0, 0), in_flight=2)  # a new term would reconcile, which commits
         expire("ab")
         assert not trader.reports
         if is_last_answered:

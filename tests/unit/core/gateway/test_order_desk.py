@@ -72,7 +72,7 @@ def test_the_leader_gets_the_outcome_of_an_order_that_another_node_asked_for_too
             desk.desk.execute(node, values, STEP)
         (name,) = values["ids"]
         desk.connector.answers[name](VenueUpdate(name, 7, 0, S.EXPIRED, 0, (), "", 1))
-        desk.gateway.deny([], "")  # commits what was staged
+        desk.gateway.commit()
         await asyncio.sleep(0)
         assert {node for node, message in desk.wire.sent if message.kind == OrderKind.CLOSED} == {LEADER, OTHER}
 
@@ -97,7 +97,7 @@ def test_a_leader_that_does_not_wait_gets_one_response_with_the_reports_unless_t
         assert await sent() == first
         (name,) = values["ids"]
         desk.connector.answers[name](VenueUpdate(name, 7, 0, S.EXPIRED, 0, (), "", 1))
-        desk.gateway.deny([], "")  # commits what was staged
+        desk.gateway.commit()
         assert await sent() == ([OrderKind.CLOSED] if first else [OrderKind.REPORTS, OrderKind.CLOSED])
 
     run(tmp_path, work)

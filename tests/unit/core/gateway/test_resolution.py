@@ -17,6 +17,7 @@ from core.model.records import OrderState as S
 from core.model.resolution import Resolution
 from core.runtime.session import OPERATOR_ID
 from tests.support.gateway.fake_connector import SCALE, FakeConnector, FakeTrader, authority, request, run_gateway
+from tests.support.gateway.sending import send
 from tests.support.state.machine import KEYS
 
 Resolve = Callable[..., Awaitable[str]]
@@ -33,9 +34,9 @@ def in_doubt(folder: Path, work: Callable[[FakeTrader, Resolve], Awaitable[None]
     """Run `work` once a buy of 10 at 1.00 has timed out and a lookup has not found it."""
 
     async def prepared(trader: FakeTrader) -> None:
-        release = trader.gateway.submit([request("tt-a")], authority())
+        sending = send(trader.gateway, [request("tt-a")], authority())
         trader.connector.answers["tt-a"](NoAnswer("timed out"))
-        (outcome,) = await release.answered()
+        (outcome,) = await sending.answered()
         assert (outcome.state, trader.gateway.doubts.counts()) == (S.UNKNOWN, (1, 1))
         operators = {OPERATOR_ID: KEYS[OPERATOR_ID].verify_key.encode()}
         desk = Resolutions(cast(Any, None), trader.gateway, SCALE, operators, lambda severity, text: None)
@@ -55,7 +56,7 @@ def test_a_confirmed_order_ends_once_and_frees_its_instrument(tmp_path: Path) ->
         assert (trader.reports[-1].state, trader.gateway.doubts.counts()) == (S.EXPIRED, (0, 0))
         with pytest.raises(ValueError, match="is not in doubt"):
             await resolve()
-        trader.gateway.submit([request("tt-b")], authority())
+        send(trader.gateway, [request("tt-b")], authority())
         assert [each.client_order_id for each in trader.connector.placed] == ["tt-a", "tt-b"]
 
     in_doubt(tmp_path, work)

@@ -13,12 +13,14 @@ import pytest
 
 from core.gateway.connector import Answer, Refusal, VenueTrade, VenueUpdate
 from core.gateway.sending.funds import SENDING_MS, Funds
+from core.gateway.settings import GatewaySettings
 from core.model.orders import OrderRequest, initialise
 from core.model.orders.ends import why_not_filled
 from core.model.records import OrderState
 from tests.support.gateway.fake_connector import authority, request, run_gateway
-from tests.support.gateway.guard import byzantine
+from tests.support.gateway.guard import byzantine, make_guard
 from tests.support.gateway.order_desk import PAYLOAD, Desk
+from tests.support.gateway.sending import send
 from tests.support.state.machine import make_state
 
 pytestmark = pytest.mark.virtual
@@ -32,24 +34,24 @@ class SpotDesk(Desk):
     """Has the cash for ten lots."""
 
     def __init__(self, directory: Path) -> None:
-        super().__init__(directory)
-        self.guard.set_limits(replace(self.guard.limits, short_max_bps=0))
-        self.guard.portfolio.cash = 1_010
+        guard = make_guard()
+        guard.set_limits(replace(guard.limits, short_max_bps=0))
+        guard.portfolio.cash = 1_010
         self.warnings: list[str] = []
         funds = Funds(
-            guard=self.guard,
+            guard=guard,
             spec=make_state().spec,
-            settings=self.gateway.settings,
+            settings=GatewaySettings(directory),
             rules=None,
             fee_ppm=10_000,
             warn=self.warnings.append,
         )
-        self.gateway.limit_purchases(funds)
+        super().__init__(directory, guard=guard, funds=funds)
 
     def send(self, *requests: OrderRequest) -> None:
         deadline_ms = self.gateway.settings.now_ms() + LIFETIME_MS
         dated = [replace(each, deadline_ms=deadline_ms) for each in requests]
-        self.gateway.send(dated, replace(authority(), certificate=byzantine(PAYLOAD)), in_flight=8)
+        send(self.gateway, dated, replace(authority(), certificate=byzantine(PAYLOAD)), in_flight=8)
 
     async def answer_with(self, name: str, answer: Answer) -> None:
         self.connector.answers[name](answer)
