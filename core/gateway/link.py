@@ -165,7 +165,7 @@ class VenueLink:
                 await self._reconciler.run(self._placement.under_way)
 
     async def _close_as_planned(self, reason: str) -> None:
-        """Stop sending, and close the connection. The venue is not marked as DOWN, or a standby would take over."""
+        """Stop sending, and close the connection. The venue is not marked as DOWN, which would cause a failover."""
         self._set_state(VenueState.RECONCILING, reason)
         self._placement.expire_queued(reason)
         self._placement.commit()

@@ -107,7 +107,7 @@ class Faults:
             self._suspend(peer.process, peer.port)
 
     def repeat_appointment(self) -> None:
-        """Make the leader propose a gateway's old, already used offer to take over, as a faulty leader could."""
+        """Make the leader propose a gateway's old, already used candidacy, as a faulty leader could."""
         if self._log.appointments:
             candidacy = self._chance.choice(self._log.appointments)
             self._world.fault("repeated appointments", f"of gateway {candidacy.gateway}")
@@ -385,6 +385,6 @@ class Faults:
                 gateway.port.on_other = partial(on_reply, gateway)
                 gateway.after(0.002, gateway.port.on_message, OPERATOR_ID, request)
         if self._chance.random() < 0.6:
-            # Long enough for a standby to take over.
+            # Long enough for a failover.
             self._then(0.003, partial(self._crash, 20.0 if len(self._hosts) > 1 else None))
         return pressed_ns

@@ -1,4 +1,4 @@
-"""Tells a follower what the leader has handed to this gateway (`core.node.watch`)."""
+"""Tells a follower what the leader has sent to this gateway (`core.node.watch`)."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The queue of orders that wait for the venue, and the timing of their ends."""
+"""The queue of orders that wait for the venue, the rules that hold one back or deny it, and the timing of its end."""

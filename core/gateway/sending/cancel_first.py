@@ -18,12 +18,16 @@ from typing import Final, Protocol
 
 from core.gateway.connector import DEADLINE_PASSED
 from core.gateway.open_stops import OpenStops
+from core.gateway.rules.watch import RulesWatch
+from core.market.live.listing_watch import ListingWatch
 from core.model.orders import Order, OrderRequest
 from core.model.orders.ends import STOP_FIRED
+from core.model.records import OrderState
 
 CANCELLING_MS: Final = 1_000
 """No stop is cancelled for an order with less time than this until its deadline: the order might not follow."""
 NOT_CONFIRMED: Final = "the venue did not confirm in time that the position's stop was cancelled"
+NOT_TRADED: Final = "the symbol is not traded now"
 
 Objection = Callable[[OrderRequest], str]
 """Returns why a queued order must no longer be sent, or an empty string."""
@@ -125,3 +129,25 @@ class CancelFirst:
         stops = self._stops.in_instrument(request.instrument)
         sent = [each for each in stops if each.request.client_order_id not in self._queued]
         return [each for each in sent if request.trigger_ticks or each.request.side == request.side]
+
+
+def objecting_to_halts(
+    other: Objection | None, stops: OpenStops, *, rules: RulesWatch | None, listings: ListingWatch | None
+) -> Objection:
+    """Extend an objection to each symbol with a resting stop that the rules, the log or the listings show as halted.
+
+    The venue would refuse the order, so cancelling the stop for it would only leave the position unprotected.
+    """
+
+    def objection(request: OrderRequest) -> str:
+        if other is not None and (reason := other(request)):
+            return reason
+        if not any(each.state is OrderState.ACCEPTED for each in stops.in_instrument(request.instrument)):
+            return ""  # There is no stop to lose, and the halt may be over.
+        if rules is not None and rules.is_halted(request.instrument):
+            return NOT_TRADED
+        if listings is not None and listings.obstacles[request.instrument]:
+            return NOT_TRADED
+        return ""
+
+    return objection

@@ -35,7 +35,7 @@ class StopDesk:
     def __init__(
         self, parts: GatewayParts, gateway: OrderGateway[Committed], connector: Connector, *, last_report: int
     ) -> None:
-        """`last_report` is the last execution report that was in the log when this gateway took over."""
+        """`last_report` is the last execution report that was in the log when this gateway became active."""
         self._parts = parts
         self._gateway = gateway
         self._wanted = WantedStops(last_report)

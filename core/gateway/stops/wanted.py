@@ -17,7 +17,7 @@ class WantedStops:
     """
 
     def __init__(self, last_report: int) -> None:
-        """`last_report` is the last execution report that was in the log when this gateway took over."""
+        """`last_report` is the last execution report that was in the log when this gateway became active."""
         self._first_report = last_report
         self._changed_by: dict[int, int] = {}
         """By instrument, the number of the latest report of a fill, a transfer or a touch."""

@@ -1,4 +1,4 @@
-"""Resting stop orders across halts, reconnects, reconciliations, takeovers and archiving."""
+"""Resting stop orders across halts, reconnects, reconciliations, failovers and archiving."""
 
 from __future__ import annotations
 

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from core.gateway.exits.checks import ExitChecks
 from core.gateway.exits.quotes import ExitQuotes
-from core.gateway.generations.exit_checks import ExitChecks
 from core.market.live.books import LiveBooks
 from core.model.records import ExitCheck, OrderState
 from tests.support.gateway.guard import make_guard
