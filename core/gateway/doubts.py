@@ -23,6 +23,7 @@ from core.gateway.ledger import OrderLedger
 from core.gateway.open_stops import stop_reason
 from core.model.orders import OPEN, Order, OrderRequest
 from core.model.records import OrderState
+from net.tasks import cancel_all
 
 SETTLE_MS: Final = PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
 """Time for a request that arrived just before its deadline to become visible to lookups."""
@@ -171,10 +172,7 @@ class DoubtWatch:
         self.wake()
 
     async def stop(self) -> None:
-        tasks = list(self._tasks.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._tasks.values())
 
     def _in_doubt(self, name: str) -> Order | None:
         order = self._ledger.get(name)

@@ -14,6 +14,7 @@ from core.gateway.settings import GatewaySettings
 from core.market.live.quiet_period import QUIET
 from core.model.records import VenueState
 from core.runtime.process_care import essential
+from net.tasks import cancel_all
 
 COMMIT_DELAY_S: Final = 0.02
 """While orders are queued, the journal write for the venue's responses is delayed this long, to share one disk sync."""
@@ -81,9 +82,7 @@ class VenueLink:
             waiting.cancel()
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_all(self._task)
         await self._connector.close()
         self._cancel_commit()
 

@@ -30,6 +30,7 @@ from core.state.order_messages import Wire
 from core.state.reports import CLOSED_STATES
 from core.state.signed_changes import TradingState
 from net.messages import Application, Channel
+from net.tasks import cancel_all
 
 ROWS_KEPT = 4_000
 """Number of recent orders kept for monitors. A new subscriber receives them all, which the recorder needs because it
@@ -273,10 +274,7 @@ class MonitorAnswers:
             self._asked[monitor] = asyncio.get_running_loop().create_task(self._answer(monitor, message))
 
     async def close(self) -> None:
-        tasks = list(self._asked.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._asked.values())
 
     async def _answer(self, monitor: int, message: Application) -> None:
         try:

@@ -13,6 +13,7 @@ from core.protocols.credentials import load_credentials
 from core.runtime.session import Session
 from core.state.order_messages import ConditionApplied, ConditionReport
 from net.consensus.membership import includes_honest_voter
+from net.tasks import cancel_all
 
 
 class GatewayCondition:
@@ -43,9 +44,7 @@ class GatewayCondition:
             self._confirming = asyncio.create_task(self._confirm(node, report))
 
     async def close(self) -> None:
-        if self._confirming is not None:
-            self._confirming.cancel()
-            await asyncio.gather(self._confirming, return_exceptions=True)
+        await cancel_all(self._confirming)
 
     async def _confirm(self, node: int, report: ConditionReport) -> None:
         problem = await self._apply_to_venue(report.condition)

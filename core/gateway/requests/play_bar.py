@@ -14,6 +14,7 @@ from core.gateway.parts import GatewayParts
 from core.model.records import Severity
 from core.state.order_messages import PlayBar, StopsSigned
 from net.consensus.membership import includes_honest_voter
+from net.tasks import cancel_all
 
 
 class BarPlayer:
@@ -36,9 +37,7 @@ class BarPlayer:
             self._task = asyncio.create_task(self._serve())
 
     async def close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_all(self._task)
 
     def _is_confirmed(self, step: int) -> bool:
         agreeing = [node for node, report in self._parts.stops_wanted.items() if report.due_bar == step]

@@ -11,6 +11,7 @@ from core.gateway.exits.balances import READING_PAUSE_S, read_free_lots
 from core.gateway.reconcile import Reconciler
 from core.gateway.stops.policy import Verdict
 from core.runtime.process_care import essential
+from net.tasks import cancel_all
 
 FIRST_LIFETIME_S: Final = 1.0
 """A reading that shows too few coins is repeated after this time, because balances may lag behind a fill."""
@@ -70,9 +71,7 @@ class FreeCoins:
         return True
 
     async def close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_all(self._task)
 
     def _read_soon(self, instrument: int) -> None:
         if instrument not in self._being_read:

@@ -20,6 +20,7 @@ from core.gateway.parts import GatewayParts
 from core.market.live.source import Level
 from core.model.records import Severity
 from core.state.stops import WantedStop
+from net.tasks import cancel_all
 
 SILENCE_S: Final = 5.0
 """A watched instrument's book is requested once a stream without a heartbeat has not quoted it for this long."""
@@ -84,9 +85,7 @@ class LevelWatch:
 
     async def close(self) -> None:
         self._stops = {}
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_all(self._task)
 
     def _is_open(self, instrument: int) -> bool:
         return self._books.is_usable(instrument) or self._books.is_quiet(instrument)
