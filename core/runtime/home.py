@@ -11,10 +11,15 @@ from pathlib import Path
 import platformdirs
 
 
+def default_home() -> Path:
+    """Return the user's state directory."""
+    return platformdirs.user_state_path("tradetui")
+
+
 def home_directory() -> Path:
-    """Return `TRADETUI_HOME`, or else the user's state directory, with links resolved."""
+    """Return `TRADETUI_HOME`, or else `default_home`, with links resolved."""
     home = os.environ.get("TRADETUI_HOME")
-    return (Path(home) if home else platformdirs.user_state_path("tradetui")).resolve()
+    return (Path(home) if home else default_home()).resolve()
 
 
 def sessions_root() -> Path:

@@ -17,6 +17,8 @@ from typing import Final
 
 import psutil
 
+from core.runtime.home import default_home
+
 TURN_WAIT_S: Final = 1.0
 """How long to wait for another process's probe. That process may be frozen."""
 TURN_POLL_S: Final = 0.002
@@ -84,7 +86,7 @@ class OtherProcesses:
     """A snapshot of the paths that other Python processes name on their command lines or have open."""
 
     def __init__(self) -> None:
-        self._names: set[str] = set()
+        self._arguments: list[tuple[psutil.Process, Path]] = []
         self._folders: set[Path] = set()
         # A wrapper such as `timeout` repeats the arguments of this very command.
         own = {os.getpid(), *(parent.pid for parent in psutil.Process().parents())}
@@ -93,9 +95,38 @@ class OtherProcesses:
                 words = process.cmdline()
                 if process.pid in own or not any("python" in word.lower() or "tradetui" in word for word in words[:2]):
                     continue
-                self._names.update(Path(word.rpartition("=")[2]).name for word in words)
+                self._arguments += [(process, Path(word.rpartition("=")[2])) for word in words]
                 self._folders.update(folder for file in process.open_files() for folder in Path(file.path).parents)
 
     def use(self, directory: Path) -> bool:
         """Return whether any of the processes refers to the session in `directory`."""
-        return directory in self._folders or directory.name in self._names
+        if directory in self._folders:
+            return True
+        namesakes = ((process, path) for process, path in self._arguments if path.name == directory.name)
+        return any(_may_mean(process, path, directory) for process, path in namesakes)
+
+
+def _may_mean(process: psutil.Process, argument: Path, directory: Path) -> bool:
+    """Return whether an argument that ends in the name of a stored session may refer to it. In doubt, it does."""
+    try:
+        folder = Path(process.cwd())
+        home = process.environ().get("TRADETUI_HOME")
+    except psutil.NoSuchProcess:
+        return False
+    except (psutil.Error, OSError):
+        return True
+    if _is_in_container(process) or os.path.realpath(folder / argument) == str(directory):
+        return True
+    if argument.is_absolute():
+        return False
+    # A command looks a name up in its own home. A relative `TRADETUI_HOME` depends on the folder that it started in.
+    its_home = Path(home) if home else default_home()
+    return not its_home.is_absolute() or os.path.realpath(its_home / "sessions") == str(directory.parent)
+
+
+def _is_in_container(process: psutil.Process) -> bool:
+    """Return whether the process has another root folder, so that its paths cannot be compared with ours."""
+    try:
+        return not os.path.samefile(f"/proc/{process.pid}/root", "/")
+    except OSError:
+        return False

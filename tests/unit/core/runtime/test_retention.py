@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 
+import psutil
 import pytest
 from rich.console import Console
 
@@ -50,9 +51,10 @@ def command(*words):
 
 
 @contextlib.contextmanager
-def python_process(code, *words):
+def python_process(code, *words, **options):
     script = f"{code}\nprint(flush=True)\ninput()"
-    with subprocess.Popen([sys.executable, "-c", script, *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as run:
+    arguments = [sys.executable, "-c", script, *words]
+    with subprocess.Popen(arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, **options) as run:
         run.stdout.readline()
         yield
         run.communicate(b"\n")
@@ -99,6 +101,34 @@ def test_a_session_with_a_process_but_no_supervisor_is_kept():
     assert [each.exists() for each in (locked, named, opened, idle)] == [True, True, True, False]
     assert code == 2
     assert "locked is in use" in said
+
+
+@pytest.mark.slow
+def test_a_process_keeps_the_session_that_it_names_but_not_a_namesake(tmp_path):
+    for name in ("by-name", "by-relative-path", "other-path", "other-home", "default-home"):
+        stored(name, 30)
+    stored("newest", 1)
+    other_home = os.environ | {"TRADETUI_HOME": str(tmp_path / "other")}
+    default_home = os.environ | {"TRADETUI_HOME": ""}
+    with (
+        python_process("", "by-name", str(tmp_path / "other-path")),
+        python_process("", "home/sessions/by-relative-path", "other-home", env=other_home, cwd=tmp_path),
+        python_process("", "--toggles", "default-home", env=default_home),
+    ):
+        prune_sessions(1)
+    assert {each.name for each in sessions_root().iterdir()} == {"newest", "by-name", "by-relative-path"}
+
+
+def test_a_process_that_cannot_be_inspected_keeps_every_session_whose_name_it_has(tmp_path, monkeypatch):
+    def refuse(process):
+        raise psutil.AccessDenied(process.pid)
+
+    monkeypatch.setattr(psutil.Process, "environ", refuse)
+    in_doubt = stored("in-doubt", 30)
+    stored("newest", 1)
+    with python_process("", str(tmp_path / "in-doubt")):
+        assert prune_sessions(1) == []
+    assert in_doubt.exists()
 
 
 def test_the_list_gives_age_size_state_and_venue(tmp_path):
