@@ -10,9 +10,9 @@ from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.renewal import REQUESTS_BURST, ViewRenewal
 from net.consensus.simplex.state import BftState
 from net.consensus.simplex.views import NO_DIGEST
-from net.messages import Mode, Phase, Vote
+from net.messages import EntryKind, Forward, Mode, Phase, Vote
 from net.simulation.byzantine import CENSORED, Censor
-from net.simulation.cluster import Cluster
+from net.simulation.cluster import Cluster, Faults
 from net.simulation.invariants import InvariantBroken
 from net.simulation.keys import signer
 from net.simulation.scenario import Kind, Scenario, Step
@@ -90,6 +90,20 @@ def test_as_many_followers_as_may_be_faulty_vote_again(n: int) -> None:
     cut_off(cluster, *range(2, 2 + state_of(cluster, 0).faults))
     run_for(cluster, RETURN_S)
     assert absent(cluster) == []
+    assert cluster.leader == 0
+
+
+def test_a_follower_votes_again_while_a_submission_is_always_pending() -> None:
+    cluster = started()
+    cut_off(cluster, 3)
+    cluster.faults = Faults(delay_min_s=0.025, delay_max_s=0.03)  # Each submission outlasts the pause after it.
+    end = cluster.now + RETURN_S
+    while cluster.now < end:
+        # The followers expect a submission of the leader only once its submitter has broadcast it.
+        submission = Forward(1, EntryKind.DATA, (b"at %f" % cluster.now,))
+        cluster.apply(cluster.nodes[3], [Send(follower, submission) for follower in (1, 2)])
+        cluster.run(cluster.now + 0.1)
+    assert not cluster.nodes[3].replica.abstains
     assert cluster.leader == 0
 
 

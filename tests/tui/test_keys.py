@@ -146,6 +146,18 @@ def test_the_palette_changes_trading_only_with_a_second_step():
 
 
 @pytest.mark.slow
+def test_only_the_key_that_a_question_names_confirms_it():
+    async def body(app, client, pilot):
+        for trading, keys in (("active", "RK"), ("active", "FK"), ("halted", "KR")):
+            client.session.trading = trading
+            await pilot.press(*keys)
+            assert "within 5 s" not in await settle(app, pilot), keys
+            assert (client.session.trading, client.pressed) == (trading, []), keys
+
+    drive(SIZES[0], body)
+
+
+@pytest.mark.slow
 def test_after_a_resume_no_message_says_halted():
     async def body(app, client, pilot):
         for key in "KR":

@@ -39,6 +39,18 @@ def test_a_transfer_is_committed_during_a_halt() -> None:
     assert decode(agreement.commit.await_args.args[0]).reports.tolist() == batch.reports.tolist()
 
 
+@pytest.mark.parametrize(("instruments", "resent"), [((0,), []), ((0, 1), [0, 1])], ids=["half", "whole"])
+def test_a_new_leader_in_lockstep_resends_only_the_orders_of_a_whole_step(instruments, resent) -> None:
+    log = Log()
+    log.appoint()
+    log.apply(log.decisions(*instruments))
+    orders = Mock(take_reports=lambda since: None, reports_arrived=AsyncMock(), execute=AsyncMock())
+    leader = leader_loop(Settings.model_construct(strategy="mine.py"), log.state, orders=orders)
+    leader.venue = VenueState.CONNECTED
+    asyncio.run(leader._reconcile())
+    assert [each.instrument for call in orders.execute.await_args_list for each in call.args[0]] == resent
+
+
 @pytest.mark.parametrize(("index", "reached"), [(40, 40), (61, 64), (63, 64), (64, 64)])
 def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) -> None:
     log = Log()
