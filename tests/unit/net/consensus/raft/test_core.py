@@ -71,6 +71,15 @@ def test_a_pre_vote_binds_nobody() -> None:
     assert candidate.term == 0
 
 
+def test_a_vote_from_an_earlier_election_does_not_count() -> None:
+    candidate = core(n=3)
+    for now in (1.0, 2.0):
+        candidate.tick(now)
+        candidate.step(1, RequestVoteReply(1, candidate.term + 1, 1, True, True), now)
+    candidate.step(1, RequestVoteReply(1, 1, 1, True, False), 2.0)
+    assert (candidate.role, candidate.term) == ("candidate", 2)
+
+
 def test_the_leaders_entries_leave_before_its_own_sync_and_the_followers_reply_after_its_sync() -> None:
     leader = core()
     elect(leader)
@@ -96,6 +105,21 @@ def test_figure_8_an_old_terms_entry_does_not_commit_by_counting() -> None:
         assert committed(acknowledge(leader, peer, 2, 2.0)) == []
     assert committed(acknowledge(leader, 1, 3, 2.0)) == []
     assert committed(acknowledge(leader, 2, 3, 2.0)) == [1, 2, 3]
+
+
+def test_an_acknowledgement_from_an_earlier_term_commits_nothing() -> None:
+    leader = core()
+    leader.step(4, append(2, 4, (0, 0), (), 0), 0.1)
+    elect(leader, 2.0)
+    acknowledge(leader, 1, 1, 2.0)
+    assert committed(leader.step(2, AppendEntriesReply(1, 1, 2, True, 1, 0, 0), 2.0)) == []
+    assert committed(acknowledge(leader, 2, 1, 2.0)) == [1]
+
+
+def test_a_follower_commits_only_what_is_known_to_match_the_leaders_log() -> None:
+    follower = core()
+    follower.step(4, append(1, 4, (0, 0), (entry(1, 1), entry(2, 1)), 0), 0.1)
+    assert committed(follower.step(3, append(2, 3, (1, 1), (), 2), 0.2)) == [1]
 
 
 def test_the_leader_gives_its_word_where_it_is_asked_for() -> None:

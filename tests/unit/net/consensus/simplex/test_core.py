@@ -187,6 +187,12 @@ def test_r1_one_vote_a_height_and_the_liar_is_named_with_proof() -> None:
     assert votes_in(effects) == {(Phase.NULLIFY, FIRST_VIEW, 0, NO_DIGEST)}, "its view is given up"
 
 
+def test_a_proposal_of_a_node_that_does_not_lead_the_view_gets_no_vote() -> None:
+    message, digest = proposal(1, GENESIS_DIGEST)
+    usurped = replace(message, leader=3, signature=vote(3, Phase.NOTARIZE, 1, digest).signature)
+    assert votes_in(core(1).step(3, usurped, 0.0)) == set()
+
+
 def test_r2_a_view_starts_once() -> None:
     replica = core(2)
     message, digest = proposal(1, GENESIS_DIGEST)
@@ -378,6 +384,7 @@ def test_two_votes_of_one_node_are_evidence(phase: Phase) -> None:
     assert found.culprit == 3
     assert phase.name in found.reason
     assert evidence_in(replica.step(2, vote(3, phase, 1, b"c" * 32), 0.0)) == [], "once is enough"
+    assert not replica.state.nullified, "a follower's lie costs the leader nothing"
 
 
 def test_two_nullify_votes_of_one_node_are_evidence() -> None:
