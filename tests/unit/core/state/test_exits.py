@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from core.model.proposals import Reason, Side, Veto, bar_rows
-from core.state.entries import Applied
-from core.state.exits import DueExit
+from core.state.entries import Applied, Withdrawal, encode_withdrawal
+from core.state.exits import DueExit, without_open_orders
 from core.state.machine import SwarmState
 from core.state.snapshot import restore_snapshot, take_snapshot
 from tests.support.state.machine import SPEC, batch, committed, encoded, make_state, proposals
@@ -92,3 +92,19 @@ def test_a_stop_covers_only_its_own_order_and_the_open_ones() -> None:
     assert [each.lots for each in state.due_exits()] == [1]
     sell(state, 9, 998, Reason.STOP_LOSS)
     assert [each.lots for each in state.due_exits()] == [10]
+
+
+def test_the_exit_of_a_withdrawn_step_is_no_longer_due() -> None:
+    state = holding()
+    sell(state, 10, 998, Reason.STOP_LOSS)
+    withdrawal = Withdrawal(epoch=1, term=1, step=0, instruments=(0,))
+    assert not state.apply(committed(2, encode_withdrawal(withdrawal))).problem
+    assert state.due_exits() == []
+
+
+@pytest.mark.parametrize("side", [1, -1])
+def test_an_exit_waits_for_an_open_order_of_its_instrument_on_either_side(side) -> None:
+    portfolio = holding().portfolio
+    portfolio.reserve("open", 0, side, 1, 1_000)
+    exits = [DueExit(at, -1, 10, Reason.STOP_LOSS) for at in (0, 1)]
+    assert without_open_orders(exits, portfolio) == exits[1:]

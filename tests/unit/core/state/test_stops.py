@@ -63,12 +63,15 @@ class Position(Log):
         bars = bar_rows(np.array([step]), np.array([0]), np.full((1, 5), close))
         return self.apply(encoded(replace(batch(rows), bars=bars, generation=1, deadline_ms=DEADLINE_MS, **fields)))
 
-    def commit_stop(self):
+    def signed_stop(self):
         rows = proposals(0, (0, Side.SELL, 100, 950))
         rows["reason"] = Reason.STOP_LOSS
         stops = ExitBatch(0, 0, rows, (), generation=1, deadline_ms=DEADLINE_MS, are_stops=True)
         signed = replace(stops, signature=signer(GATEWAY_ID)(exit_bytes(stops)))
-        return self.apply(encode_exits(signed)).accepted[0].client_order_id
+        return encode_exits(signed)
+
+    def commit_stop(self):
+        return self.apply(self.signed_stop()).accepted[0].client_order_id
 
     def rest_stop(self):
         name = self.commit_stop()
@@ -99,6 +102,22 @@ def test_a_stop_is_wanted_until_the_strategy_withdraws_it():
     assert wanted_stops(position.state) == []
     assert unwanted_stops(position.state) == [name]
     assert not position.reported(TOUCH).firings
+
+
+def test_the_stop_of_a_position_that_has_reversed_is_unwanted():
+    position = Position()
+    name = position.rest_stop()
+    (sale,) = position.decide(target=-50, lots=-150, distances=(WITHIN_BAR,)).accepted
+    position.reported(sale.client_order_id, OrderState.FILLED, lots=150, price=1_000)
+    assert unwanted_stops(position.state) == [name]
+
+
+def test_a_stop_that_a_replaced_gateway_signed_opens_no_order():
+    position = Position()
+    position.appoint()
+    applied = Log.apply(position, position.signed_stop())
+    assert "a change of gateway" in applied.problem
+    assert not position.state.open_decisions
 
 
 def test_a_resting_stop_is_neither_open_nor_reserved_nor_unfilled():

@@ -77,6 +77,20 @@ def test_daily_loss_lets_only_what_reduces_pass_until_the_day_ends() -> None:
     assert check(risk, BUY, cash=lost, proposed_ns=tomorrow, now_ns=tomorrow) == [Veto.NONE]
 
 
+def test_a_bar_that_ends_at_midnight_belongs_to_the_day_before() -> None:
+    midnight_ns = 20_000 * 86_400 * 10**9
+    risk = PreTradeRisk(PreTradeLimits())
+    risk.open_day(midnight_ns - 3_600 * 10**9, lap=0, equity=EQUITY)
+    assert not risk.begins_day(midnight_ns, lap=0)
+    assert risk.begins_day(midnight_ns + 1, lap=0)
+
+
+def test_a_day_that_opened_without_equity_allows_no_entries() -> None:
+    risk = PreTradeRisk(PreTradeLimits())
+    risk.open_day(NOW, lap=0, equity=0)
+    assert check(risk, BUY) == [Veto.DAILY_LOSS]
+
+
 def test_var_budget_counts_each_order_on_top_of_those_that_passed() -> None:
     risk = PreTradeRisk(PreTradeLimits(var_budget_fraction=0.01))
     lots = 4_000  # 0.4 of equity at about 2 % a step: under 1 %

@@ -84,6 +84,13 @@ def test_new_limits_hold_from_their_entry_on_and_older_ones_come_too_late() -> N
     assert take_snapshot(other) == take_snapshot(state)
 
 
+def test_of_two_changes_with_one_timestamp_the_first_holds_as_at_the_gateway() -> None:
+    state = state_with_operator()
+    for index, limits in enumerate((NARROW, replace(NARROW, critical_notional=1)), start=1):
+        state.apply(committed(index, encode_limits_change(signed(limits))))
+    assert state.limits == NARROW
+
+
 @pytest.mark.parametrize(("signer", "key"), [(GATEWAY_ID, KEYS[GATEWAY_ID]), (0, KEYS[0]), (OPERATOR_ID, KEYS[0])])
 def test_only_an_operator_changes_limits(signer: int, key: SigningKey, tmp_path: Path) -> None:
     state = state_with_operator()

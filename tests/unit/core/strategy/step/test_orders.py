@@ -1,4 +1,4 @@
-"""Planning a step while the log has a stop order's fill, and not yet the end of the sale that it overtook."""
+"""A step's orders fit the position, the cash and the limits, together with each other and with the open orders."""
 
 from __future__ import annotations
 
@@ -6,8 +6,50 @@ from dataclasses import replace
 
 import pytest
 
-from core.state.portfolio import Fill
+from core.state.limits import Limits
+from core.state.portfolio import Fill, Portfolio
+from core.state.position_tracks import PositionTracks
+from core.strategy.decide import DecisionConfig
+from core.strategy.step.books import books_at
+from core.strategy.step.orders import Orders
 from tests.support.state.desk import Desk
+
+CLOSE_TICKS = 1_000
+LIMITS = Limits(
+    order_notional_max=200_000,
+    position_notional_max=200_000,
+    gross_exposure_max=200_000,
+    gross_exposure_soft=200_000,
+    critical_notional=200_000,
+)
+SPOT = replace(LIMITS, short_max_bps=0)
+
+
+def aimed_at(targets, portfolio, limits):
+    books = books_at(0, [CLOSE_TICKS] * 2, portfolio, PositionTracks(2))
+    orders = Orders(books, limits, DecisionConfig(), order_lots=[1, 1])
+    for at, target in enumerate(targets):
+        orders.reach(at, target)
+    return orders
+
+
+def holding_100_lots_and_no_cash():
+    portfolio = Portfolio(2, 100 * CLOSE_TICKS)
+    portfolio.apply([Fill("bought", 1, 0, 1, 100, CLOSE_TICKS, 0, 0)])
+    return portfolio
+
+
+def test_the_orders_of_a_step_share_the_room_below_the_exposure_limit():
+    orders = aimed_at([150, 150], Portfolio(2, 10**6), LIMITS)
+    orders.fit_exposure()
+    assert [orders.change(0), orders.change(1)] == [150, 40]
+
+
+def test_a_spot_account_sells_neither_what_is_being_sold_nor_what_is_being_bought():
+    portfolio = holding_100_lots_and_no_cash()
+    portfolio.reserve("sale", 0, -1, 30, CLOSE_TICKS)
+    portfolio.reserve("purchase", 0, 1, 50, CLOSE_TICKS)
+    assert aimed_at([0, 0], portfolio, SPOT).change(0) == -70
 
 
 @pytest.mark.parametrize("filled_fraction", [0.3, 1.0])
