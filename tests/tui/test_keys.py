@@ -10,7 +10,9 @@ from textual.binding import Binding
 from core.runtime.settings import ConfigError
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
+from tests.support.waiting import until
 from tui.app import MonitorApp
+from tui.dialogs.confirm import AgainScreen
 from tui.dialogs.fault import FaultDialog
 from tui.dialogs.help import HelpScreen
 from tui.keys import BINDINGS, own_keys, parse_keys
@@ -146,13 +148,33 @@ def test_the_palette_changes_trading_only_with_a_second_step():
 
 
 @pytest.mark.slow
-def test_only_the_key_that_a_question_names_confirms_it():
+def test_only_the_key_that_a_question_names_confirms_it(monkeypatch):
+    monkeypatch.setattr("core.client.flatten.RULES_OF_EXITS", 1)  # Otherwise the fixture's swarm could not flatten.
+
     async def body(app, client, pilot):
-        for trading, keys in (("active", "RK"), ("active", "FK"), ("halted", "KR")):
+        for trading, keys in (("active", "RK"), ("active", "FF"), ("halted", "KR"), ("halted", "Ry")):
             client.session.trading = trading
             await pilot.press(*keys)
             assert "within 5 s" not in await settle(app, pilot), keys
             assert (client.session.trading, client.pressed) == (trading, []), keys
+        client.session.trading = "active"
+        await pilot.press("F")
+        app.action_twice("flatten", by_key=False)  # as the palette does
+        await settle(app, pilot)
+        assert client.pressed == []
+
+    drive(SIZES[0], body)
+
+
+@pytest.mark.slow
+def test_a_question_that_nobody_answers_closes(monkeypatch):
+    monkeypatch.setattr("tui.dialogs.confirm.AGAIN_S", 0.01)
+
+    async def body(app, client, pilot):
+        app.action_twice("active")
+        question = app.screen
+        assert isinstance(question, AgainScreen)
+        await until(lambda: app.screen is not question)
 
     drive(SIZES[0], body)
 
