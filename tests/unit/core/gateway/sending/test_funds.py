@@ -103,6 +103,16 @@ def test_neither_a_covered_purchase_nor_a_later_exit_waits(tmp_path: Path) -> No
     run(tmp_path, work)
 
 
+def test_a_short_position_is_covered_whatever_the_cash(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.guard.portfolio.positions[PURCHASE.instrument] = -100
+        desk.send(PURCHASE)
+        await desk.update("purchase", OrderState.ACCEPTED)
+        assert desk.placed() == [("purchase", 100)]
+
+    run(tmp_path, work)
+
+
 def test_a_partly_filled_sale_cuts_the_purchase_and_the_rest_is_never_sent(tmp_path: Path) -> None:
     async def work(desk: SpotDesk) -> None:
         desk.send(SALE, PURCHASE)
