@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager
 from enum import Enum, auto
 
 import numpy as np
@@ -17,6 +17,7 @@ from core.model.records import Severity
 from core.model.toggles import Consensus
 from core.model.verification import Verification, refusal_prefix
 from core.node.faults import Wire
+from core.node.fits.coordinator import FitCoordinator
 from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import bars_in, bars_of
 from core.node.optimistic.notices import Notices
@@ -47,11 +48,18 @@ class Verdict(Enum):
 
 class PlanCheck:
     def __init__(
-        self, node: int, parts: TradingParts, *, trader: Trader, wire: Wire, event: Callable[[Severity, str], None]
+        self,
+        node: int,
+        parts: TradingParts,
+        *,
+        trader: Trader,
+        fits: FitCoordinator,
+        wire: Wire,
+        event: Callable[[Severity, str], None],
     ) -> None:
         self._state = parts.state
         self._agreement = parts.agreement
-        self._fits = parts.fits
+        self._fits = fits
         self._trader = trader
         self._event = event
         self._notices = Notices(event)
@@ -84,7 +92,7 @@ class PlanCheck:
         return step == self._state.cycles_done
 
     def keeping_model(self, step: int) -> AbstractContextManager[None]:
-        return nullcontext() if self._fits is None else self._fits.keeping_model(step)
+        return self._fits.keeping_model(step)
 
     async def prepare(self, step: int, index: int) -> None:
         """Compute a step from log entry `index` while the leader does. This node must have the step's bars."""
@@ -160,7 +168,7 @@ class PlanCheck:
             return verdict
 
     def _check_hold(self, leader: int, step: int) -> Refusal | None:
-        objection = Objection.UNCHECKED if self._fits is None else self._fits.check_hold(step)
+        objection = self._fits.check_hold(step)
         if objection is Objection.OTHER_PLAN:
             self._oppose(leader, step, _NEEDLESS_HOLD)
         return None if objection is None else Refusal(objection)

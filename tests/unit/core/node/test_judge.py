@@ -44,7 +44,9 @@ class Follower:
             has_strategy=has_strategy,
             spawn=lambda work: self.tasks.append(asyncio.create_task(work)),
             event=Mock(),
-            plans=plans,
+            gate=Mock(),
+            plans=plans or Mock(is_on=False),
+            early_round=None,
         )
 
     async def receive(self, message: Application) -> None:

@@ -109,7 +109,9 @@ def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_handover_fails() 
         await asyncio.sleep(10)
         parts = Mock(state=Log().state)
         gossip = Mock(peers_with_gateway_link=lambda: {2})
-        resign_overdue(ResignationPolicy(0), parts, restart_loop=leader.restart, gossip=gossip, event=Mock())
+        resign_overdue(
+            ResignationPolicy(0, parts.state), parts, restart_loop=leader.restart, gossip=gossip, event=Mock()
+        )
         parts.agreement.shell.resign.assert_called_once_with(2)
         await asyncio.sleep(PATIENCE_S + 10)
         assert sent == []

@@ -30,7 +30,7 @@ def cycle(step: int, leader: int, veto: Veto, own: bytes = b"") -> Applied:
 
 def leaders(seconds: int, vetoes: dict[int, Veto], connected: set[int], own: bytes = b"") -> list[int]:
     """Return who led, in order, with one cycle per second. `vetoes` is what each leader's orders get."""
-    policies, led = [ResignationPolicy(node) for node in VOTERS], [0]
+    policies, led = [ResignationPolicy(node, make_state()) for node in VOTERS], [0]
     for now in range(seconds):
         leader = led[-1]
         entry = cycle(now, leader, vetoes.get(leader, Veto.NONE), own)
@@ -54,7 +54,7 @@ def test_a_leader_cut_from_the_gateway_resigns_if_f_plus_one_voters_reach_it(
 
 
 def test_a_gateway_that_restarts_costs_no_leader() -> None:
-    policy = ResignationPolicy(0)
+    policy = ResignationPolicy(0, make_state())
     for now in range(60):
         assert policy.check(now, leads=True, reaches_gateway=now % 3 == 0, voters=VOTERS, connected={1, 2, 3}) is None
 
@@ -86,7 +86,7 @@ def test_a_veto_that_any_leader_would_get_costs_no_leader(veto: Veto, own: bytes
     ],
 )
 def test_a_leader_resigns_if_f_plus_one_voters_run_more_strategies(failed: tuple[int, ...], led: list[int]) -> None:
-    policies, seen = [ResignationPolicy(node) for node in VOTERS], [0]
+    policies, seen = [ResignationPolicy(node, make_state()) for node in VOTERS], [0]
     for now in range(60):
         leader = seen[-1]
         peers = {node: count for node, count in enumerate(failed) if node != leader}
@@ -110,7 +110,9 @@ def test_a_node_gossips_and_resigns_for_a_strategy_that_has_not_worked(
     status = StrategyStatus("Own", "", steps, silent, fault, 0)
 
     async def check_once() -> None:
-        watch = resign_without_strategy(ResignationPolicy(0), state, agreement, gossip, lambda: [status], Mock())
+        watch = resign_without_strategy(
+            ResignationPolicy(0, make_state()), state, agreement, gossip, lambda: [status], Mock()
+        )
         task = asyncio.create_task(watch)
         await asyncio.sleep(0)
         task.cancel()
@@ -128,13 +130,13 @@ def test_a_strategy_is_failing_from_a_failed_call_until_a_successful_one() -> No
 
 
 def test_an_overdue_leader_tries_the_following_nodes_in_turn() -> None:
-    policy = ResignationPolicy(1)
+    policy = ResignationPolicy(1, make_state())
     assert policy.overdue(0.0, VOTERS, connected=()) is None
     assert [policy.overdue(0.0, VOTERS, connected={0, 3}).successor for _ in range(2)] == [3, 0]
 
 
 def test_denied_cycles_are_reported_until_an_order_is_accepted() -> None:
-    policy = ResignationPolicy(1)
+    policy = ResignationPolicy(1, make_state())
     for step in range(4):
         assert not policy.denied_cycles
         policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
@@ -170,7 +172,7 @@ def test_only_denied_exits_raise_an_alert_while_reducing(held: int, is_alert: bo
 
 @pytest.mark.parametrize("problem", ["", "superseded"])
 def test_a_trading_change_resets_the_denied_cycles_unless_it_is_refused(problem: str) -> None:
-    policy = ResignationPolicy(1)
+    policy = ResignationPolicy(1, make_state())
     for step in range(4):
         policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
     policy.applied(sum_of([(b"", Applied(press(TradingState.ACTIVE, 1), problem=problem))]), 4)
