@@ -12,9 +12,11 @@ from core.model.records import Severity
 from core.node.checkpoint import NodeCheckpoint
 from core.node.observer import ConsensusObserver
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
+from core.runtime.session import GATEWAY_ID
 from core.runtime.waiting import wait_until
 from core.strategy.trader import Trader
 from net.consensus.membership import byzantine_quorum
+from net.consensus.replica.core import Replica
 from net.messages import Channel
 from net.tasks import cancel_all
 from net.transport.endpoint import Endpoint
@@ -26,6 +28,8 @@ LESSONS_INTERVAL_S = 0.5
 ALONE_INTERVALS = 30
 """A node that is connected to under half of its peers for this many `LEARN_INTERVAL_S` dials every node in the roster,
 because those peers may have been replaced."""
+ROUND_TRIPS_INTERVAL_S = 0.5
+"""A busy link between hosts measures its round-trip time about this often."""
 FIRST_LINKS_WAIT_S = 0.5
 FIRST_LINKS_CHECK_S = 0.005
 
@@ -99,3 +103,15 @@ async def check_peers_forever(observer: ConsensusObserver, endpoint: Endpoint, c
             observer.dial_everybody()
         if checkpoint.entries_unproven:
             endpoint.broadcast(peers, application(Channel.CONTROL, Control.PROOFS_WANTED))
+
+
+async def report_round_trips_forever(endpoint: Endpoint, replica: Replica) -> None:
+    """Pass the links' round-trip times to the replica, which chooses the route of its votes from them.
+
+    This runs in every mode, so that the choice is ready when Byzantine votes begin.
+    """
+    while True:
+        await QUIET.sleep(ROUND_TRIPS_INTERVAL_S)
+        links = endpoint.links(below=GATEWAY_ID)
+        round_trips_s = {link.peer: link.round_trip_ms / 1e3 for link in links if link.round_trip_ms > 0}
+        replica.observe_round_trips(round_trips_s, endpoint.round_trip_limits_s())

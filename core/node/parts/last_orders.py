@@ -1,4 +1,4 @@
-"""Keeps a stopping node in the swarm until the stop orders that are due have been placed."""
+"""Keeps a stopping node in the swarm until its last orders have ended and the due stop orders are placed."""
 
 from __future__ import annotations
 
@@ -8,11 +8,29 @@ from core.node.leader import LeaderLoop
 from core.node.prices import Prices
 from core.runtime.waiting import wait_until
 from core.state.machine import SwarmState
+from core.state.open_orders import orders_under_way
 from core.state.signed_changes import TradingState
 from core.state.wanted_stops import wanted_stops
 
+STEP_WAIT_S: Final = 1.5
+"""A supervisor allows a node 5 s, and the stop orders and the model process need time too."""
 PLACEMENT_WAIT_S: Final = 3.0
 """Only the gateway knows which stops cannot rest, so those cost the whole wait. A supervisor allows a node 5 s."""
+
+
+async def finish_step(state: SwarmState, leader: LeaderLoop) -> None:
+    """Start no further cycle, and wait up to `STEP_WAIT_S` until the orders of a recording's current step have ended.
+
+    A step's orders are sent only once all of it is decided. After a restart, the rest of the step would wait for a fit,
+    and the orders that were already decided would expire meanwhile.
+    """
+
+    def is_finished() -> bool:
+        is_whole = state.is_decided(max(state.decided_step.tolist()))
+        return state.trading is TradingState.HALTED or (is_whole and not orders_under_way(state))
+
+    _start_no_further_cycle(state, leader)
+    await wait_until(is_finished, STEP_WAIT_S)
 
 
 async def finish_placements(state: SwarmState, leader: LeaderLoop, prices: Prices) -> None:
@@ -23,9 +41,13 @@ async def finish_placements(state: SwarmState, leader: LeaderLoop, prices: Price
     # The leader may have traded a closed bar before this node learns of the commit, and then needs its vote.
     if prices.is_live and leader.may_trade and prices.closing_ms(last_step + 1) <= prices.now_ms():
         last_step += 1
+    _start_no_further_cycle(state, leader)
+    await wait_until(lambda: state.decided_step.min() >= last_step and not _may_place_stop(state), PLACEMENT_WAIT_S)
+
+
+def _start_no_further_cycle(state: SwarmState, leader: LeaderLoop) -> None:
     leader.cycles_max = max(1, state.cycles_done)
     leader.wake()
-    await wait_until(lambda: state.decided_step.min() >= last_step and not _may_place_stop(state), PLACEMENT_WAIT_S)
 
 
 def _may_place_stop(state: SwarmState) -> bool:
