@@ -278,19 +278,6 @@ class PositionTracks:
         """Store the distances of a decision that `decided` has just recorded."""
         self._latest.distances[at] = distances
 
-    def step_decided(
-        self,
-        step: int,
-        closes: list[int],
-        targets: list[int],
-        order_sides: list[int],
-        reasons: Sequence[int],
-        positions: Sequence[int],
-    ) -> None:
-        """Record a new step's decisions like `decided`, from lists that have one value per instrument."""
-        self._is_used, self._newest_step, self._previous = True, step, self._latest
-        self._latest = self._latest.after([step] * len(closes), closes, targets, order_sides, reasons, positions)
-
     def to_row(self) -> tuple[tuple[Any, ...], ...]:
         """Return plain values for the state hash and for snapshots; an empty tuple until the first decision."""
         return self._latest.to_rows() + self._previous.to_rows() if self._is_used else ()

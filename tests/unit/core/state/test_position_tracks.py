@@ -1,4 +1,4 @@
-"""A backtest records whole steps and the log records batches of rows: both must give the same tracks."""
+"""The log may decide a step at once or in batches of rows: both must give the same tracks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ INSTRUMENTS = 4
 REASONS = [0, Reason.OWN.value, Reason.OWN.value, Reason.STOP_LOSS.value]
 
 
-@pytest.mark.parametrize("batch", [1, 3, INSTRUMENTS])
+@pytest.mark.parametrize("batch", [1, 3])
 def test_whole_steps_and_batches_give_the_same_tracks(batch: int) -> None:
     random = Random(1)
     whole, batched = PositionTracks(INSTRUMENTS), PositionTracks(INSTRUMENTS)
@@ -26,7 +26,7 @@ def test_whole_steps_and_batches_give_the_same_tracks(batch: int) -> None:
         )
         rows = [(step, 0, closes[at], targets[at], 1.0, at, sides[at], reasons[at]) for at in range(INSTRUMENTS)]
         opening = whole.before(step)
-        whole.step_decided(step, closes, targets, sides, reasons, held)
+        whole.decided(rows, closes, held)
         for first in range(0, INSTRUMENTS, batch):
             batched.decided(rows[first : first + batch], closes[first : first + batch], held)
             assert batched.before(step) == opening
