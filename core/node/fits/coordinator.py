@@ -33,7 +33,7 @@ from core.strategy.trader import Trader
 from net.messages import Application, Committed
 
 CHECK_INTERVAL_S: Final = 1.0
-HANDOVER_S: Final = 30.0
+RESIGN_LAG_S: Final = 30.0
 """A leader resigns if its fit lags this far behind a quorum of followers."""
 GRACE_S: Final = 40.0
 """The lag from which followers neither accept a held plan nor excuse a postponed step."""
@@ -268,12 +268,12 @@ class FitCoordinator(LogFollower):
     def _resign_if_behind(self) -> None:
         step = self._next_step()
         now_s = time.monotonic()
-        is_due = self._prices.now_ms() + 1e3 * HANDOVER_S >= self._prices.closing_ms(step)
+        is_due = self._prices.now_ms() + 1e3 * RESIGN_LAG_S >= self._prices.closing_ms(step)
         if not (is_due and self._agreement.leads()) or now_s < self._resign_again_s:
             return
         own = self._own_report(step).state
         successors = self._readiness(step).successors(self._node)
-        may_catch_up = own is FitState.FITTING and self._lag.seconds(now_s) < HANDOVER_S
+        may_catch_up = own is FitState.FITTING and self._lag.seconds(now_s) < RESIGN_LAG_S
         if own is FitState.READY or may_catch_up or not successors:
             return
         self._resign_again_s = now_s + RESIGN_AGAIN_S

@@ -1,6 +1,6 @@
 """Decides which gateway a leader appoints, and when. No I/O.
 
-Safety does not depend on these rules: a needless takeover only costs time (`core.state.generations`).
+Safety does not depend on these rules: a needless failover only costs time (`core.state.generations`).
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from core.state.generations import Candidacy, Generation
 ABSENT_S: Final = 1.0
 """How long the active gateway may be unreachable before a standby replaces it; longer than a brief link failure."""
 CUT_OFF_S: Final = 2.0
-"""How long the active gateway may be disconnected from its venue before a standby takes over."""
+"""How long the active gateway may be disconnected from its venue before a standby replaces it."""
 TURN_S: Final = 5.0
 TURNS_MAX: Final = 4
-"""Maximum number of times that the gateways take over from each other, `TURN_S` apart, while none reaches the venue.
+"""Maximum number of times that the gateways replace each other, `TURN_S` apart, while none reaches the venue.
 
 They alternate because the venue may return for only one of them, and a broken standby must not stay active. Without a
-limit, the takeovers would postpone the effect of `kill_after_link_loss_s` indefinitely.
+limit, the failovers would postpone the effect of `kill_after_link_loss_s` indefinitely.
 """
 
 
@@ -63,7 +63,7 @@ class Appointer:
         return venue if generation == current.number else VenueState.UNKNOWN
 
     def wants_standby(self, current: Generation, now_s: float) -> bool:
-        """Return whether a standby should take over, as this node sees it. Call it at short intervals."""
+        """Return whether a failover is due, as this node sees it. Call it at short intervals."""
         venue = self.venue(current)
         if venue is VenueState.CONNECTED:
             self._trouble = self._cut_off = None

@@ -58,7 +58,7 @@ class ExitSender:
         self._number = 0
 
     def start_over(self) -> None:
-        """Forget all attempts, so that no pause outlasts a takeover, an outage or another `flatten`."""
+        """Forget all attempts, so that no pause outlasts a change of leader, an outage or another `flatten`."""
         self._attempts = {}
         self._request = None
         self._response = None
@@ -171,5 +171,5 @@ class ExitSender:
         if waits:
             await self._orders.execute_exits(applied.accepted, self._in_flight, fence)
         else:
-            self._orders.hand_over(applied.accepted, self._in_flight, fence)
+            self._orders.send(applied.accepted, self._in_flight, fence)
         return True

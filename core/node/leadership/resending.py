@@ -1,4 +1,4 @@
-"""Sends the open decisions to the gateway again after a takeover or an outage."""
+"""Sends the open decisions to the gateway again after a change of leader or an outage."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ class Awaited(Enum):
     PERMISSION = auto()
     """The end of a halt, a higher limit of cycles, or the gateway's confirmation of a condition."""
     GATEWAY = auto()
-    """A gateway and a venue that can take orders. The orders are then reconciled."""
+    """A gateway and a venue that can take orders. The open orders are then resent."""
     LOG = auto()
     """The entries that are already under way. A plan that ignored them could decide a step twice."""
     PACE = auto()

@@ -24,28 +24,28 @@ from core.state.order_messages import StopsSigned
 from core.state.snapshot import is_proven
 
 RESEND_S: Final = 1.0
-"""A stop order without a result is handed over again after this time. The gateway never sends an order twice."""
+"""A stop order without a result goes to the gateway again after this time. It never reaches the venue twice."""
 
 
 class StopSender:
-    """Has the gateway sign the due stops, commits them and hands them over."""
+    """Has the gateway sign the due stops, commits them and sends them."""
 
     def __init__(self, parts: TradingParts, link: StopLink) -> None:
         self._parts = parts
         self._state = parts.state
         self._link = link
         self._resend_s: dict[str, float] = {}
-        """By id, the monotonic time at which each stop order under way is handed over again."""
+        """By id, the monotonic time at which each stop order under way is sent again."""
 
     async def place(self) -> StopsSigned | None:
         """Place the due stops, and return the gateway's response, if any. Raises like `Agreement.commit`."""
         response = await self._link.sign()
         if response is not None and response.payload:
             await self._parts.agreement.commit(response.payload)
-            self.hand_over()
+            self.send()
         return response
 
-    def hand_over(self) -> None:
+    def send(self) -> None:
         """Give the gateway the committed stop orders that it may lack, including a former leader's."""
         parts = self._parts
         now_s = time.monotonic()
@@ -55,7 +55,7 @@ class StopSender:
         if due:
             self._resend_s.update(dict.fromkeys(due, now_s + RESEND_S))
             fence = Fence(*parts.agreement.place())
-            parts.orders.hand_over([orders[name] for name in due], parts.settings.orders_in_flight, fence)
+            parts.orders.send([orders[name] for name in due], parts.settings.orders_in_flight, fence)
 
 
 class LiveStops:
@@ -97,6 +97,6 @@ class LiveStops:
 
     async def _serve(self) -> None:
         await self._reports.commit_next()
-        self._sender.hand_over()
+        self._sender.send()
         if self._link.take_due_placement():
             await self._sender.place()

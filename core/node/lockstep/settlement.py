@@ -24,20 +24,20 @@ class Settlement:
         state: SwarmState,
         orders: OrderFlow,
         book_reports: Callable[[], Awaitable[None]],
-        hand_over: Callable[[], Awaitable[None]],
+        resend_open_orders: Callable[[], Awaitable[None]],
         event: Callable[[Severity, str], None],
         patience_s: float,
         *,
         prepare_stops: Callable[[int], Awaitable[None]] | None = None,
     ) -> None:
-        """`book_reports` commits the gateway's next reports. `hand_over` resends all open orders to the gateway.
+        """`book_reports` commits the gateway's next reports.
 
         The wait is abandoned after `patience_s` without a new report. `prepare_stops` is `RecordedStops.prepare`.
         """
         self._state = state
         self._orders = orders
         self._book_reports = book_reports
-        self._hand_over = hand_over
+        self._resend_open_orders = resend_open_orders
         self._event = event
         self._patience_s = patience_s
         self._prepare_stops = prepare_stops
@@ -63,7 +63,9 @@ class Settlement:
         """Wait until the orders of all steps before `step` have closed and are booked. Callbacks' errors propagate."""
         state = self._state
         self._abandoned.intersection_update(open_ids(state))
-        deadline_s, is_handed_over, idle_polls = time.monotonic() + self._patience_s, False, 0
+        deadline_s = time.monotonic() + self._patience_s
+        has_resent = False
+        idle_polls = 0
         while pending := self._pending(step):
             if time.monotonic() > deadline_s:
                 self._abandon(pending, step)
@@ -75,12 +77,12 @@ class Settlement:
                 deadline_s, idle_polls = time.monotonic() + self._patience_s, 0
             elif not is_watched and (idle_polls := idle_polls + 1) > 1:
                 # The first empty response is ignored, because it may belong to an earlier request.
-                if is_handed_over:
+                if has_resent:
                     await asyncio.sleep(POLL_S)
                 else:
-                    # A former leader's decision may have been committed after the takeover, and so never sent.
-                    is_handed_over = True
-                    await self._hand_over()
+                    # A former leader's decision may have been committed after the change of leader, and so never sent.
+                    has_resent = True
+                    await self._resend_open_orders()
 
     def _abandon(self, names: list[str], step: int) -> None:
         self._abandoned.update(names)

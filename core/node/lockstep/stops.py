@@ -95,7 +95,7 @@ class RecordedStops:
         self._event(Severity.WARNING, f"{problem}; trading goes on, so this run's trades may differ from a backtest's")
 
     async def _place_once(self) -> bool:
-        self._sender.hand_over()
+        self._sender.send()
         response = await self._sender.place()
         if response is not None and response.payload:
             await self._parts.orders.until_stops_placed(RESEND_S)  # One commit then takes all their reports.

@@ -62,7 +62,8 @@ class SingleRound:
         self._log = log
         self._tracer = tracer
         self._is_optimistic = False
-        """Whether the peers have judged a batch since the last takeover or fault; on a recording, one with orders."""
+        """Whether the peers have judged a batch since the last change of leader or fault.
+        On a recording, the batch must have orders."""
         self._expects_vetoes = False
         self._approved_ms = -math.inf
         """The last order deadline that the peers accepted, minus the monotonic time of their acceptance, in
@@ -175,7 +176,7 @@ class SingleRound:
         return self._state.applied_index
 
     async def start_over(self) -> None:
-        """Return to two rounds after a takeover or a fault, and gather the opinions that open decisions lack."""
+        """Return to two rounds after a change of leader or a fault, and gather open decisions' missing opinions."""
         self.pause()
         self._is_optimistic = False
         generation = self._state.generations.current.number

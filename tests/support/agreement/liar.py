@@ -121,7 +121,7 @@ class Liar:
         _wrap(node._trader._ensemble.only.strategy, "signals", self._signals)
         _wrap(node._leader, "_trade", self._trade)
         _wrap(node._leader, "_wait_for_step", self._survive)
-        _wrap(node._leader, "_reconcile", self._survive)
+        _wrap(node._leader, "_resend_open_orders", self._survive)
         _wrap(cycle._coordinator, "commit", self._commit_plan)
         _wrap(cycle._coordinator, "_decide", self._decide_batch)
         _wrap(cycle._coordinator, "_decide_in_one_round", self._change_batch)

@@ -11,7 +11,7 @@ import pytest
 
 from core.client.flatten import flatten
 from core.node.coordination import Coordinator
-from core.node.fits.coordinator import HANDOVER_S
+from core.node.fits.coordinator import RESIGN_LAG_S
 from core.runtime.session import Session
 from tests.support.agreement.checks import PlanChecks
 from tests.support.agreement.fits import disagreements, random_walks, write_forecaster
@@ -115,7 +115,7 @@ def test_a_leader_whose_fit_never_ends_hands_over(
         async with running_swarm(tmp_path, toggles=toggles, cycles=STEPS, pace="5/s", **settings) as swarm:
             leader = await swarm.leader()
             models.fit_s = lambda node: 1e6 if node == leader else 0.0
-            await asyncio.wait_for(until_last_step(swarm), HANDOVER_S + 10)
+            await asyncio.wait_for(until_last_step(swarm), RESIGN_LAG_S + 10)
             await swarm.told("resigning as leader: its fit is still running")
         return swarm.session
 

@@ -11,7 +11,7 @@ import pytest
 
 from core.client.flatten import flatten
 from core.model.fit_events import Waiting
-from core.node.fits.coordinator import HANDOVER_S
+from core.node.fits.coordinator import RESIGN_LAG_S
 from core.node.parts.strategy_start import STILL_STARTING
 from core.state.signed_changes import TradingState
 from tests.support.agreement.fits import disagreements, until_traded
@@ -114,7 +114,7 @@ def test_a_leader_whose_start_hangs_hands_over(tmp_path: Path, monkeypatch: pyte
         async with restarting(tmp_path, monkeypatch, toggles, step="1s") as (rig, slow):
             slow &= {f"node-{rig.leader}"}
             await until_traded(rig, FALLS, 10)
-            await until_traded(rig, RISES, HANDOVER_S + 5)
+            await until_traded(rig, RISES, RESIGN_LAG_S + 5)
             await rig.swarm.told("resigning as leader: its strategy is still starting")
 
     asyncio.run(main())

@@ -33,7 +33,7 @@ def test_a_transfer_is_committed_during_a_halt() -> None:
     agreement = Mock(commit=AsyncMock(side_effect=LeadershipLostError()))
     leader = leader_loop(Settings(), log.state, orders=orders, agreement=agreement)
     leader.venue = VenueState.CONNECTED
-    leader._reconcile = AsyncMock()  # type: ignore[method-assign]
+    leader._resend_open_orders = AsyncMock()  # type: ignore[method-assign]
     with pytest.raises(LeadershipLostError):
         asyncio.run(asyncio.wait_for(leader.run(), 10))
     assert decode(agreement.commit.await_args.args[0]).reports.tolist() == batch.reports.tolist()
@@ -93,7 +93,7 @@ def test_the_step_is_chosen_after_the_entries_under_way(is_live: bool) -> None:
     run_virtually(main())
 
 
-def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_handover_fails() -> None:
+def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_resignation_fails() -> None:
     sent = []
 
     async def trade_slowly(step: int) -> None:
@@ -103,7 +103,7 @@ def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_handover_fails() 
     async def main() -> None:
         leader = leader_loop(Settings(), Log().state)
         leader.venue = VenueState.CONNECTED
-        leader._reconcile = AsyncMock()
+        leader._resend_open_orders = AsyncMock()
         leader._trade = trade_slowly
         leader.start()
         await asyncio.sleep(10)

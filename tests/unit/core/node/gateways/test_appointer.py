@@ -1,4 +1,4 @@
-"""When a node wants a standby to take over, and which gateway a leader appoints."""
+"""When a node wants a failover, and which gateway a leader appoints."""
 
 from __future__ import annotations
 

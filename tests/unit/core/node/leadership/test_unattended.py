@@ -48,7 +48,7 @@ class Demonstration:
             slowdown=Slowdown(self.attendance, self._event),
         )
         self.leader.venue = VenueState.CONNECTED
-        self.leader._reconcile = AsyncMock()
+        self.leader._resend_open_orders = AsyncMock()
         self.leader._trade = self._trade
 
     def _event(self, severity, text):

@@ -23,10 +23,10 @@ class Gateway:
         self.state = make_state()
         rows = proposals(4, (0, Side.BUY, 1, 100), (1, Side.BUY, 1, 100))
         self.state.apply(committed(1, encoded(judged(self.state, rows))))
-        self.polls, self.sent, self.now_s, self.handed_over = polls, sent, 0, 0
+        self.polls, self.sent, self.now_s, self.resends = polls, sent, 0, 0
         self.events: list[str] = []
         orders = cast(Any, SimpleNamespace(until_ended=self.until_ended))
-        self.settlement = Settlement(self.state, orders, self.book, self.hand_over, self.event, 10)
+        self.settlement = Settlement(self.state, orders, self.book, self.resend_open_orders, self.event, 10)
 
     def settle(self, step: int) -> None:
         with patch("core.node.lockstep.settlement.time", SimpleNamespace(monotonic=lambda: self.now_s)):
@@ -41,8 +41,8 @@ class Gateway:
             self.state.open_decisions.popitem()
             self.state.last_report += 1
 
-    async def hand_over(self) -> None:
-        self.sent, self.handed_over = True, self.handed_over + 1
+    async def resend_open_orders(self) -> None:
+        self.sent, self.resends = True, self.resends + 1
 
     def event(self, _: object, text: str) -> None:
         self.events.append(text)
@@ -53,7 +53,7 @@ def test_the_wait_lasts_while_reports_keep_coming(sent: bool) -> None:
     gateway = Gateway(polls=8, sent=sent)
     gateway.settle(5)
     assert (gateway.now_s, gateway.state.open_decisions, gateway.events) == (16, {}, [])
-    assert gateway.handed_over == (not sent)
+    assert gateway.resends == (not sent)
 
 
 def test_orders_of_the_same_step_are_not_awaited() -> None:
