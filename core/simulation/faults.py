@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from core.client.gateways import confirms
-from core.model.messages import Control, application, unpack
+from core.model.control_requests import ChangeTrading
+from core.model.messages import unpack
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
 from core.simulation.disks import Disks, damage
 from core.simulation.exchange import PRICE, QUOTE, SYMBOLS
@@ -379,7 +380,7 @@ class Faults:
                 gateway.has_confirmed_halt |= confirms(unpack(reply.body), TradingState.HALTED)
                 gateway.may_place_stops = not cancels_stops
 
-        request = application(Channel.CONTROL, Control.TRADING, {"change": encode_trading(change)})
+        request = ChangeTrading(encode_trading(change)).message()
         for gateway in self._hosts.values():
             if gateway.port.is_up:
                 gateway.port.on_other = partial(on_reply, gateway)

@@ -153,7 +153,7 @@ def execute(kind: Control, values: dict[str, Any], **parts: Any) -> object:
     """Return the text with which node 0, built from `parts`, responds to an operator's request."""
     absent: dict[str, Any] = dict.fromkeys(field.name for field in fields(OperatorCommands))
     commands = OperatorCommands(**absent | {"node": 0, "claims": claims()} | parts)
-    return asyncio.run(commands._obey(200, kind, values))["text"]
+    return asyncio.run(commands._execute(200, kind, values))["text"]
 
 
 @pytest.mark.parametrize(("requested", "limit"), [(20, 20), (5, 10)])
