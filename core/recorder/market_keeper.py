@@ -22,6 +22,7 @@ from core.model.records import Severity
 from core.runtime.disk_trouble import explained
 from core.runtime.session import Session
 from core.runtime.session.market import live_market
+from net.tasks import cancel_all
 
 WRITE_EVERY_S = 1.0
 REPORT_AGAIN_STEPS = 600
@@ -103,8 +104,7 @@ async def _keep(session: Session, market: LiveMarket, source: MarketSource, paus
                     )
             await QUIET.sleep(WRITE_EVERY_S)
     finally:
-        listening.cancel()
-        await asyncio.gather(listening, return_exceptions=True)
+        await cancel_all(listening)
         with contextlib.suppress(OSError):
             writer.write(is_last=True)
         file.close()

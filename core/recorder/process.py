@@ -45,6 +45,7 @@ from core.runtime.session import Session, SessionError
 from core.runtime.waiting import is_set_within, wait_until
 from core.tracing.old_records import drop_old_records
 from core.tracing.rounds.model import MeasuredRounds
+from net.tasks import cancel_all
 
 PUSH_INTERVAL_S = 1.0
 """Interval at which the recorder receives updates and records the swarm's state."""
@@ -372,7 +373,7 @@ async def run_recorder_process(
             client.follow_signals(writer.offer_steps)
         prices = asyncio.create_task(_keep_prices(session, complain)) if settings.market else None
         if prices is not None:
-            stack.push_async_callback(_cancel, prices)
+            stack.push_async_callback(cancel_all, prices)
         await wait_until(lambda: client.has_heard_all or stopping.is_set(), HEARD_ALL_S, HEARD_ALL_POLL_S)
         await tracer.finish()  # After a restart, fetch the traces that were missed before the nodes may be stopped.
         HEALTH.why_not_ready = watching.why_not_ready
@@ -439,8 +440,3 @@ async def _keep_prices(session: Session, complain: Callable[[str], None]) -> str
         problem += f": {error}"
     complain(problem)
     return problem
-
-
-async def _cancel(task: asyncio.Task[str]) -> None:
-    task.cancel()
-    await asyncio.gather(task, return_exceptions=True)

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from core.market.live.quiet_period import QUIET
 from core.model.records import EventRow
 from core.runtime.process_care import essential
+from net.tasks import cancel_all
 from net.timers import REST_TICK_S
 
 PUSH_INTERVAL_S = 0.1
@@ -53,9 +54,7 @@ class PushSchedule:
 
     async def close(self) -> None:
         """Stop the schedule, and send a final push to every subscriber."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_all(self._task)
         self._push_to_all()
 
     def push_soon(self) -> None:

@@ -25,6 +25,7 @@ from core.runtime.hosts.records import Part, Snapshot
 from net.bounded import KIB
 from net.identity import MONITOR_ROLES, RosterEntry, member_id, verify_signature
 from net.messages import Application, Channel
+from net.tasks import cancel_all
 from net.transport.endpoint import Endpoint
 
 STOP_SIGNAL: Final = signal.SIGUSR2
@@ -99,10 +100,7 @@ class MemberService:
         return own
 
     async def close(self) -> None:
-        tasks = list(self._requests.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._requests.values())
         for asker in list(self._snapshots):
             self._drop_snapshot(asker)
 
