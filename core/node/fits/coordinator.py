@@ -25,6 +25,7 @@ from core.node.fits.reports import STARTING, FitReports
 from core.node.fits.urgency import can_wait, is_flattening
 from core.node.followers import LogFollower
 from core.node.prices import Prices
+from core.node.resignation import Resigner
 from core.node.wakeup import Wakeup
 from core.state.entries import Applied
 from core.state.machine import SwarmState
@@ -55,6 +56,7 @@ class FitCoordinator(LogFollower):
         trader: Trader,
         prices: Prices,
         agreement: Agreement,
+        resigner: Resigner,
         wire: Wire,
         spawn: Callable[[Coroutine[Any, Any, None]], None],
         wake_leader: Callable[[], None],
@@ -65,6 +67,7 @@ class FitCoordinator(LogFollower):
         self._trader = trader
         self._prices = prices
         self._agreement = agreement
+        self._resigner = resigner
         self._wake_leader = wake_leader
         self._spawn = spawn
         self._event = event
@@ -80,7 +83,6 @@ class FitCoordinator(LogFollower):
         """The step of each live plan that this node is checking."""
         self._doubt_until_s = 0.0
         self._resign_again_s = 0.0
-        self._resignations = 0
 
     # Following the log, the clock and the other nodes
 
@@ -277,15 +279,11 @@ class FitCoordinator(LogFollower):
         if own is FitState.READY or may_catch_up or not successors:
             return
         self._resign_again_s = now_s + RESIGN_AGAIN_S
-        self._resignations += 1  # A transfer of leadership can fail, so each attempt picks another node.
         problem = "is still running" if own is FitState.FITTING else "has failed"
         text = f"its fit {problem}, but {len(successors)} other nodes have the model"
         if self._trader.is_starting:
             text = f"its strategy is still starting, unlike on {len(successors)} other nodes"
-        self._event(Severity.WARNING, f"resigning as leader: {text}; check this node and its host")
-        # These errors mean that a handover or a change of epoch is in progress.
-        with contextlib.suppress(RuntimeError, ValueError):
-            self._agreement.shell.resign(successors[self._resignations % len(successors)])
+        self._resigner.resign(successors, f"{text}; check this node and its host")
 
     # The followers' side
 

@@ -1,1 +1,1 @@
-"""The parts of a leader besides its loop: toggle changes, reports, resignation and the slowing of a demonstration."""
+"""The parts of a leader besides its loop: toggle changes, reports, exits, stops, its pace and when it resigns."""

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import Counter
-from collections.abc import Callable
 from typing import Final, NoReturn
 
 import numpy as np
@@ -13,7 +11,6 @@ from numpy.typing import NDArray
 
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, veto_quorum
-from core.model.records import Severity
 from core.model.toggles import Consensus
 from core.model.verification import Verification
 from core.node.agreement import RefusedError
@@ -24,6 +21,7 @@ from core.node.opinions import OpinionKind, Opinions, OtherBarsError
 from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import history_checksum
 from core.node.plans.standing import Standing
+from core.node.resignation import Resigner
 from core.state.entries import DecisionBatch, Withdrawal, encode_withdrawal
 from core.state.plan_messages import Objection, PlanRefusedError, StepPlan
 from core.strategy.guarded import QUICK_S
@@ -45,7 +43,7 @@ class LeaderPlans:
         opinions: Opinions,
         standing: Standing,
         wire: Wire,
-        event: Callable[[Severity, str], None],
+        resigner: Resigner,
     ) -> None:
         self._node = node
         self._parts = parts
@@ -54,10 +52,9 @@ class LeaderPlans:
         self._opinions = opinions
         self._standing = standing
         self._wire = wire
-        self._event = event
+        self._resigner = resigner
         self._pause_s = FIRST_PAUSE_S
         self._paused_cycle = -1
-        self._resignations = 0
 
     @property
     def is_on(self) -> bool:
@@ -152,7 +149,7 @@ class LeaderPlans:
             self._pause_s = FIRST_PAUSE_S
         if len(opponents) >= enough:
             self._standing.note(Verification.OUTVOTED, step)
-            self._resign(step, opponents)
+            self._resign_as_outvoted(step, opponents)
             self._pause_s = PAUSE_MAX_S
         elif not self.is_on:
             self._resign_if_unconfirmed(error)
@@ -165,19 +162,11 @@ class LeaderPlans:
         peers = sorted(peer for peer, each in error.refusals.items() if each.objection is Objection.NO_STRATEGY)
         if peers:
             names = ", ".join(f"node {peer}" for peer in peers)
-            self._hand_over(peers, f"the strategy did not start on {names}, so this node's orders lack a quorum")
+            self._resigner.resign(peers, f"the strategy did not start on {names}, so this node's orders lack a quorum")
 
-    def _resign(self, step: int, opponents: list[int]) -> None:
+    def _resign_as_outvoted(self, step: int, opponents: list[int]) -> None:
         if self._state.toggles.consensus is Consensus.BFT:
             return  # The opponents have given up the view.
         names = ", ".join(map(str, opponents))
         text = f"nodes {names} agree on another plan for step {step}; check this node's strategy and its files"
-        self._hand_over(opponents, text)
-
-    def _hand_over(self, candidates: list[int], reason: str) -> None:
-        self._event(Severity.WARNING, f"resigning as leader: {reason}")
-        successor = candidates[self._resignations % len(candidates)]  # A transfer of leadership can fail.
-        self._resignations += 1
-        # These errors mean that a handover or a change of epoch is in progress.
-        with contextlib.suppress(RuntimeError, ValueError):
-            self._parts.agreement.shell.resign(successor)
+        self._resigner.resign(opponents, text)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import ANY, AsyncMock, Mock
 
 import numpy as np
 import pytest
@@ -13,7 +13,7 @@ from core.model.records import VenueState
 from core.node.agreement import LeadershipLostError
 from core.node.execution import GatewayAwayError
 from core.node.leadership.reports import ReportCommitter
-from core.node.leadership.resignation import PATIENCE_S, ResignationPolicy, resign_overdue
+from core.node.leadership.resignation_policy import PATIENCE_S, ResignationPolicy, resign_overdue
 from core.runtime.settings import Settings
 from core.state.entries import REPORT_DTYPE, ReportBatch, decode
 from core.state.signed_changes import TradingState
@@ -107,12 +107,13 @@ def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_resignation_fails
         leader._trade = trade_slowly
         leader.start()
         await asyncio.sleep(10)
-        parts = Mock(state=Log().state)
+        state = Log().state
+        resigner = Mock()
         gossip = Mock(peers_with_gateway_link=lambda: {2})
         resign_overdue(
-            ResignationPolicy(0, parts.state), parts, restart_loop=leader.restart, gossip=gossip, event=Mock()
+            ResignationPolicy(0, state), state, restart_loop=leader.restart, gossip=gossip, resigner=resigner
         )
-        parts.agreement.shell.resign.assert_called_once_with(2)
+        resigner.resign.assert_called_once_with([2], ANY)
         await asyncio.sleep(PATIENCE_S + 10)
         assert sent == []
         await asyncio.sleep(2)

@@ -11,7 +11,13 @@ import pytest
 
 from core.model.node_status import StrategyStatus
 from core.model.proposals import Side, Veto
-from core.node.leadership.resignation import FIRST_ROUND_S, ResignationPolicy, StrategyFailures, resign_without_strategy
+from core.node.leadership.resignation_policy import (
+    FIRST_ROUND_S,
+    ResignationPolicy,
+    StrategyFailures,
+    resign_without_strategy,
+)
+from core.node.resignation import Resigner
 from core.state.entries import Applied, DecisionBatch, sum_of
 from core.state.signed_changes import TradingState
 from net.messages import Mode
@@ -40,7 +46,7 @@ def leaders(seconds: int, vetoes: dict[int, Veto], connected: set[int], own: byt
             reaches = node in connected
             due = policy.check(now, leads=node == leader, reaches_gateway=reaches, voters=VOTERS, connected=connected)
             if due is not None:
-                led.append(due.successor)
+                led.append(due.successors[0])
     return led
 
 
@@ -92,7 +98,7 @@ def test_a_leader_resigns_if_f_plus_one_voters_run_more_strategies(failed: tuple
         peers = {node: count for node, count in enumerate(failed) if node != leader}
         if due := policies[leader].check_strategies(now, ["no module"] * failed[leader], VOTERS, peers):
             assert due.reason.endswith("no module")
-            seen.append(due.successor)
+            seen.append(due.successors[0])
     assert seen == led
 
 
@@ -103,7 +109,7 @@ def test_a_leader_resigns_if_f_plus_one_voters_run_more_strategies(failed: tuple
 def test_a_node_gossips_and_resigns_for_a_strategy_that_has_not_worked(
     monkeypatch: pytest.MonkeyPatch, steps: int, silent: int, fault: str, failed: int
 ) -> None:
-    monkeypatch.setattr("core.node.leadership.resignation.PATIENCE_S", 0.0)
+    monkeypatch.setattr("core.node.leadership.resignation_policy.PATIENCE_S", 0.0)
     state, agreement, gossip = Mock(), Mock(), Mock()
     state.membership.voters = VOTERS
     gossip.peers_with_gateway_link.return_value, gossip.failed_strategies.return_value = {2, 3}, 0
@@ -111,7 +117,7 @@ def test_a_node_gossips_and_resigns_for_a_strategy_that_has_not_worked(
 
     async def check_once() -> None:
         watch = resign_without_strategy(
-            ResignationPolicy(0, make_state()), state, agreement, gossip, lambda: [status], Mock()
+            ResignationPolicy(0, make_state()), state, agreement, gossip, lambda: [status], Resigner(agreement, Mock())
         )
         task = asyncio.create_task(watch)
         await asyncio.sleep(0)
@@ -129,10 +135,10 @@ def test_a_strategy_is_failing_from_a_failed_call_until_a_successful_one() -> No
     assert found == [[], ["no file"], ["no file"], [], []]
 
 
-def test_an_overdue_leader_tries_the_following_nodes_in_turn() -> None:
+def test_an_overdue_leader_prefers_the_following_nodes() -> None:
     policy = ResignationPolicy(1, make_state())
     assert policy.overdue(0.0, VOTERS, connected=()) is None
-    assert [policy.overdue(0.0, VOTERS, connected={0, 3}).successor for _ in range(2)] == [3, 0]
+    assert policy.overdue(0.0, VOTERS, connected={0, 3}).successors == [3, 0]
 
 
 def test_denied_cycles_are_reported_until_an_order_is_accepted() -> None:

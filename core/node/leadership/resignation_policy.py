@@ -1,20 +1,14 @@
-"""Decides when a leader that cannot do its job hands over to another node. Times are monotonic seconds.
+"""Decides when a leader resigns because of its gateway link, its vetoes, its strategy or an overdue step.
 
-A leader resigns in four cases:
+`core.node.resignation` lists all reasons. Times are monotonic seconds.
 
-- In Raft or auto mode, it has not decided a step in time (`core.node.watch`).
-- It cannot reach the gateway, and f + 1 other voters can. When the gateway is down for everybody, nobody resigns.
-- A strategy did not load or failed at its latest step, and f + 1 other voters have fewer such strategies.
-- Cycle after cycle, the other nodes veto all its orders for a reason that another leader may not share, such as its
-  clock. Each node gets one turn. If all of them are vetoed, the last one stays, and the next round of turns begins
-  only after `FIRST_ROUND_S`, then after twice that time, and so on.
-
-`core.node.plans.leading` also resigns, when the other nodes agree on another plan.
+When the gateway is down for everybody, nobody resigns. Under vetoes, each node gets one turn as leader. If all of them
+are vetoed, the last one stays, and the next round of turns begins only after `FIRST_ROUND_S`, then after twice that
+time, and so on.
 """
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
@@ -24,12 +18,12 @@ from typing import Final
 from core.market.live.quiet_period import QUIET
 from core.model.node_status import StrategyStatus
 from core.model.proposals import Veto, veto_quorum
-from core.model.records import Severity
 from core.node.agreement import Agreement
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.leadership.trading_parts import TradingParts
+from core.node.resignation import Resigner
 from core.state.entries import Applied, DecisionBatch
 from core.state.machine import SwarmState
 from core.state.signed_changes import TradingChange, TradingState
@@ -54,8 +48,8 @@ _OF_THE_LEADER: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Resignation:
-    successor: int
-    """The voter to hand over to. A Byzantine epoch ignores this: there the view determines the leader."""
+    successors: Sequence[int]
+    """The voters that could lead instead."""
     reason: str
 
 
@@ -105,7 +99,6 @@ class ResignationPolicy(LogFollower):
         self._cut_since_s: float | None = None
         self._failing_since_s: float | None = None
         self._again_s = 0.0
-        self._attempts = 0
 
     @property
     def denied_cycles(self) -> str:
@@ -179,11 +172,11 @@ class ResignationPolicy(LogFollower):
         if now_s < self._again_s:
             return None
         if self._cut_since_s is not None and now_s - self._cut_since_s >= PATIENCE_S:
-            return self._resign(able, f"it cannot reach the gateway, but {len(able)} other nodes can", now_s)
+            return self._due(able, f"it cannot reach the gateway, but {len(able)} other nodes can", now_s)
         untried = [voter for voter in able if voter not in self._tried]
         if self._has_turn and self._vetoed.is_fault and untried:
             reason = f"the other nodes vetoed its orders in {self._vetoed.cycles:,} cycles: {self._vetoed.reason}"
-            return self._resign(untried, reason, now_s)
+            return self._due(untried, reason, now_s)
         return None
 
     def check_strategies(
@@ -202,23 +195,21 @@ class ResignationPolicy(LogFollower):
         if self._failing_since_s is None or now_s < max(self._again_s, self._failing_since_s + PATIENCE_S):
             return None
         untried = [voter for voter in able if voter not in self._tried]
-        return self._resign(untried or able, f"its strategy fails, unlike on {len(able)} nodes: {faults[0]}", now_s)
+        return self._due(untried or able, f"its strategy fails, unlike on {len(able)} nodes: {faults[0]}", now_s)
 
     def overdue(self, now_s: float, voters: Sequence[int], connected: Collection[int]) -> Resignation | None:
-        """Return the resignation for an overdue step, unless none of the `connected` peers could take over."""
+        """Return the resignation for an overdue step, unless none of the `connected` peers could lead."""
         able = [voter for voter in voters if voter != self._node and voter in connected]
         if not able:
             return None
-        # Each node prefers the next one, so that two sick nodes do not keep handing over to each other.
+        # Each node prefers the next one, so that two sick nodes do not keep choosing each other.
         able.sort(key=lambda voter: (voter < self._node, voter))
-        return self._resign(able, "it has not decided a step in time; check this node and its host", now_s)
+        return self._due(able, "it has not decided a step in time; check this node and its host", now_s)
 
-    def _resign(self, candidates: Sequence[int], reason: str, now_s: float) -> Resignation:
-        """Choose a successor. A transfer of leadership can fail, so each attempt picks the next candidate."""
-        successor = candidates[self._attempts % len(candidates)]
-        self._attempts += 1
+    def _due(self, successors: Sequence[int], reason: str, now_s: float) -> Resignation:
+        """Return a resignation, and allow it `PATIENCE_S` to take effect before the next."""
         self._again_s = now_s + PATIENCE_S
-        return Resignation(successor, reason)
+        return Resignation(successors, reason)
 
 
 class StrategyFailures:
@@ -248,13 +239,13 @@ def resignation_checks(
     gossip: NodeGossip,
     gateways: GatewayLinks,
     strategies: Callable[[], Sequence[StrategyStatus]],
-    event: Callable[[Severity, str], None],
+    resigner: Resigner,
 ) -> Iterator[Coroutine[object, object, None]]:
     """Yield the background tasks that apply `policy`."""
-    yield resign_when_unfit(policy, parts.state, parts.agreement, gossip=gossip, gateways=gateways, event=event)
+    yield resign_when_unfit(policy, parts.state, parts.agreement, gossip=gossip, gateways=gateways, resigner=resigner)
     if strategies():
         yield resign_without_strategy(
-            policy, parts.state, parts.agreement, gossip=gossip, strategies=strategies, event=event
+            policy, parts.state, parts.agreement, gossip=gossip, strategies=strategies, resigner=resigner
         )
 
 
@@ -264,7 +255,7 @@ async def resign_when_unfit(
     agreement: Agreement,
     gossip: NodeGossip,
     gateways: GatewayLinks,
-    event: Callable[[Severity, str], None],
+    resigner: Resigner,
 ) -> None:
     """Gossip whether this node reaches the gateway, and resign when `policy` requires. Runs on every node."""
     while True:
@@ -280,7 +271,8 @@ async def resign_when_unfit(
             voters=state.membership.voters,
             connected=gossip.peers_with_gateway_link(),
         )
-        _hand_over(due, agreement, event)
+        if due is not None:
+            resigner.resign(due.successors, due.reason)
 
 
 async def resign_without_strategy(
@@ -289,7 +281,7 @@ async def resign_without_strategy(
     agreement: Agreement,
     gossip: NodeGossip,
     strategies: Callable[[], Sequence[StrategyStatus]],
-    event: Callable[[Severity, str], None],
+    resigner: Resigner,
 ) -> None:
     """Gossip how many strategies are failing here, and resign when `policy` requires. Runs on every node.
 
@@ -301,28 +293,22 @@ async def resign_without_strategy(
         gossip.publish_failed_strategies(len(faults))
         own = faults if agreement.leads() else []
         failed = {peer: gossip.failed_strategies(peer) for peer in gossip.peers_with_gateway_link()} if own else {}
-        _hand_over(policy.check_strategies(time.monotonic(), own, state.membership.voters, failed), agreement, event)
+        due = policy.check_strategies(time.monotonic(), own, state.membership.voters, failed)
+        if due is not None:
+            resigner.resign(due.successors, due.reason)
         await QUIET.sleep(CHECK_INTERVAL_S)
 
 
 def resign_overdue(
     policy: ResignationPolicy,
-    parts: TradingParts,
+    state: SwarmState,
     *,
     restart_loop: Callable[[float], None],
     gossip: NodeGossip,
-    event: Callable[[Severity, str], None],
+    resigner: Resigner,
 ) -> None:
-    """End the leader's cycle, so that it sends nothing more, and hand over if another node can lead."""
-    due = policy.overdue(time.monotonic(), parts.state.membership.voters, gossip.peers_with_gateway_link())
+    """End the leader's cycle, so that it sends nothing more, and resign, if another node can lead."""
+    due = policy.overdue(time.monotonic(), state.membership.voters, gossip.peers_with_gateway_link())
     if due is not None:
         restart_loop(PATIENCE_S)  # The transfer can fail.
-        _hand_over(due, parts.agreement, event)
-
-
-def _hand_over(due: Resignation | None, agreement: Agreement, event: Callable[[Severity, str], None]) -> None:
-    if due is not None:
-        event(Severity.WARNING, f"resigning as leader: {due.reason}")
-        # These errors mean that a handover or an epoch change is in progress. The policy retries if needed.
-        with contextlib.suppress(RuntimeError, ValueError):
-            agreement.shell.resign(due.successor)
+        resigner.resign(due.successors, due.reason)
