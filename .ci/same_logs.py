@@ -71,9 +71,11 @@ def record_of_commit(name: str, tests: list[str]) -> str:
     commit = subprocess.run(revision, cwd=REPOSITORY, capture_output=True, encoding="utf-8").stdout.strip()
     if not commit:
         sys.exit(f"{name!r} is not a commit; name one with BASE, as in `make same-logs BASE=main`.")
-    complete = CACHE / f"{commit}.tsv"
+    # Some logs differ between versions of Python.
+    key = f"{commit}-{sys.implementation.cache_tag}"
+    complete = CACHE / f"{key}.tsv"
     use_complete = complete.exists() or not tests
-    kept = complete if use_complete else CACHE / f"{commit}-{_digest(' '.join(tests).encode())}.tsv"
+    kept = complete if use_complete else CACHE / f"{key}-{_digest(' '.join(tests).encode())}.tsv"
     if not kept.exists():
         with tempfile.TemporaryDirectory() as folder:
             archive = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, check=True, stdout=subprocess.PIPE)
