@@ -47,7 +47,7 @@ def test_a_new_leader_in_lockstep_resends_only_the_orders_of_a_whole_step(instru
     orders = Mock(take_reports=lambda since: None, reports_arrived=AsyncMock(), execute=AsyncMock())
     leader = leader_loop(Settings.model_construct(strategy="mine.py"), log.state, orders=orders)
     leader.venue = VenueState.CONNECTED
-    asyncio.run(leader._reconcile())
+    asyncio.run(leader._resend_open_orders())
     assert [each.instrument for call in orders.execute.await_args_list for each in call.args[0]] == resent
 
 

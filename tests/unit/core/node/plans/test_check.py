@@ -25,7 +25,7 @@ def test_a_false_plan_costs_only_its_own_leader_the_view(leader_after_poll, give
     state.toggles = replace(state.toggles, consensus=Consensus.BFT)
     agreement = Mock(leader=LEADER)
     parts = Mock(settings=Settings(), state=state, agreement=agreement)
-    check = PlanCheck(1, parts, trader=Mock(), wire=Mock(), event=Mock())
+    check = PlanCheck(1, parts, trader=Mock(), fits=Mock(), wire=Mock(), event=Mock())
 
     async def poll(*arguments):
         agreement.leader = leader_after_poll
