@@ -27,7 +27,10 @@ def transport_settings(settings: Settings) -> TransportSettings:
     if settings.quic == "qh3" and (trouble := qh3_trouble()):
         raise ConfigError(f"quic = {settings.quic!r}: {trouble}")
     links = parse_links(settings.link)
-    slowest_s = max(model.delay_s + model.jitter_s for model in (links.default, *links.pairs.values()))
+    slowest_s = max(
+        model.delay_s + model.jitter_s + model.transmission_s(LOOPBACK_DATAGRAM_BYTES_MAX)
+        for model in (links.default, *links.pairs.values())
+    )
     patience = timer_scale(settings)
     return TransportSettings(
         heartbeat_s=0.1 * patience,

@@ -12,7 +12,6 @@ from core.market.spec import MarketSpec
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, STOP_REASONS, absent_bar, unpack_proposals
 from core.model.rules import (
-    RULES_OF_CONDITIONS,
     RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
     RULES_OF_INSTRUMENT_STATES,
@@ -55,7 +54,7 @@ def is_supported(value: Payload, rules: int) -> bool:
     if isinstance(value, RulesUpdate):
         return rules >= RULES_OF_VENUE_RULES
     if isinstance(value, ConditionChange):
-        return rules >= RULES_OF_CONDITIONS
+        return rules >= value.condition.effect.rules
     if isinstance(value, ExitBatch):
         return rules >= (RULES_OF_STOPS if value.are_stops else RULES_OF_URGENT_EXITS)
     if isinstance(value, DecisionBatch) and (value.distances or value.last_report is not None):

@@ -75,7 +75,9 @@ def test_a_condition_adds_to_the_settings_and_none_returns_to_them(tmp_path: Pat
     asyncio.run(trade())
 
 
-@pytest.mark.parametrize("condition", [Condition.CONTINENTS, Condition.LOSSY_LINK, Condition.SLOW_EXCHANGE])
+@pytest.mark.parametrize(
+    "condition", [Condition.CONTINENTS, Condition.LOSSY_LINK, Condition.SLOW_EXCHANGE, Condition.NARROW_LINK]
+)
 @pytest.mark.ci_cases("a lossy link")
 @pytest.mark.quic
 def test_the_baseline_keeps_its_leader_and_its_orders(tmp_path: Path, condition: Condition) -> None:
@@ -104,13 +106,15 @@ def test_only_the_operator_in_control_chooses(tmp_path: Path) -> None:
     asyncio.run(trade())
 
 
-def test_a_session_that_older_members_may_join_refuses(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("rules", "condition"), [(4, Condition.REGION), (6, Condition.NARROW_LINK)])
+@pytest.mark.ci_cases("6-a narrow link")
+def test_a_session_that_older_members_may_join_refuses(tmp_path: Path, rules: int, condition: Condition) -> None:
     async def trade() -> None:
-        async with virtual_swarm(tmp_path, toggles="optimised", pace="4/s", rules=4) as swarm:
+        async with virtual_swarm(tmp_path, toggles="optimised", pace="4/s", rules=rules) as swarm:
             with pytest.raises(SessionError, match="tradetui members rules"):
-                await swarm.client.set_condition(Condition.REGION)
+                await swarm.client.set_condition(condition)
             identity = swarm.client.identity
-            change = sign_condition(Condition.REGION, 1, identity.id, identity.sign)
+            change = sign_condition(condition, 1, identity.id, identity.sign)
             response = await swarm.client.ask_leader(Control.CONDITION, {"change": encode_change(change)})
             assert response["refused"]
             assert "older release" in response["text"]

@@ -108,13 +108,13 @@ def test_a_peer_says_which_rules_it_knows_and_one_that_does_not_knows_the_first(
 ) -> None:
     pair = Pair()
     assert pair.nodes[0].rules_known() == {0: 6}
-    monkeypatch.setattr("core.node.gossip.NEWEST_RULES", 7)
+    monkeypatch.setattr("core.node.gossip.NEWEST_RULES", 8)
     asyncio.run(exchange(pair))
-    assert pair.nodes[0].rules_known() == {0: 7, 1: 7}
+    assert pair.nodes[0].rules_known() == {0: 8, 1: 8}
     value = msgpack.packb((1, 2, [], 1 << 62))
     signature = KEYS[1].sign(gossip_bytes(1, Topic.LIVENESS, 1 << 62, value)).signature
     pair.nodes[0].deliver(1, GossipDelta((GossipEntry(1, Topic.LIVENESS, 1 << 62, value, signature),), ()))
-    assert pair.nodes[0].rules_known() == {0: 7, 1: 1}, "a node that went back to release 0.1 says the time alone"
+    assert pair.nodes[0].rules_known() == {0: 8, 1: 1}, "a node that went back to release 0.1 says the time alone"
 
 
 def test_another_state_behind_the_same_entry_is_told_once_by_both() -> None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
-from net.transport.udp import LinkModel, LinkModelError, parse_links
+from net.transport.udp import HEADER_BYTES, QUEUE_S_MAX, EmulatedSender, LinkModel, LinkModelError, parse_links
 
 
 def test_a_description_for_all_and_for_one_pair() -> None:
@@ -31,6 +32,8 @@ def test_a_description_for_all_and_for_one_pair() -> None:
         ("0-0:delay=1ms", "not a pair"),
         ("0-1:delay=1ms;1-0:delay=1ms", "named twice"),
         ("jitter=1ms", "exceed"),
+        ("rate=1MB", "such as 800kbit"),
+        ("rate=0Mbit", "at least 100kbit"),
     ],
 )
 def test_a_bad_description_is_refused_with_the_reason(text: str, problem: str) -> None:
@@ -49,3 +52,24 @@ def test_fates_follow_the_model_and_the_seed() -> None:
     assert min(arrived) >= 0.003
     assert max(arrived) <= 0.005
     assert LinkModel().fate(random) == 0.0
+
+
+@pytest.mark.parametrize("text", ["rate=800kbit", "rate=0.8Mbit", "rate=0.8 mbit/s"])
+def test_a_rate_is_read_as_people_write_it_and_the_lower_of_two_applies(text: str) -> None:
+    link = parse_links(text).default
+    assert link == link.plus(LinkModel(rate_bits_per_s=1e6)) == LinkModel(rate_bits_per_s=800e3)
+
+
+def test_a_limited_link_sends_one_datagram_after_another_and_its_queue_is_bounded() -> None:
+    delays_s = []
+    loop = SimpleNamespace(time=lambda: 0.0, call_later=lambda delay_s, *_: delays_s.append(delay_s))
+    sender = EmulatedSender(parse_links("delay=4ms,rate=1Mbit").default, None, loop, Random(0))
+    datagram = bytes(1_000 - HEADER_BYTES)
+    for _ in range(200):
+        sender.send(datagram, None)
+    assert delays_s[:3] == pytest.approx([0.012, 0.020, 0.028])
+    assert QUEUE_S_MAX < max(delays_s) < QUEUE_S_MAX + 0.013
+    assert sender.lost == 200 - len(delays_s)
+    loop.time = lambda: 5.0
+    sender.send(datagram, None)
+    assert delays_s[-1] == pytest.approx(0.012), "an idle link saves up nothing"
