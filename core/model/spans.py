@@ -79,7 +79,7 @@ MEANING: Final[dict[str, str]] = {
     "strategy_pattern_signals": "derive signals from the price moves after the most similar patterns",
     "strategy_decision_logic": "combine the agents' signals into side, quantity, limit price and confidence",
     "quic_coordination": "collect the peers' opinions and reach consensus; own time is the wait for opinions",
-    "quic_message_serialization": "encoding and decoding messages on the leader",
+    "quic_message_serialization": "encoding and decoding messages and the log's payloads on the leader",
     "quic_network_send": "handing datagrams to QUIC and the kernel on the leader",
     "quic_consensus": "from proposal to commit; own time is the wait for votes",
     "order_execution": "from the committed decision to the venue's response; with c on, to the gateway",

@@ -25,6 +25,7 @@ from core.model.toggles import Serialization
 from core.runtime.session import GATEWAY_ID
 from core.state.generations import Candidacy, decode_candidacy, encode_candidacy
 from core.state.portfolio import ClosedTrade, Fill
+from core.state.record_timing import decode_records, encode_records
 from core.state.signed_changes import (
     ConditionChange,
     LimitsChange,
@@ -44,7 +45,7 @@ from net.frozen import dataclass
 from net.identity import SIGNATURE_BYTES
 from net.messages import Committed
 from net.wire.kinds import CodecKind
-from net.wire.layouts import decode_records, encode_records, register_layout
+from net.wire.layouts import register_layout
 
 PROPOSAL_LAYOUT: Final = 1
 OPINION_LAYOUT: Final = 2

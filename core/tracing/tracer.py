@@ -156,7 +156,7 @@ class CycleTracer:
             self.last_own = intervals
 
     def serialized(self, start_ns: int, end_ns: int) -> None:
-        """Record the time spent encoding or decoding a message, but only while the `coordination` span is open."""
+        """Record the time spent encoding or decoding a message or a payload, but only while `coordination` is open."""
         if self._coordinating and start_ns >= self._began_ns:
             self._intervals += _SERIALIZATION, start_ns, end_ns
             self._counts[_SERIALIZATION] += 1
