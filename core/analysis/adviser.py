@@ -18,6 +18,7 @@ from typing import Final
 
 from core.analysis.cycle_model import KERNEL_SAVING, after_key, fit_model
 from core.analysis.key_conditions import unmet_condition
+from core.analysis.link_bytes import slowest_link
 from core.analysis.promptness import fill_times_ms
 from core.analysis.statistics import SpanTable
 from core.model.outside_venue import may_trade_outside
@@ -111,7 +112,10 @@ def estimate_gains(
     in_flight = snapshot.settings.get("orders_in_flight")
     is_lockstep = bool(snapshot.settings.get("strategy") or cycles[-1].own_spans) and cycles[-1].bars_ms is None
     model = fit_model(
-        cycles, orders_in_flight=in_flight if isinstance(in_flight, int) else ORDERS_IN_FLIGHT, is_lockstep=is_lockstep
+        cycles,
+        orders_in_flight=in_flight if isinstance(in_flight, int) else ORDERS_IN_FLIGHT,
+        is_lockstep=is_lockstep,
+        link=slowest_link(snapshot.settings.get("link")),
     )
     if model.deciding_ms <= 0.0:
         return {}

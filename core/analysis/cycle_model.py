@@ -15,10 +15,12 @@ from math import ceil
 from statistics import fmean, median
 from typing import Final
 
+from core.analysis.link_bytes import LinkTimes, link_times
 from core.analysis.statistics import SpanTable
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
 from core.model.toggles import DtwKernel, Toggles, pressed
+from net.transport.udp import PLAIN, LinkModel
 
 BATCH_COST: Final = 1.5
 """Time of a round with a whole batch, as a multiple of a round with one proposal."""
@@ -50,6 +52,7 @@ class CycleModel:
     orders_in_flight: int
     is_lockstep: bool
     """Whether each step waits for the fills of the previous step, even with `c` on."""
+    link: LinkTimes
 
     @property
     def slots(self) -> int:
@@ -101,8 +104,10 @@ class CycleModel:
         return position * (self.gateway_ms + self.venue_ms)
 
 
-def fit_model(cycles: Sequence[CycleRecord], *, orders_in_flight: int, is_lockstep: bool) -> CycleModel:
-    """Fit the model to at least one cycle. All cycles must have the same toggles and condition."""
+def fit_model(
+    cycles: Sequence[CycleRecord], *, orders_in_flight: int, is_lockstep: bool, link: LinkModel = PLAIN
+) -> CycleModel:
+    """Fit the model to at least one cycle on the configured `link`. All must have the same toggles and condition."""
     wall_ms = fmean([record.wall_ms for record in cycles])
     orders_ms = fmean([_orders_ms(record) for record in cycles])
     model = CycleModel(
@@ -113,13 +118,14 @@ def fit_model(cycles: Sequence[CycleRecord], *, orders_in_flight: int, is_lockst
         order_counts=Counter([record.orders_sent for record in cycles]),
         orders_in_flight=orders_in_flight,
         is_lockstep=is_lockstep,
+        link=link_times(cycles, link),
     )
     turns = fmean([ceil(record.orders_sent / model.slots) for record in cycles])
     if not turns:
         return model
     if model.toggles.async_confirmation:
-        return replace(model, venue_ms=_venue_ms_from_fills(cycles, model.slots))
-    gateway_ms = min(_gateway_ms_from_fills(cycles), orders_ms / _round_trips(cycles))
+        return replace(model, gateway_ms=model.link.request_ms, venue_ms=_venue_ms_from_fills(cycles, model.slots))
+    gateway_ms = min(_gateway_ms_from_fills(cycles) + model.link.request_ms, orders_ms / _round_trips(cycles))
     model = replace(model, gateway_ms=gateway_ms, venue_ms=ORDER_WORK_MS)
     unexplained_ms = wall_ms - model.cycle_ms
     model = replace(model, venue_ms=max(0.0, model.venue_ms + unexplained_ms / turns))
@@ -131,7 +137,17 @@ def fit_model(cycles: Sequence[CycleRecord], *, orders_in_flight: int, is_lockst
 def after_key(model: CycleModel, key: str, table: SpanTable) -> CycleModel:
     """Return the model after `key` has switched its optimisation on. `table` covers the cycles of the model."""
     saving_ms = _deciding_saving_ms(key, model.toggles, table)
-    return replace(model, toggles=pressed(model.toggles, key), deciding_ms=model.deciding_ms - saving_ms)
+    after = replace(model, toggles=pressed(model.toggles, key), deciding_ms=model.deciding_ms - saving_ms)
+    return with_fewer_bytes(after) if key == "s" else after
+
+
+def with_fewer_bytes(model: CycleModel) -> CycleModel:
+    """Return the model without the time that a packed layout saves on a limited link: at most two thirds."""
+    return replace(
+        model,
+        deciding_ms=max(model.deciding_ms - model.link.deciding_saving_ms, model.deciding_ms / 3),
+        gateway_ms=max(model.gateway_ms - model.link.request_saving_ms, model.gateway_ms / 3),
+    )
 
 
 def _deciding_saving_ms(key: str, toggles: Toggles, table: SpanTable) -> float:

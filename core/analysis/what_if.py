@@ -11,19 +11,24 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from math import inf, nan
 
-from core.analysis.cycle_model import fit_model
+from core.analysis.cycle_model import fit_model, with_fewer_bytes
+from core.analysis.link_bytes import link_times
 from core.analysis.statistics import SpanTable
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import NAMES
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.model.tries import TryResult
+from net.transport.udp import PLAIN, LinkModel
 
 BACKPRESSURE = "order_backpressure"
 BACKLOG_SHARE_MIN = 0.05
 """From this share of the cycle, the first screen and the report name the wait for the gateway's backlog."""
 OPINIONS = "quic_coordination"
 """The span whose exclusive time is the wait for the peers' opinions."""
+ENCODING = "quic_message_serialization"
+OTHER_ENCODERS = 2
+"""The span covers only the leader, which also waits for a peer and the gateway. Neither encodes or decodes more."""
 VENUE_SHARE_MIN = 0.75
 """Share of an order's estimated time at the venue that no toggle saves. The estimate includes the gateway's journal."""
 
@@ -192,14 +197,24 @@ def what_if(
     batch_max: int,
     orders_in_flight: int,
     cycles: Sequence[CycleRecord] = (),
+    *,
+    link: LinkModel = PLAIN,
 ) -> Projection:
     """Return the largest speed-up from pressing all `keys`, given a profile taken under `toggles`; see `remaining`.
 
-    If the profile's `cycles` are given, the result also respects the rate at which the venue takes orders.
+    If the profile's `cycles` are given, the result also respects the rate at which the venue takes orders, and counts
+    the bytes that `s` saves on a limited link. `link` is the configured one; the cycles know their injected condition.
     """
     own = {row.name: row.exclusive_share for row in table.rows}
     left, said = remaining(own, toggles, keys, batch_max, orders_in_flight)
     rest = sum(left.values()) / (sum(own.values()) or 1.0)
+    if "s" in keys and toggles.serialization is Serialization.MSGPACK:
+        rest *= max(0.0, 1.0 - OTHER_ENCODERS * own.get(ENCODING, 0.0))
+        said += ", likewise on a peer and the gateway"
+        if cycles and link_times(cycles, link).deciding_saving_ms:
+            model = fit_model(cycles, orders_in_flight=orders_in_flight, is_lockstep=False, link=link)
+            rest *= with_fewer_bytes(model).cycle_ms / model.cycle_ms
+            said += ", fewer bytes on the link"
     sending = _sending_share(cycles, reduce(pressed, keys, toggles), orders_in_flight)
     if rest < sending < 1.0:
         return Projection(1.0 / sending, "the venue takes orders no faster")

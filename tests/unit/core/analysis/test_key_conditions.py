@@ -8,6 +8,7 @@ import pytest
 
 from core.analysis.key_conditions import condition_to_try, crowding, overload_share, unmet_condition
 from core.model.conditions import Condition
+from core.model.spans import INDEX
 from core.model.toggles import OPTIMISED, parse_toggles
 from tests.support.tui.fixtures import FakeSession
 
@@ -88,3 +89,25 @@ def test_a_condition_is_named_only_if_it_can_be_injected_and_would_help(key, tog
 
 def test_an_injected_lossy_link_meets_the_condition_of_multiplexing():
     assert not unmet_condition("x", running(OPTIMISED, condition=Condition.LOSSY_LINK))
+
+
+def with_encoding_share(snapshot, share):
+    span = INDEX["quic_message_serialization"]
+    cycles = []
+    for record in snapshot.cycles:
+        exclusive_ms = record.exclusive_ms.copy()
+        exclusive_ms[span] = share * record.wall_ms
+        cycles.append(replace(record, exclusive_ms=exclusive_ms, condition=snapshot.condition))
+    return replace(snapshot, cycles=tuple(cycles))
+
+
+def test_s_names_its_limit_and_the_narrow_link_where_encoding_hardly_matters():
+    batched = running(parse_toggles("b"))
+    pressed = replace(with_encoding_share(batched, 0.003), toggles=parse_toggles("b,s"))
+    assert "at most 1 %" in unmet_condition("s", pressed)
+    assert condition_to_try("s", pressed) == "Try it with a narrow link: press i."
+    assert "press b and i" in condition_to_try("s", running(parse_toggles("s")))
+    assert not unmet_condition("s", with_encoding_share(batched, 0.1))
+    assert not unmet_condition("s", with_encoding_share(replace(batched, condition=Condition.NARROW_LINK), 0.003))
+    assert not unmet_condition("s", with_encoding_share(replace(batched, settings={"link": "rate=1Mbit"}), 0.003))
+    assert not unmet_condition("s", running(parse_toggles("b,s"))), "no cycle without s has been measured"
