@@ -28,7 +28,7 @@ class Visit(NamedTuple):
     """The explanation for a window of 80 columns."""
 
 
-_, _, _LAST_BYZANTINE, _FIRST_RAFT, _ALL_ON, _ = STEPS
+_, _, _LAST_BYZANTINE, _FIRST_RAFT, _ALL_ON, *_ = STEPS
 VISITS: Final = {
     _LAST_BYZANTINE: Visit(
         screen="swarm",

@@ -21,8 +21,9 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " proposals per cycle. To measure it: `tradetui bench toggles b`",
             "batching"),
         Key("s", "serialization",
-            "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. Pays with large"
-            " batches. To measure it with 500 instruments: `tradetui bench toggles s`",
+            "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. The gain comes"
+            " from the packed layout of both kinds of columns, not from the library. Pays with batching on a narrow"
+            " link (i), or with many instruments",
             "serialization"),
         Key("m", "consensus",
             "consensus: Byzantine (`bft` in settings), Raft, or auto, where critical decisions need a Byzantine"
@@ -114,7 +115,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("F y", "close positions",
             "close all positions and then only reduce, like `tradetui flatten`; confirm with y", "flatten"),
         Key("T", "guided tour",
-            "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about 80 s,"
+            "run the swarm through b, s, m, the other optimisations, a narrow link and the loss of its leader in 80 s,"
             " like `tradetui tour`. Between the measured steps it shows a vote (3) and the signals (7)."
             " Escape stops the tour, and the toggles are restored either way. It asks first on a"
             " session that this command did not create, and refuses a swarm on other hosts or at an outside venue. It"
@@ -138,7 +139,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "inject a fault into a node: kill, pause, isolate or slow it, or make it lie or invent a trade; figures"
             " are labelled with the fault", "inject_fault"),
         Key("i", "inject condition",
-            "inject distance between the nodes, packet loss or a slow exchange into the whole swarm, to see when each"
+            "inject distance, packet loss, a slow exchange or a narrow link into the whole swarm, to see when each"
             " toggle pays. Each condition has its own statistics. Refused with an outside venue", "inject_condition"),
         Key("C", "control",
             "take or release control. The nodes let only one operator at a time switch toggles, run experiments,"

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from core.analysis import tour
+from core.model.conditions import Condition
 from core.model.toggles import parse_toggles
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.dialogs.guided_tour import TourQuestion
@@ -50,7 +51,7 @@ def test_a_whole_tour_ends_on_the_table_of_results(size):
         await pilot.press("3", "space", "T")
         assert isinstance(app.screen, TourQuestion)
         await pilot.press("y")
-        assert "Tour 1/6  Everything is off" in await settle(app, pilot)
+        assert "Tour 1/8  Everything is off" in await settle(app, pilot)
         await trade_until(app, client, lambda: not app.guided_tour.is_running)
         text = await settle(app, pilot)
         assert "“b batching” helped most" in text
@@ -62,6 +63,9 @@ def test_a_whole_tour_ends_on_the_table_of_results(size):
         assert client.session.toggles == OWN
         assert {each.toggles.dtw_kernel for each in list(client.session.cycles)[120:]} == {OWN.dtw_kernel}
         assert client.pressed == []
+        narrow = [each.toggles for each in client.session.cycles if each.condition is Condition.NARROW_LINK]
+        assert [each.serialization for each in dict.fromkeys(narrow)][-2:] == ["msgpack", "capnp"]
+        assert client.session.condition is Condition.NONE
 
     drive(size, body)
 
@@ -115,14 +119,17 @@ def test_escape_and_the_kill_switch_end_the_tour_and_restore_the_toggles(keys, s
     drive(SIZES[0], body)
 
 
-def test_leaving_during_a_tour_restores_the_toggles():
+def test_leaving_during_a_tour_restores_the_toggles_and_the_condition():
     async def body(app, client, pilot):
         prepare(app, client)
+        client.session.condition = Condition.REGION
         await pilot.press("T", "y")
-        await trade_until(app, client, lambda: client.session.toggles.batching)
+        while client.session.condition is Condition.REGION:
+            client.session.advance(2)
+            await asyncio.sleep(0.005)
         assert app.unsettled
         assert await app.settle() == []
-        assert client.session.toggles == OWN
+        assert (client.session.toggles, client.session.condition) == (OWN, Condition.REGION)
 
     drive(SIZES[0], body)
 

@@ -12,8 +12,9 @@ from textual.widgets import Static
 from tui.widgets.panel import titled_box
 
 QUESTION: Final = (
-    "For about 80 s, the tour switches this swarm's optimisations, also to Raft, and then kills its leader. The "
-    "swarm keeps trading, and the session records all of it. The toggles are restored afterwards."
+    "For about 80 s, the tour switches this swarm's optimisations, also to Raft, narrows its links for a while, and "
+    "then kills its leader. The swarm keeps trading, and the session records all of it. The toggles and the links are "
+    "restored afterwards."
 )
 
 

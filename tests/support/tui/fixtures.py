@@ -16,6 +16,7 @@ import numpy as np
 from core.client.client import TradingAnswer
 from core.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
 from core.model.book_ladder import BookLadder, LadderLevel
+from core.model.conditions import Condition
 from core.model.node_status import Accusation, LogEnd, NodeStatus, PeerLink, PeerNews
 from core.model.orders.history import Decision, DeniedDecision, OrderChange, OrderHistory, PeerOpinion
 from core.model.price_chart import ChartFill, PriceChart
@@ -133,6 +134,7 @@ class FakeSession:
     def __init__(self, seed: int = 7, cycles: int = 0, toggles: Toggles = BASELINE) -> None:
         self.random = np.random.default_rng(seed)
         self.toggles = toggles
+        self.condition = Condition.NONE
         self.now_ns = START_NS
         self.cycle = 0
         self.leader: int | None = 2
@@ -211,7 +213,7 @@ class FakeSession:
                 count=count, inclusive_ms=inclusive, exclusive_ms=exclusive, background_ms=background, rounds=rounds,
                 messages=rounds * 6 + 120, datagrams=rounds * 9 + 60, bytes_on_wire=rounds * 900 + 8_000,
                 decisions_committed=20, decisions_denied=0, orders_sent=orders, orders_filled=orders,
-                orders_rejected=0, market_ns=(3325 + self.cycle) * 86_400 * 10**9,
+                orders_rejected=0, market_ns=(3325 + self.cycle) * 86_400 * 10**9, condition=self.condition,
             )
         )  # fmt: skip
         self.now_ns += int(wall * 1e6)
@@ -334,7 +336,7 @@ class FakeSession:
             trading=self.trading, trading_reason=self.trading_reason,
             in_control=self.in_control, results=self._results(equity),
             denials=(("exposure limit", 41), ("var budget", 7)) if self.denied else (),
-            traced=self.tracer.traced(self.cycles),
+            traced=self.tracer.traced(self.cycles), condition=self.condition,
         )  # fmt: skip
 
 
@@ -403,6 +405,11 @@ class FakeClient:
         assert self.session is not None
         self.session.toggles = toggles
         return f"set: now {toggles.label()}"
+
+    async def set_condition(self, condition: Condition) -> str:
+        assert self.session is not None
+        self.session.condition = condition
+        return f"the condition is now {condition.description}"
 
     async def trace(self) -> SwarmTrace:
         """The last cycle with its spans one after another, and each peer judging for a while in the middle."""
