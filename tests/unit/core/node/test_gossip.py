@@ -107,7 +107,7 @@ def test_a_peer_says_which_rules_it_knows_and_one_that_does_not_knows_the_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     pair = Pair()
-    assert pair.nodes[0].rules_known() == {0: 6}
+    assert pair.nodes[0].rules_known() == {0: 7}
     monkeypatch.setattr("core.node.gossip.NEWEST_RULES", 8)
     asyncio.run(exchange(pair))
     assert pair.nodes[0].rules_known() == {0: 8, 1: 8}
