@@ -13,6 +13,7 @@ from __future__ import annotations
 import argparse
 import hashlib
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -24,6 +25,8 @@ import pytest
 REPOSITORY = Path(__file__).resolve().parent.parent
 CACHE = REPOSITORY / ".same-logs"
 RECORD_VARIABLE = "SAME_LOGS_RECORD"
+STARTED_AT = re.compile(r"\d{8}-\d{6}-")
+"""The real date and time in the default name of a session's folder."""
 
 Digests = dict[str, dict[str, str]]
 """The digest of each file, by the test's id and then by the file's path in the test's folder."""
@@ -93,7 +96,7 @@ def parse(record: str, tests: list[str]) -> Digests:
     for line in record.splitlines():
         test, file, digest = line.split("\t")
         if not prefixes or test.startswith(prefixes):
-            digests.setdefault(test, {})[file] = digest
+            digests.setdefault(test, {})[STARTED_AT.sub("", file)] = digest
     return digests
 
 
