@@ -1,4 +1,4 @@
-"""Numeric flags with their limits, and the flags that several commands share."""
+"""Adds commands, numeric flags with their limits, and the flags that several commands share."""
 
 from __future__ import annotations
 
@@ -13,6 +13,24 @@ Commands: TypeAlias = "argparse._SubParsersAction[Any]"
 
 ROUNDS_MIN: Final = 6
 """Fewest rounds that give a 95 % interval. A copy of the analysis's limit, so that parsing does not import numpy."""
+
+
+def add_command(
+    commands: Commands, name: str, summary: str, *, example: str, usage: str | None = None
+) -> argparse.ArgumentParser:
+    """Add a subcommand, and return its parser, whose `description` is the summary and whose `epilog` is the example.
+
+    `summary` says what the command does, in lower case and without a full stop. It opens the command's help, and is
+    shown in the lists of commands and in the manual. `example` is a whole command line.
+    """
+    parser: argparse.ArgumentParser = commands.add_parser(
+        name,
+        help=summary.replace("%", "%%"),  # argparse treats this text as a format string.
+        description=f"{summary[0].upper()}{summary[1:]}.",
+        epilog=example,
+        usage=usage,
+    )
+    return parser
 
 
 def add_number(

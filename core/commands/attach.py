@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_live_flag, add_number, add_trust_flag
+from core.commands.arguments import Commands, add_command, add_live_flag, add_number, add_trust_flag
 from core.commands.session_argument import RUNNING, add_session_argument, session_directory
 from core.runtime.settings import ConfigError
 
@@ -28,7 +28,12 @@ def add_attach_command(
         place = remote_place(arguments)
         return open_local(arguments, console) if place is None else open_remote(place, arguments.read_only, console)
 
-    attach = commands.add_parser("attach", help="open the monitor on a running swarm, or restart a stopped one")
+    attach = add_command(
+        commands,
+        "attach",
+        "open the monitor on a running swarm, or restart a stopped one",
+        example="tradetui attach desk --read-only",
+    )
     add_place_arguments(attach)
     attach.add_argument(
         "--read-only", action="store_true", help="open the monitor read-only, so that it cannot change the swarm"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_number
+from core.commands.arguments import Commands, add_command, add_number
 from core.runtime.consoles import remarks
 from core.runtime.home import sessions_root
 from core.runtime.output_file import add_json_flag, write_json
@@ -67,8 +67,11 @@ _FAULTS: Final = (
 
 
 def add_exchange_command(commands: Commands) -> None:
-    exchange = commands.add_parser(
-        "exchange", help="serve recorded market data as a local exchange with the Binance Spot API"
+    exchange = add_command(
+        commands,
+        "exchange",
+        "serve recorded market data as a local exchange with the Binance Spot API",
+        example="tradetui exchange --bar 1s --port 9000",
     )
     exchange.set_defaults(run=_exchange)
     exchange.add_argument(
@@ -130,7 +133,12 @@ def add_exchange_command(commands: Commands) -> None:
 
 def _add_actions(exchange: argparse.ArgumentParser) -> None:
     actions = exchange.add_subparsers(dest="action", metavar="ACTION")
-    inject = actions.add_parser("inject", help="inject a fault into the running local exchange")
+    inject = add_command(
+        actions,
+        "inject",
+        "inject a fault into the running local exchange",
+        example="tradetui exchange inject --port 9000 halt KO",
+    )
     inject.add_argument(
         "fault",
         nargs="+",
@@ -140,7 +148,12 @@ def _add_actions(exchange: argparse.ArgumentParser) -> None:
         "lag TIME, clock-ahead TIME [OVER], clock-behind TIME [OVER], refuse-streams TIME, throttle TIME, "
         "shutdown [NOTICE], deposit ASSET AMOUNT or withdraw ASSET AMOUNT",
     )
-    status = actions.add_parser("status", help="show the running local exchange's faults and rate-limit counters")
+    status = add_command(
+        actions,
+        "status",
+        "show the running local exchange's faults and rate-limit counters",
+        example="tradetui exchange status --port 9000",
+    )
     status.set_defaults(fault=[])
     for action in (inject, status):
         action.add_argument("--port", type=int, default=argparse.SUPPRESS, help="TCP port of the running exchange")

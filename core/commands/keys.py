@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_number
+from core.commands.arguments import Commands, add_command, add_number
 from core.formats import TimeForm, format_time
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
@@ -23,18 +23,26 @@ ROLES = ("node", "gateway", "operator", "observer")
 
 
 def add_keys_command(commands: Commands) -> None:
-    keys = commands.add_parser(
-        "keys", help="create and show identity keys; show and change a swarm's roster, the file that lists its members"
+    keys = add_command(
+        commands,
+        "keys",
+        "create and show identity keys; show and change a swarm's roster, the file that lists its members",
+        example="tradetui keys new monitor.key",
     )
     actions = keys.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, text in (
         ("new", "create an Ed25519 key in a file of mode 0600"),
         ("show", "print the public key of a private key file"),
     ):
-        action = actions.add_parser(name, help=text)
+        action = add_command(actions, name, text, example=f"tradetui keys {name} monitor.key")
         action.add_argument("file", type=Path, metavar="FILE", help="the private key")
         action.set_defaults(run=_new if name == "new" else _show)
-    roster = actions.add_parser("roster", help="list the members in a roster file, or edit it with --add and --remove")
+    roster = add_command(
+        actions,
+        "roster",
+        "list the members in a roster file, or edit it with --add and --remove",
+        example="tradetui keys roster roster.toml",
+    )
     roster.add_argument(
         "file",
         type=Path,

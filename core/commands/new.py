@@ -9,7 +9,7 @@ from typing import Final
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.runtime.settings import ConfigError
 
 STRATEGY: Final = '''\
@@ -66,9 +66,19 @@ def test_it_buys_what_rises_and_sells_what_falls() -> None:
 
 
 def add_new_command(commands: Commands) -> None:
-    new = commands.add_parser("new", help="create starter files, such as a strategy, from a template")
+    new = add_command(
+        commands,
+        "new",
+        "create starter files, such as a strategy, from a template",
+        example="tradetui new strategy my_idea",
+    )
     kinds = new.add_subparsers(dest="kind", metavar="KIND", required=True)
-    strategy = kinds.add_parser("strategy", help="create a template for a strategy of your own, with a test")
+    strategy = add_command(
+        kinds,
+        "strategy",
+        "create a template for a strategy of your own, with a test",
+        example="tradetui new strategy my_idea",
+    )
     strategy.add_argument(
         "name",
         metavar="NAME",

@@ -6,7 +6,7 @@ import argparse
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_live_flag, add_number
+from core.commands.arguments import Commands, add_command, add_live_flag, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.consoles import print_error
 from core.runtime.errors import SessionError
@@ -14,11 +14,18 @@ from core.runtime.masking import mask_text
 
 
 def add_process_commands(commands: Commands) -> None:
-    node = commands.add_parser("node", help="run one node of a session as its own process")
+    node = add_command(
+        commands, "node", "run one node of a session as its own process", example="tradetui node --id 0 desk"
+    )
     add_number(node, "--id N", None, "number of the node to run, counted from 0; not on a joined host")
     add_session_argument(node)
     _add_listen_flag(node)
-    gateway = commands.add_parser("gateway", help="run a session's gateway, the process that sends orders to the venue")
+    gateway = add_command(
+        commands,
+        "gateway",
+        "run a session's gateway, the process that sends orders to the venue",
+        example="tradetui gateway desk",
+    )
     add_number(
         gateway,
         "--id N",
@@ -28,9 +35,19 @@ def add_process_commands(commands: Commands) -> None:
     add_session_argument(gateway)
     add_live_flag(gateway)
     _add_listen_flag(gateway)
-    venue = commands.add_parser("venue", help="run a session's embedded venue, the process that matches orders")
+    venue = add_command(
+        commands,
+        "venue",
+        "run a session's embedded venue, the process that matches orders",
+        example="tradetui venue desk",
+    )
     add_session_argument(venue)
-    recorder = commands.add_parser("recorder", help="run a recorder, the process that records and sends alerts")
+    recorder = add_command(
+        commands,
+        "recorder",
+        "run a recorder, the process that records and sends alerts",
+        example="tradetui recorder desk",
+    )
     add_session_argument(recorder)
     for process in (node, gateway, recorder):
         process.add_argument("--health", metavar="HOST:PORT", help="serve /healthz and /readyz at this address")

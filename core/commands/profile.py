@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 from rich.table import Column, Table
 
-from core.commands.arguments import Commands, add_new_session_flag, add_number
+from core.commands.arguments import Commands, add_command, add_new_session_flag, add_number
 from core.model.toggles import SWITCH_OF_KEY
 from core.runtime.consoles import print_error, remarks
 from core.runtime.masking import mask_command, mask_text
@@ -60,9 +60,11 @@ def add_profile_command(
         session = _new_session(plan, arguments.session, settings, remarks(console), prune=True)
         return open_monitor(plan, session, environment, settings, remarks(console))
 
-    profile = commands.add_parser(
+    profile = add_command(
+        commands,
         "profile",
-        help="run any Python program, show where its loop spends its time, and try faster functions on it",
+        "run any Python program, show where its loop spends its time, and try faster functions on it",
+        example="tradetui profile -- python bot.py",
         usage="tradetui profile [options] (-- COMMAND ... | --pid PID)",
     )
     add_number(

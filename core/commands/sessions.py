@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.table import Column, Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import named_session, session_directory
 from core.runtime.consoles import print_error, remarks
 from core.runtime.errors import SessionError
@@ -26,11 +26,19 @@ _COMMAND_CHARACTERS_MAX = 60
 
 
 def add_sessions_command(commands: Commands) -> None:
-    sessions = commands.add_parser("sessions", help="list stored sessions with age, size and state; remove sessions")
+    sessions = add_command(
+        commands,
+        "sessions",
+        "list stored sessions with age, size and state; remove sessions",
+        example="tradetui sessions --json sessions.json",
+    )
     add_json_flag(sessions)
     sessions.set_defaults(run=_list)
-    remove = sessions.add_subparsers(dest="action", metavar="ACTION").add_parser(
-        "remove", help="delete stopped sessions with their logs, journals and recordings"
+    remove = add_command(
+        sessions.add_subparsers(dest="action", metavar="ACTION"),
+        "remove",
+        "delete stopped sessions with their logs, journals and recordings",
+        example="tradetui sessions remove --older-than-days 30",
     )
     remove.add_argument(
         "names", nargs="*", metavar="SESSION", help="names of the sessions to delete, as `tradetui sessions` lists them"

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from importlib import import_module, metadata
 from typing import Final
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.attach import add_attach_command
 from core.commands.exit_codes import report_failure
 from core.commands.profile import add_profile_command
@@ -108,12 +108,21 @@ def _parser_of(needed: Collection[str]) -> argparse.ArgumentParser:
 
 
 def _add_monitor_commands(commands: Commands) -> None:
-    for name, text in (
-        ("monitor", "open the monitor on the running swarm, or start one; the default"),
-        ("tour", "tour the optimisations of a new swarm, or of the one given by --session, in 80 s"),
-    ):
-        command = commands.add_parser(name, help=text)
-        add_monitor_arguments(command, "a new session" if name == "tour" else "the running session")
+    monitor = add_command(
+        commands,
+        "monitor",
+        "open the monitor on the running swarm, or start one; the default",
+        example="tradetui monitor --data futures-ticks",
+    )
+    add_monitor_arguments(monitor, "the running session")
+    tour = add_command(
+        commands,
+        "tour",
+        "tour the optimisations in 80 s, on a new swarm or on the one given by --session",
+        example="tradetui tour",
+    )
+    add_monitor_arguments(tour, "a new session")
+    for command in (monitor, tour):
         for action in command._actions:
             action.default = argparse.SUPPRESS  # The top-level parser supplies the defaults.
 

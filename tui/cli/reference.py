@@ -25,18 +25,16 @@ from tui.widgets.toggles import value_word
 def reference() -> str:
     """Return the Markdown reference of every command and its arguments."""
     parsers = list(_parsers(build_parser()))
+    summaries = {parser.prog: parser.description for parser in parsers}
     common = _common_rows(parsers)
     lines = ["# Commands and settings", "", GENERATED, "", _SESSION]
     for heading, names in GROUPS.items():
         lines += ["", f"| {heading} | |", "|---|---|"]
-        lines += [
-            f"| [`tradetui {name}`](#tradetui-{name}) | {_sentence(_HELP[f'tradetui {name}'])} |" for name in names
-        ]
+        lines += [f"| [`tradetui {name}`](#tradetui-{name}) | {summaries[f'tradetui {name}']} |" for name in names]
     for parser in parsers:
-        lines += ["", f"## {parser.prog}", ""]
-        description = parser.description or _help_of(parser)
-        if description:
-            lines += [_sentence(description), ""]
+        lines += ["", f"## {parser.prog}", "", str(parser.description), ""]
+        if parser.epilog:
+            lines += [f"Example: `{parser.epilog}`", ""]
         lines += _arguments(parser, common)
     lines += ["", "## Common flags", "", *_ARGUMENTS_HEADER, *common]
     flags = argparse.ArgumentParser(add_help=False)
@@ -115,7 +113,6 @@ _OWN_KEYS = (
     "in the settings screen (`S`) apply immediately and in monitors that you open later. Screens and help show your "
     f"bindings. `{ENVIRONMENT_PREFIX}KEYS` and the `--config` file take precedence over saved bindings."
 )
-_HELP: dict[str, str] = {}
 
 
 def _parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
@@ -123,14 +120,8 @@ def _parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParse
     yield parser
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
-            for choice in action._choices_actions:
-                child = action.choices[choice.dest]
-                _HELP[child.prog] = choice.help or ""
+            for child in action.choices.values():
                 yield from _parsers(child)
-
-
-def _help_of(parser: argparse.ArgumentParser) -> str:
-    return _HELP.get(parser.prog, "")
 
 
 def _sentence(text: str) -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_number
+from core.commands.arguments import Commands, add_command, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError
 from core.runtime.web_origin import parse_proxies
@@ -21,7 +21,9 @@ TOKEN_BYTES: Final = 24
 
 
 def add_serve_command(commands: Commands) -> None:
-    parser = commands.add_parser("serve", help="show the monitor of a running swarm in a browser")
+    parser = add_command(
+        commands, "serve", "show the monitor of a running swarm in a browser", example="tradetui serve --port 8000"
+    )
     add_session_argument(parser)
     parser.add_argument("--host", default="127.0.0.1", help="address on which the web server listens")
     add_number(parser, "--port", 8000, "TCP port on which the web server listens")

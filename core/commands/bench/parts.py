@@ -10,7 +10,7 @@ from typing import Final
 
 from rich.console import Console
 
-from core.commands.arguments import ROUNDS_MIN, Commands, InRange, add_number, add_rounds_flag
+from core.commands.arguments import ROUNDS_MIN, Commands, InRange, add_command, add_number, add_rounds_flag
 from core.commands.bench.benchmark import Benchmark, measured_by
 from core.commands.exit_codes import report_failure
 from core.runtime.consoles import print_error
@@ -25,9 +25,11 @@ ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS
 
 
 def add_kernel_bench(subjects: Commands) -> None:
-    kernels = subjects.add_parser(
+    kernels = add_command(
+        subjects,
         "kernels",
-        help="compare tradetui's dynamic time warping (DTW) and risk kernels with other libraries, on one core",
+        "compare tradetui's dynamic time warping (DTW) and risk kernels with other libraries, on one core",
+        example="tradetui bench kernels --no-python",
     )
     kernels.add_argument(
         "--groups",
@@ -70,8 +72,11 @@ def run_kernel_bench(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_consensus_benches(subjects: Commands) -> None:
-    consensus = subjects.add_parser(
-        "consensus", help="measure consensus decisions per second and latency, on real processes over QUIC"
+    consensus = add_command(
+        subjects,
+        "consensus",
+        "measure consensus decisions per second and latency, on real processes over QUIC",
+        example="tradetui bench consensus --nodes 4",
     )
     consensus.add_argument(
         "--modes",
@@ -132,16 +137,20 @@ def add_consensus_benches(subjects: Commands) -> None:
 
 
 def _add_storage(subjects: Commands) -> None:
-    log = subjects.add_parser(
+    log = add_command(
+        subjects,
         "log",
-        help="measure the latency of a synced append in tradetui's log, SQLite and LMDB (if installed), with one and "
+        "measure the latency of a synced append in tradetui's log, SQLite and LMDB (if installed), with one and "
         "four processes",
+        example="tradetui bench log --json log.json",
     )
     add_rounds_flag(log, 15)
     measured_by(log, "log:bench_log")
-    history = subjects.add_parser(
+    history = add_command(
+        subjects,
         "history",
-        help="measure how a long order history affects the gateway's start-up time, `tradetui verify` and disk space",
+        "measure how a long order history affects the gateway's start-up time, `tradetui verify` and disk space",
+        example="tradetui bench history --orders 10000",
     )
     add_number(
         history,
@@ -154,15 +163,20 @@ def _add_storage(subjects: Commands) -> None:
 
 
 def add_transport_benches(subjects: Commands) -> None:
-    wire = subjects.add_parser(
-        "wire", help="measure encoding and decoding time by message kind and batch size, compared with MessagePack maps"
+    wire = add_command(
+        subjects,
+        "wire",
+        "measure encoding and decoding time by message kind and batch size, compared with MessagePack maps",
+        example="tradetui bench wire --json wire.json",
     )
     add_rounds_flag(wire, 15)
     measured_by(wire, "wire:bench_wire")
-    quic = subjects.add_parser(
+    quic = add_command(
+        subjects,
         "quic",
-        help="measure the QUIC transport: message rounds, round trips, batching, lossy links, unknown clients "
+        "measure the QUIC transport: message rounds, round trips, batching, lossy links, unknown clients "
         "and reconnects",
+        example="tradetui bench quic --json quic.json",
     )
     quic.add_argument(
         "--cases", nargs="+", choices=(*QUIC_CASES, "none"), default=list(QUIC_CASES), help="what to measure"
@@ -179,8 +193,11 @@ def add_transport_benches(subjects: Commands) -> None:
 
 
 def add_order_benchmark(subjects: Commands) -> None:
-    orders = subjects.add_parser(
-        "orders", help="measure the gain from parallel orders and asynchronous confirmation at several venue latencies"
+    orders = add_command(
+        subjects,
+        "orders",
+        "measure the gain from parallel orders and asynchronous confirmation at several venue latencies",
+        example="tradetui bench orders --latency-ms 1 20",
     )
     add_number(
         orders, "--latency-ms", [0.0, 1.0, 3.0, 10.0], "venue latencies to measure, in milliseconds", low=0, high=10_000
@@ -190,8 +207,11 @@ def add_order_benchmark(subjects: Commands) -> None:
 
 
 def add_probe_bench(subjects: Commands) -> None:
-    probe = subjects.add_parser(
-        "probe", help="measure what `tradetui profile` costs the profiled program, compared with other profilers"
+    probe = add_command(
+        subjects,
+        "probe",
+        "measure what `tradetui profile` costs the profiled program, compared with other profilers",
+        example="tradetui bench probe --rounds 6",
     )
     probe.add_argument(
         "--cases",
@@ -207,9 +227,11 @@ def add_probe_bench(subjects: Commands) -> None:
 
 
 def add_backtest_bench(subjects: Commands) -> None:
-    bench = subjects.add_parser(
+    bench = add_command(
+        subjects,
         "backtest",
-        help="compare backtests with backtesting.py and vectorbt, and measure time and memory on years of minute bars",
+        "compare backtests with backtesting.py and vectorbt, and measure time and memory on years of minute bars",
+        example="tradetui bench backtest --json backtest.json",
     )
     add_number(
         bench,

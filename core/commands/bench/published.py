@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.bench.benchmark import measured_by
 from core.commands.bench.swarms import open_latency_exchange
 from core.runtime.consoles import print_error, remarks
@@ -15,8 +15,11 @@ from core.runtime.output_file import output_file
 
 
 def add_bench_all(subjects: Commands) -> None:
-    every = subjects.add_parser(
-        "all", help="measure everything that docs/reference/bench.md shows, in one interleaved run that can be resumed"
+    every = add_command(
+        subjects,
+        "all",
+        "measure everything that docs/reference/bench.md shows, in one interleaved run that can be resumed",
+        example="tradetui bench all --short --json bench.json",
     )
     every.add_argument(
         "--json",
@@ -38,7 +41,12 @@ def add_bench_all(subjects: Commands) -> None:
         "--only", metavar="TEXT", default="", help="run only the benchmark tasks with this text in their name"
     )
     every.set_defaults(run=_all)
-    table = subjects.add_parser("table", help="print the results of `tradetui bench all` as Markdown")
+    table = add_command(
+        subjects,
+        "table",
+        "print the results of `tradetui bench all` as Markdown",
+        example="tradetui bench table bench.json",
+    )
     table.add_argument("json", type=Path, metavar="FILE", help="the JSON file that `tradetui bench all` wrote")
     table.add_argument(
         "--md",
@@ -61,8 +69,11 @@ def add_bench_all(subjects: Commands) -> None:
         help="first add these other benchmarks' JSON files to FILE; each table must come from one run",
     )
     table.set_defaults(run=_table)
-    toggles = subjects.add_parser(
-        "toggles", help="measure each toggle under the condition that it is designed for, such as a slow link or venue"
+    toggles = add_command(
+        subjects,
+        "toggles",
+        "measure each toggle under the condition that it is designed for, such as a slow link or venue",
+        example="tradetui bench toggles b --short",
     )
     toggles.add_argument(
         "keys",

@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from core.commands.arguments import ROUNDS_MIN, Commands, add_number
+from core.commands.arguments import ROUNDS_MIN, Commands, add_command, add_number
 from core.commands.bench.benchmark import Benchmark, measured_by
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.output_file import add_json_flag
@@ -44,7 +44,7 @@ def add_bench_timers(subjects: Commands) -> None:
         "measure the overhead of timing and exporting spans, and compare the spans' shares of time with sampling "
         "profilers"
     )
-    timers = subjects.add_parser("timers", help=said)
+    timers = add_command(subjects, "timers", said, example="tradetui bench timers --toggles optimised")
     add_number(
         timers,
         "--replicates",
@@ -71,8 +71,11 @@ def _add_toggles_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def add_bench_cycles(subjects: Commands) -> None:
-    cycles = subjects.add_parser(
-        "cycles", help="measure wall time and CPU time per cycle, by size of market, swarm and pattern library"
+    cycles = add_command(
+        subjects,
+        "cycles",
+        "measure wall time and CPU time per cycle, by size of market, swarm and pattern library",
+        example="tradetui bench cycles --instruments 20 100 --nodes 4",
     )
     add_number(cycles, "--instruments N", [20, 100], "numbers of instruments with which to benchmark the cycle", low=1)
     add_number(cycles, "--nodes N", [4], "numbers of nodes with which to benchmark the cycle")
@@ -103,8 +106,11 @@ def add_bench_cycles(subjects: Commands) -> None:
 
 
 def add_monitor_bench(subjects: Commands) -> None:
-    monitor = subjects.add_parser(
-        "monitor", help="measure the overhead of an attached monitor, by alternating runs with and without it"
+    monitor = add_command(
+        subjects,
+        "monitor",
+        "measure the overhead of an attached monitor, by alternating runs with and without it",
+        example="tradetui bench monitor --recorder",
     )
     add_number(
         monitor,
@@ -132,8 +138,11 @@ def add_monitor_bench(subjects: Commands) -> None:
 
 
 def add_against_bench(subjects: Commands) -> None:
-    against = subjects.add_parser(
-        "against", help="compare cycles per second, CPU time and start-up time with another installation of tradetui"
+    against = add_command(
+        subjects,
+        "against",
+        "compare cycles per second, CPU time and start-up time with another installation of tradetui",
+        example="tradetui bench against ../older/.venv",
     )
     against.add_argument("installation", metavar="PATH", help=f"the other installation: {INSTALLATION}")
     against.add_argument(
@@ -162,10 +171,12 @@ def add_against_bench(subjects: Commands) -> None:
 
 
 def add_latency_bench(subjects: Commands) -> None:
-    latency = subjects.add_parser(
+    latency = add_command(
+        subjects,
         "latency",
-        help="measure the time from the close of a bar to the first order at a local exchange, compared with a plain "
+        "measure the time from the close of a bar to the first order at a local exchange, compared with a plain "
         "ccxt.pro loop and other clients",
+        example="tradetui bench latency --bars 10",
     )
     latency.add_argument("--against", metavar="PATH", help=f"also measure another installation: {INSTALLATION}")
     latency.add_argument("--name", default="other installation", help=_NAME_HELP)
@@ -182,8 +193,11 @@ def add_latency_bench(subjects: Commands) -> None:
 
 
 def add_calls_bench(subjects: Commands) -> None:
-    calls = subjects.add_parser(
-        "calls", help="count Python calls and CPU time per cycle in each process, with all optimisations on"
+    calls = add_command(
+        subjects,
+        "calls",
+        "count Python calls and CPU time per cycle in each process, with all optimisations on",
+        example="tradetui bench calls --top 5",
     )
     add_number(calls, "--instruments N", [20], "market sizes to measure, in instruments", low=1)
     add_number(calls, "--cycles N", 60, "number of cycles to count", low=2)
@@ -193,7 +207,12 @@ def add_calls_bench(subjects: Commands) -> None:
 
 
 def add_idle_bench(subjects: Commands) -> None:
-    idle = subjects.add_parser("idle", help="measure the CPU time of a swarm that waits for an hourly bar")
+    idle = add_command(
+        subjects,
+        "idle",
+        "measure the CPU time of a swarm that waits for an hourly bar",
+        example="tradetui bench idle --monitor",
+    )
     idle.add_argument("--against", metavar="PATH", help=f"run another installation at the same time: {INSTALLATION}")
     idle.add_argument("--name", default="other installation", help=_NAME_HELP)
     add_number(idle, "--rounds N", 6, "number of measured periods", low=ROUNDS_MIN)
@@ -204,8 +223,11 @@ def add_idle_bench(subjects: Commands) -> None:
 
 
 def add_memory_bench(subjects: Commands) -> None:
-    memory = subjects.add_parser(
-        "memory", help="trade one-second bars with a monitor attached, and measure the growth of each process's memory"
+    memory = add_command(
+        subjects,
+        "memory",
+        "trade one-second bars with a monitor attached, and measure the growth of each process's memory",
+        example="tradetui bench memory --minutes 10",
     )
     add_number(memory, "--minutes M", 60.0, "length of the run; memory is compared at its middle and its end", above=0)
     _add_toggles_flag(memory)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_number
+from core.commands.arguments import Commands, add_command, add_number
 from core.commands.hosts.common import ROLES, add_joined_session_flag, check_fingerprint, say
 from core.commands.hosts.revoke import advise_after_revoking
 from core.commands.session_argument import running_session
@@ -27,7 +27,12 @@ _LINES_MAX: Final = 1_000
 
 
 def add_admit_command(commands: Commands) -> None:
-    admit = commands.add_parser("admit", help="sign a host's request to join, which makes it a member")
+    admit = add_command(
+        commands,
+        "admit",
+        "sign a host's request to join, which makes it a member",
+        example="tradetui admit request.txt --role node",
+    )
     admit.add_argument(
         "request",
         metavar="REQUEST",

@@ -6,7 +6,7 @@ import argparse
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_new_session_flag
+from core.commands.arguments import Commands, add_command, add_new_session_flag
 from core.commands.hosts.common import say
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.home import sessions_root
@@ -22,7 +22,12 @@ Then, for each host:
 
 
 def add_init_command(commands: Commands) -> None:
-    init = commands.add_parser("init", help="create a swarm for several hosts, and its first operator; trades nothing")
+    init = add_command(
+        commands,
+        "init",
+        "create a swarm for several hosts, and its first operator; trades nothing",
+        example="tradetui init desk --nodes 4",
+    )
     init.add_argument("name", nargs="?", default="swarm", metavar="NAME", help="name of the swarm; default: swarm")
     add_new_session_flag(init, "the session's")
     add_settings_flags(init)

@@ -9,14 +9,19 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.common import add_joined_session_flag, say
 from core.commands.session_argument import running_session
 from core.runtime.settings import ConfigError
 
 
 def add_invite_command(commands: Commands) -> None:
-    invite = commands.add_parser("invite", help="write the invitation, a file without secrets, from which hosts join")
+    invite = add_command(
+        commands,
+        "invite",
+        "write the invitation, a file without secrets, from which hosts join",
+        example="tradetui invite --output desk.invitation",
+    )
     invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
     invite.add_argument("--found", action="store_true", help="make the hosts admitted so far the swarm's first members")
     add_joined_session_flag(invite)

@@ -9,14 +9,19 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_new_session_flag
+from core.commands.arguments import Commands, add_command, add_new_session_flag
 from core.commands.hosts.common import ROLES, check_fingerprint, say
 from core.runtime.home import sessions_root
 from core.runtime.settings import ConfigError
 
 
 def add_join_command(commands: Commands) -> None:
-    join = commands.add_parser("join", help="create this host's key from an invitation, and print its request to join")
+    join = add_command(
+        commands,
+        "join",
+        "create this host's key from an invitation, and print its request to join",
+        example="tradetui join desk.invitation --role node --address n1.example:7000",
+    )
     join.add_argument("file", metavar="FILE", help="the invitation; - reads standard input")
     join.add_argument("--role", choices=ROLES, default="", help="what to join as; without it, only update the members")
     join.add_argument("--address", default="", metavar="HOST:PORT", help="UDP address at which the others reach it")

@@ -7,13 +7,15 @@ import asyncio
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.common import add_joined_session_flag
 from core.commands.session_argument import running_session
 
 
 def add_move_command(commands: Commands) -> None:
-    move = commands.add_parser("move", help="give a node or gateway another address")
+    move = add_command(
+        commands, "move", "give a node or gateway another address", example="tradetui move node-2 n2.example:7000"
+    )
     move.add_argument("name", metavar="NAME", help="the member's name, such as node-2")
     move.add_argument("address", metavar="HOST:PORT", help="the member's new UDP address")
     add_joined_session_flag(move)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.runtime.consoles import remarks
 from core.runtime.masking import mask_url
@@ -20,8 +20,11 @@ if TYPE_CHECKING:
 
 
 def add_permit_command(commands: Commands) -> None:
-    permit = commands.add_parser(
-        "permit", help="allow live trading until revoked, so that a gateway can start without a person"
+    permit = add_command(
+        commands,
+        "permit",
+        "allow live trading until revoked, so that a gateway can start without a person",
+        example="tradetui permit desk",
     )
     add_session_argument(permit, NEWEST)
     permit.add_argument(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.common import add_joined_session_flag, say
 from core.commands.session_argument import running_session
 
@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 
 
 def add_revoke_command(commands: Commands) -> None:
-    revoke = commands.add_parser("revoke", help="remove a member from the swarm and cut off its key")
+    revoke = add_command(
+        commands, "revoke", "remove a member from the swarm and cut off its key", example="tradetui revoke node-2"
+    )
     revoke.add_argument("name", metavar="NAME", help="the member's name, such as node-2")
     add_joined_session_flag(revoke)
     revoke.set_defaults(run=_revoke)

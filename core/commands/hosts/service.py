@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.permit import add_permit_flag
 from core.commands.hosts.start import prepare
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
@@ -24,7 +24,12 @@ SYSTEM_UNITS = Path("/etc/systemd/system")
 
 
 def add_service_command(commands: Commands) -> None:
-    service = commands.add_parser("service", help="write systemd units that run this host's processes of a session")
+    service = add_command(
+        commands,
+        "service",
+        "write systemd units that run this host's processes of a session",
+        example="tradetui service desk --output units",
+    )
     add_session_argument(service, NEWEST)
     either = service.add_mutually_exclusive_group()
     either.add_argument("--start", action="store_true", help="also enable the units, and start or restart them")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_live_flag, add_trust_flag
+from core.commands.arguments import Commands, add_command, add_live_flag, add_trust_flag
 from core.commands.hosts.permit import add_permit_flag, take_permit
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.model.phase import RunState
@@ -30,7 +30,9 @@ CHECKS_WAIT_S = 4.0
 
 
 def add_start_command(commands: Commands) -> None:
-    start = commands.add_parser("start", help="start this host's processes of a session in the background")
+    start = add_command(
+        commands, "start", "start this host's processes of a session in the background", example="tradetui start desk"
+    )
     add_session_argument(start, NEWEST)
     start.add_argument("--restart", action="store_true", help="stop the processes first if they are running")
     add_permit_flag(start)

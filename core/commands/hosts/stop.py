@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.text import Text
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.profile import stop_program
 from core.commands.session_argument import add_session_argument, profiled_program, running_session
 from core.runtime.consoles import PlainConsole, print_error, remarks
@@ -25,7 +25,12 @@ _NO_STOP_LISTED = "any open position stays at the venue, and no stop order is kn
 
 
 def add_stop_command(commands: Commands) -> None:
-    stop = commands.add_parser("stop", help="stop a running swarm, on all its hosts, or a profiled program by name")
+    stop = add_command(
+        commands,
+        "stop",
+        "stop a running swarm, on all its hosts, or a profiled program by name; positions stay open",
+        example="tradetui stop desk",
+    )
     add_session_argument(stop)
     stop.add_argument(
         "--local", action="store_true", help="for a swarm on several hosts: stop only what `start` runs on this host"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, settings_of
 from core.launch.loading.phase import finish_loading
 from core.runtime.consoles import is_broken_output, remarks
@@ -23,8 +23,11 @@ SETTINGS_FLAGS = ("strategy", "strategy_parameters", "data", "data_reading", "lo
 
 
 def add_backtest_command(commands: Commands) -> None:
-    backtest = commands.add_parser(
-        "backtest", help="test your strategy on recorded prices in a single process, without starting a swarm"
+    backtest = add_command(
+        commands,
+        "backtest",
+        "test your strategy on recorded prices in a single process, without starting a swarm",
+        example="tradetui backtest --strategy my_idea.py --from 2021-01-01",
     )
     backtest.add_argument(
         "--from",

@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_data_flags, add_number
+from core.commands.arguments import Commands, add_command, add_data_flags, add_number
 from core.cores import usable_cores
 from core.runtime.consoles import print_error, remarks
 
@@ -25,8 +25,11 @@ SIGNIFICANT = 0.05
 
 
 def add_mine_command(commands: Commands) -> None:
-    mine = commands.add_parser(
-        "mine", help="build a library of price patterns from market history, and test it out of sample"
+    mine = add_command(
+        commands,
+        "mine",
+        "build a library of price patterns from market history, and test it out of sample",
+        example="tradetui mine --data us-stocks --out patterns.npz",
     )
     add_data_flags(mine)
     mine.add_argument(

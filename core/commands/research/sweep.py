@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.runtime.consoles import print_error, remarks
 from core.runtime.errors import SessionError
 from core.runtime.output_file import add_json_flag, write_json
@@ -23,8 +23,11 @@ if TYPE_CHECKING:
 
 
 def add_sweep_command(commands: Commands) -> None:
-    sweep = commands.add_parser(
-        "sweep", help="measure every combination of toggles and settings, starting a new swarm for each"
+    sweep = add_command(
+        commands,
+        "sweep",
+        "measure every combination of toggles and settings, starting a new swarm for each",
+        example="tradetui sweep study.toml",
     )
     sweep.add_argument(
         "spec",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands, add_number
+from core.commands.arguments import Commands, add_command, add_number
 from core.commands.session_argument import session_directory
 from core.formats import format_amount
 from core.model.conditions import Condition
@@ -34,10 +34,12 @@ NOT_COMPARED = frozenset(("toggles", "cycles", "recording_mb_max"))
 
 
 def add_compare_command(commands: Commands) -> None:
-    compare = commands.add_parser(
+    compare = add_command(
+        commands,
         "compare",
-        help="compare two sessions by the time of each stage of the cycle, or by profit; exit code 1 if the second "
-        "is significantly worse",
+        "compare two sessions by the time of each stage of the cycle, or by profit; exit code 1 if the second "
+        "is clearly worse",
+        example="tradetui compare first second",
     )
     compare.add_argument(
         "before",

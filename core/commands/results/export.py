@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import FINISHED, add_session_argument, named_session, newest_session
 from core.runtime.consoles import remarks
@@ -20,7 +20,12 @@ if TYPE_CHECKING:
 
 
 def add_export_command(commands: Commands) -> None:
-    export = commands.add_parser("export", help="export a session's recording as Parquet files and a Perfetto trace")
+    export = add_command(
+        commands,
+        "export",
+        "export a session's recording as Parquet files and a Perfetto trace",
+        example="tradetui export first parquet",
+    )
     add_session_argument(export, f"{FINISHED}; or a recording.duckdb")
     export.add_argument("directory", type=Path, metavar="DIR", help="directory for the files; created if missing")
     add_local_flag(export)

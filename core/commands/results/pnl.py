@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, SupportsFloat
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.formats import amount_decimals, format_amount
@@ -29,7 +29,12 @@ _COLUMNS = (
 
 
 def add_pnl_command(commands: Commands) -> None:
-    pnl = commands.add_parser("pnl", help="show the profit, drawdown, turnover, hit rate and slippage of a session")
+    pnl = add_command(
+        commands,
+        "pnl",
+        "show the profit, drawdown, turnover, hit rate and slippage of a session",
+        example="tradetui pnl first",
+    )
     add_session_argument(pnl, NEWEST)
     add_local_flag(pnl)
     pnl.set_defaults(run=_pnl)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.results.compare import toggles_of
 from core.commands.session_argument import FINISHED, add_session_argument, newest_session
@@ -30,8 +30,11 @@ _WITHOUT_PLOTS = "To get the plots, install matplotlib (the extra 'report') and 
 
 
 def add_report_command(commands: Commands) -> None:
-    report = commands.add_parser(
-        "report", help="report where a session's cycles spend their time, and which optimisations would help"
+    report = add_command(
+        commands,
+        "report",
+        "report where a session's cycles spend their time, and which optimisations would help",
+        example="tradetui report first --html first.html",
     )
     add_session_argument(report, FINISHED)
     report.add_argument(

@@ -9,7 +9,7 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.runtime.output_file import add_json_flag, write_json
@@ -17,8 +17,11 @@ from core.runtime.plain_text import plain
 
 
 def add_verify_command(commands: Commands) -> None:
-    verify = commands.add_parser(
-        "verify", help="check in a session's logs and journals that no decision was lost and no order was sent twice"
+    verify = add_command(
+        commands,
+        "verify",
+        "check in a session's logs and journals that no decision was lost and no order was sent twice",
+        example="tradetui verify first",
     )
     add_session_argument(verify, NEWEST)
     add_json_flag(verify)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import add_session_argument, running_session
 from core.launch.loading.phase import finish_loading
 from core.runtime.consoles import remarks
@@ -22,7 +22,12 @@ CONNECT_TIMEOUT_S = 10.0
 
 
 def add_flatten_command(commands: Commands) -> None:
-    flatten = commands.add_parser("flatten", help="close all or some positions now, then only reduce")
+    flatten = add_command(
+        commands,
+        "flatten",
+        "close all or some positions now, then only reduce",
+        example="tradetui flatten --symbols BTCUSDT",
+    )
     add_session_argument(flatten)
     flatten.add_argument("--symbols", metavar="A,B", help="the positions to close (default: all)")
     flatten.add_argument("--yes", action="store_true", help="do not ask for confirmation")

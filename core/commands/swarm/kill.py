@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_reason_flag
+from core.commands.arguments import Commands, add_command, add_reason_flag
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.errors import SessionError
@@ -22,7 +22,13 @@ if TYPE_CHECKING:
 
 
 def add_kill_command(commands: Commands) -> None:
-    kill = commands.add_parser("kill", help="kill switch: send no further order and cancel the open ones, except stops")
+    kill = add_command(
+        commands,
+        "kill",
+        "kill switch: send no further order and cancel the open ones, except stops; positions stay open, and "
+        "`tradetui reduce` followed by `tradetui flatten` closes them",
+        example='tradetui kill --reason "wrong prices"',
+    )
     add_reason_flag(kill)
     add_session_argument(kill)
     kill.add_argument("--all", action="store_true", help="halt all your swarms, wherever their folders are")

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import add_session_argument, running_session
 from core.model.rules import NEWEST_RULES
 from core.runtime.errors import SessionError
@@ -34,18 +34,30 @@ NEAR_ENTRIES = 64
 
 
 def add_members_command(commands: Commands) -> None:
-    members = commands.add_parser("members", help="show the voting nodes (the default), or add and remove nodes")
+    members = add_command(
+        commands,
+        "members",
+        "show the voting nodes (the default), or add and remove nodes",
+        example="tradetui members add",
+    )
     actions = members.add_subparsers(dest="action", metavar="ACTION")
-    for name, text in (("show", "list every member"), ("add", "start another node and add it to the voting nodes")):
-        add_session_argument(actions.add_parser(name, help=text))
-    remove = actions.add_parser("remove", help="remove a node from the swarm and end its process")
+    add_session_argument(add_command(actions, "show", "list every member", example="tradetui members show desk"))
+    add = add_command(
+        actions, "add", "start another node and add it to the voting nodes", example="tradetui members add desk"
+    )
+    add_session_argument(add)
+    remove = add_command(
+        actions, "remove", "remove a node from the swarm and end its process", example="tradetui members remove --id 4"
+    )
     remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
     add_session_argument(remove)
     add_session_argument(
-        actions.add_parser(
+        add_command(
+            actions,
             "rules",
-            help="upgrade the swarm to the newest version of the rules by which nodes apply log entries; every "
+            "upgrade the swarm to the newest version of the rules by which nodes apply log entries; every "
             "voting node must support it",
+            example="tradetui members rules desk",
         )
     )
     members.set_defaults(run=_members, session=None)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import add_session_argument, session_and_changes
 
 if TYPE_CHECKING:
@@ -21,8 +21,11 @@ TIMEOUT_S: Final = 10.0
 
 
 def add_parameters_command(commands: Commands) -> None:
-    parameters = commands.add_parser(
-        "parameters", help="show the parameters of your own strategy; change them while it trades"
+    parameters = add_command(
+        commands,
+        "parameters",
+        "show the parameters of your own strategy; change them while it trades",
+        example="tradetui parameters steps=30",
     )
     parameters.add_argument(
         "changes",

@@ -7,12 +7,17 @@ import asyncio
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_reason_flag
+from core.commands.arguments import Commands, add_command, add_reason_flag
 from core.commands.session_argument import add_session_argument, running_session
 
 
 def add_reduce_command(commands: Commands) -> None:
-    reduce = commands.add_parser("reduce", help="only allow orders that bring a position closer to zero")
+    reduce = add_command(
+        commands,
+        "reduce",
+        "only allow orders that bring a position closer to zero",
+        example='tradetui reduce --reason "end of the day"',
+    )
     add_reason_flag(reduce)
     add_session_argument(reduce)
     reduce.set_defaults(run=_reduce)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import add_session_argument, running_session
 from core.formats import TimeForm, format_time
 from core.runtime.consoles import remarks
@@ -30,8 +30,11 @@ HOW_TO_RESOLVE = (
 
 
 def add_resolve_command(commands: Commands) -> None:
-    resolve = commands.add_parser(
-        "resolve", help="list the orders in doubt (the venue may or may not have them), and settle them by hand"
+    resolve = add_command(
+        commands,
+        "resolve",
+        "list the orders in doubt (the venue may or may not have them), and settle them by hand",
+        example="tradetui resolve desk",
     )
     add_session_argument(resolve)
     which = resolve.add_mutually_exclusive_group()

@@ -7,12 +7,17 @@ import asyncio
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_reason_flag
+from core.commands.arguments import Commands, add_command, add_reason_flag
 from core.commands.session_argument import add_session_argument, running_session
 
 
 def add_resume_command(commands: Commands) -> None:
-    resume = commands.add_parser("resume", help="resume trading after `tradetui kill`, `reduce` or `flatten`")
+    resume = add_command(
+        commands,
+        "resume",
+        "resume trading after `tradetui kill`, `reduce` or `flatten`",
+        example='tradetui resume --reason "prices are right again"',
+    )
     add_reason_flag(resume)
     add_session_argument(resume)
     resume.set_defaults(run=_resume)

@@ -7,7 +7,7 @@ import asyncio
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_live_flag, add_new_session_flag
+from core.commands.arguments import Commands, add_command, add_live_flag, add_new_session_flag
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag
@@ -15,8 +15,11 @@ from core.runtime.settings import ConfigError
 
 
 def add_run_command(commands: Commands) -> None:
-    run = commands.add_parser(
-        "run", help="trade without the monitor; --json records how long each stage of the cycle took"
+    run = add_command(
+        commands,
+        "run",
+        "trade without the monitor; --json records how long each stage of the cycle took",
+        example="tradetui run --cycles 100 --toggles optimised --json result.json",
     )
     run.add_argument(
         "--cycles", type=int, required=True, metavar="N", help="number of trading cycles to run, 1 or more"

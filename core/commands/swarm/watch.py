@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_number
+from core.commands.arguments import Commands, add_command, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.formats import TimeForm, format_time
 from core.runtime.consoles import remarks
@@ -21,7 +21,12 @@ POLL_S = 0.2
 
 
 def add_watch_command(commands: Commands) -> None:
-    watch = commands.add_parser("watch", help="report whether a running swarm becomes slower than in its first cycles")
+    watch = add_command(
+        commands,
+        "watch",
+        "report whether a running swarm becomes slower than in its first cycles",
+        example="tradetui watch --looks 3",
+    )
     add_session_argument(watch)
     add_number(
         watch,

@@ -14,7 +14,7 @@ from typing import Any, Final
 import platformdirs
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import session_directory
 
 SHELLS: Final = ("bash", "zsh", "fish")
@@ -22,8 +22,11 @@ SHELLS: Final = ("bash", "zsh", "fish")
 
 def add_completion_command(commands: Commands, whole: argparse.ArgumentParser) -> None:
     """Add `tradetui completion`, which completes the commands and flags of the parser `whole`."""
-    completion = commands.add_parser(
-        "completion", help="print the shell code that completes commands, flags and session names"
+    completion = add_command(
+        commands,
+        "completion",
+        "print the shell code that completes commands, flags and session names",
+        example="tradetui completion bash",
     )
     completion.add_argument(
         "shell",

@@ -8,7 +8,7 @@ from functools import partial
 
 from rich.console import Console
 
-from core.commands.arguments import Commands
+from core.commands.arguments import Commands, add_command
 from core.commands.settings_flags import add_settings_flags
 from core.commands.usage.overview import GROUPS, help_row
 from core.commands.usage.setting_groups import grouped_settings
@@ -17,7 +17,9 @@ from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
 
 def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None:
     """Add `tradetui help`, which explains the commands of the parser `whole`."""
-    parser = commands.add_parser("help", help="explain a command, or list all commands or settings")
+    parser = add_command(
+        commands, "help", "explain a command, or list all commands or settings", example="tradetui help bench quic"
+    )
     parser.add_argument(
         "topic", nargs="*", metavar="TOPIC", help="a command such as `bench quic`, or `commands` or `settings`"
     )

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from itertools import takewhile
 from typing import Any, NoReturn
 
-from core.commands.settings_flags import SETTINGS_GROUP
+from core.commands.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP
 from core.commands.usage.overview import help_row, overview
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
@@ -61,7 +60,7 @@ class CommandParser(argparse.ArgumentParser):
             super()._print_message(message, file)
 
     def format_help(self) -> str:
-        """Format the help. Settings flags are explained briefly, because `tradetui help settings` has the details."""
+        """Format what the command does, an example, its own arguments, and a pointer to the settings that it takes."""
         if self.is_top_level:
             return overview()
         settings = [a for group in self._action_groups if group.title == SETTINGS_GROUP for a in group._group_actions]
@@ -69,7 +68,6 @@ class CommandParser(argparse.ArgumentParser):
         formatter.add_usage(
             self.usage, [a for a in self._actions if a not in settings], self._mutually_exclusive_groups
         )
-        formatter.add_text(self.description)
         for action in self._commands():
             helps = {each.dest: each for each in action._get_subactions()}
             for heading, names in (self.groups or {"commands": tuple(helps)}).items():
@@ -82,10 +80,14 @@ class CommandParser(argparse.ArgumentParser):
             formatter.add_text(group.description)
             formatter.add_arguments([action for action in group._group_actions if action not in hidden])
             formatter.end_section()
-        formatter.add_text(self.epilog)
-        if not settings:
-            return formatter.format_help()
-        return f"{formatter.format_help()}\n{_settings_help(settings)}\n"
+        parts = [
+            help_row("", self.description or "", 0),
+            f"example:\n  {self.epilog}",
+            formatter.format_help().rstrip(),
+        ]
+        if settings:
+            parts.append(help_row("", _settings_pointer(settings), 0))
+        return "\n\n".join(parts) + "\n"
 
     def _commands(self) -> list[argparse._SubParsersAction[Any]]:
         return [action for action in self._actions if isinstance(action, argparse._SubParsersAction)]
@@ -129,19 +131,14 @@ class CommandChoice(argparse._SubParsersAction):  # type: ignore[type-arg]
         super().__call__(parser, namespace, [*values[:depth], *moved, *values[depth:]], option_string)
 
 
-def _settings_help(settings: Sequence[argparse.Action]) -> str:
-    """List the flags of `settings` by topic, each with the first sentence of its description."""
-    from core.commands.usage.setting_groups import grouped_settings  # `tradetui --help` must not wait for pydantic
-
-    rows = {}
-    for action in settings:
-        sentence = re.split(r"\.(?: (?=[A-Z`\d])|$)", str(action.help).replace("%%", "%"))[0]
-        rows[action.dest] = help_row(", ".join(action.option_strings), sentence)
-    lines = []
-    for heading, names in {SETTINGS_GROUP: ["config"], **grouped_settings()}.items():
-        if listed := [rows[name] for name in names if name in rows]:
-            lines += [f"{heading.lower()}:", *listed, ""]
-    return "\n".join([*lines, "`tradetui help settings` explains every setting in full, with its default."])
+def _settings_pointer(settings: Sequence[argparse.Action]) -> str:
+    """Say where the flags `settings` are explained. Name them if the command takes only some settings as flags."""
+    flags = [action for action in settings if action.dest != "config"]
+    if {action.dest for action in flags} >= set(SETTINGS_FLAGS):
+        taken = "as flags such as --data, --strategy and --toggles"
+    else:
+        taken = f"as the flags {', '.join(action.option_strings[0] for action in flags)}"
+    return f"This command also takes settings, from a file with --config FILE or {taken}. See `tradetui help settings`."
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

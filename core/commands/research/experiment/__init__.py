@@ -8,7 +8,7 @@ from functools import partial
 
 from rich.console import Console
 
-from core.commands.arguments import ROUNDS_MIN, Commands, add_number
+from core.commands.arguments import ROUNDS_MIN, Commands, add_command, add_number
 from core.commands.session_argument import add_session_argument, running_session, session_directory
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.model.toggles import ANY_FIELD_OF_KEY
@@ -18,9 +18,11 @@ from core.runtime.settings import ConfigError
 
 
 def add_experiment_command(commands: Commands) -> None:
-    experiment = commands.add_parser(
+    experiment = add_command(
+        commands,
         "experiment",
-        help="measure the effect of toggles on cycle time in interleaved A/B experiments, without the monitor",
+        "measure the effect of toggles on cycle time in interleaved A/B experiments, without the monitor",
+        example="tradetui experiment batching --toggles optimised",
     )
     experiment.add_argument(
         "keys",

@@ -6,15 +6,18 @@ import argparse
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_number
+from core.commands.arguments import Commands, add_command, add_number
 from core.cores import usable_cores
 from core.runtime.output_file import add_json_flag
 from core.runtime.settings import ConfigError
 
 
 def add_sim_command(commands: Commands) -> None:
-    sim = commands.add_parser(
-        "sim", help="simulate consensus and gateways under faults, checking their safety properties after every event"
+    sim = add_command(
+        commands,
+        "sim",
+        "simulate consensus and gateways under faults, checking their safety properties after every event",
+        example="tradetui sim --family bft --seeds 20",
     )
     add_number(sim, "--seeds N", 200, "number of simulated clusters, one for each random seed", low=1)
     add_number(sim, "--first SEED", 0, "the first seed")

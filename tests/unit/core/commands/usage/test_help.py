@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from functools import partial
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from core.commands.usage.setting_groups import grouped_settings
 from core.runtime.settings import Settings
 from tests.support.command_line import said
+from tests.support.paths import REPOSITORY
 from tui.cli.commands import GROUPS, build_parser
 
 
@@ -36,12 +38,50 @@ def test_every_command_is_listed_with_what_it_does(tradetui):
     assert re.findall(r"^  (\w+)  +\S+ \S+", out, re.M) == [name for names in GROUPS.values() for name in names]
 
 
-def test_every_help_names_all_flags_of_its_command(monkeypatch):
-    monkeypatch.setenv("COLUMNS", "80")
-    whole = build_parser()
-    commands = next(action.choices for action in whole._actions if action.dest == "command")
-    for parser in commands.values():
-        assert set(parser._option_string_actions) <= set(parser.format_help().replace(",", " ").split()), parser.prog
+@pytest.fixture(scope="module")
+def whole():
+    return build_parser()
+
+
+def commands_of(parser):
+    for child in parser._children().values():
+        yield child
+        yield from commands_of(child)
+
+
+def test_every_help_names_its_flags_or_points_to_the_settings_that_do(whole, tradetui):
+    settings = tradetui("help", "settings")[1]
+    for parser in commands_of(whole):
+        text = parser.format_help()
+        if "`tradetui help settings`" in " ".join(text.split()):
+            text += settings
+        assert set(parser._option_string_actions) <= set(re.findall(r"-[\w-]+", text)), parser.prog
+
+
+def test_every_help_begins_with_what_the_command_does_and_an_example(whole, tradetui):
+    page = (REPOSITORY / "docs" / "reference" / "commands.md").read_text(encoding="utf-8")
+    listed = " ".join(tradetui("help", "commands")[1].lower().split())
+    for parser in commands_of(whole):
+        summary, example, usage, *_ = parser.format_help().split("\n\n")
+        summary = " ".join(summary.split())
+        assert example == f"example:\n  {parser.epilog}"
+        assert usage.startswith(f"usage: {parser.prog} ")
+        assert f"## {parser.prog}\n\n{summary}\n\nExample: `{parser.epilog}`" in page
+        if parser in whole._children().values():
+            assert f"{parser.prog.removeprefix('tradetui ')} {summary[:-1].lower()}" in listed
+
+
+def test_every_example_is_a_valid_use_of_its_command(whole):
+    for parser in commands_of(whole):
+        assert parser.epilog.startswith(parser.prog)
+        assert len(parser.epilog) <= 78, "the example is not wrapped, and must fit a line"
+        assert callable(whole.parse_args(shlex.split(parser.epilog)[1:]).run)
+
+
+@pytest.mark.parametrize("command", ["kill", "stop"])
+def test_a_command_that_ends_trading_says_that_positions_stay_open(command, tradetui):
+    summary = tradetui("help", command)[1].partition("\n\n")[0]
+    assert "positions stay open" in " ".join(summary.split())
 
 
 @pytest.mark.parametrize("words", [(), ("run",), ("monitor",), ("profile",), ("bench", "quic")])
@@ -62,9 +102,15 @@ def test_every_setting_is_explained_under_a_heading(tradetui):
     assert "Other" not in grouped_settings(), "give the new setting a heading in core/commands/usage/setting_groups.py"
 
 
-@pytest.mark.parametrize("command", ["run", "monitor", "backtest"])
-def test_a_command_explains_its_settings_flags_by_topic(command, tradetui):
-    _, out, _ = tradetui(command, "--help")
-    settings = out.partition("\nsettings:\n")[2]
-    assert settings.index("market data:") < settings.index("  --data ") < settings.index("risk limits:")
-    assert not re.search(r"^  --[\w-]+\s+--", settings, re.M), "a flag has no explanation"
+@pytest.mark.parametrize("command", ["run --cycles 1", "tour", "experiment b"])
+def test_settings_are_left_out_of_the_help_but_accepted(command, whole, tradetui):
+    _, out, _ = tradetui("help", command.split()[0])
+    assert len(out.splitlines()) <= 40
+    assert "--venue-keys" not in out
+    assert whole.parse_args([*command.split(), "--venue-keys", "keys.toml"]).venue_keys == "keys.toml"
+
+
+def test_a_command_that_takes_only_some_settings_names_them(tradetui):
+    _, out, _ = tradetui("help", "backtest")
+    assert "--starting-cash" in out
+    assert "--toggles" not in out
