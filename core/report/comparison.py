@@ -51,7 +51,7 @@ THRESHOLD = 0.05
 """Smallest relative slowdown that counts as a regression; smaller ones are only shown."""
 
 MATERIAL_SHARE = 0.01
-"""Share of the earlier mean cycle time that a previously negligible span must now take to count as slower."""
+"""Share of the earlier cycle time that a span must now take to matter."""
 
 SPANS_CYCLES_MIN = 30
 
@@ -104,6 +104,12 @@ class Regression:
     @property
     def slowdowns(self) -> tuple[SpanChange, ...]:
         return tuple(change for change in self.changes if change.slowdown)
+
+    @property
+    def material_slowdowns(self) -> tuple[SpanChange, ...]:
+        """The slowdowns of spans that take at least `MATERIAL_SHARE` of the cycle."""
+        material_ms = MATERIAL_SHARE * self.changes[0].before_ms
+        return tuple(change for change in self.slowdowns if change.after_ms >= material_ms)
 
 
 def compare(
@@ -299,8 +305,21 @@ def load_warning(before: ProfileSeries, after: ProfileSeries) -> str:
     waited = f"cycles waited {100 * first:.0f} %, then {100 * second:.0f} % of their time for a CPU"
     if abs(first - second) > LOAD_DIFFERENCE_MAX:
         return f"not the same machine load: {waited}"
-    limits = SWARM_LIMITS if before.tree.is_swarm else PROGRAM_LIMITS
-    return f"overloaded machine: {waited}" if max(first, second) > limits.waiting_share_max else ""
+    return f"overloaded machine: {waited}" if _is_overloaded(before) or _is_overloaded(after) else ""
+
+
+def may_load_explain_slowdown(before: ProfileSeries, after: ProfileSeries) -> bool:
+    """Return whether the machine's load could have slowed `after`. Load during `before` can only hide a slowdown."""
+    first = before.facts.waiting_share
+    second = after.facts.waiting_share
+    if first is None or second is None:
+        return False
+    return second - first > LOAD_DIFFERENCE_MAX or _is_overloaded(after)
+
+
+def _is_overloaded(series: ProfileSeries) -> bool:
+    limits = SWARM_LIMITS if series.tree.is_swarm else PROGRAM_LIMITS
+    return (series.facts.waiting_share or 0.0) > limits.waiting_share_max
 
 
 def common_stages(

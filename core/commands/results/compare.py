@@ -88,7 +88,7 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
         common_stages,
         compare,
         load_series,
-        load_warning,
+        may_load_explain_slowdown,
         overall,
         save_series,
         side_by_side,
@@ -130,13 +130,10 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     for line in _overall_lines(means, before, after):
         console.print(line)
     console.print(_whole_verdict(found, means), style="bold")
-    is_slower = means.is_slower(found.threshold)
-    is_sure = is_slower or any(change.exceeds_drift for change in found.slowdowns)
-    is_worse = is_slower or bool(found.slowdowns)
-    if load_warning(before, after):
-        console.print("cannot tell the code's effect from the load's: repeat both on an idle machine", style="yellow")
-    elif is_worse and not is_sure:
-        console.print("cannot tell this from drift: the speed varied as much within the sessions", style="yellow")
+    is_slower = means.is_slower(found.threshold) or any(each.exceeds_drift for each in found.material_slowdowns)
+    is_surely_slower = is_slower and not may_load_explain_slowdown(before, after)
+    if not is_surely_slower and (doubt := _doubt(found, before, after)):
+        console.print(doubt, style="yellow")
     if arguments.json is not None:
         document = {
             "before": before.name,
@@ -151,7 +148,20 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
             **_overall_values(means, found.threshold),
         }
         write_json(arguments.json, document)
-    return 1 if is_worse and not arguments.print_only else 0
+    return 1 if is_surely_slower and not arguments.print_only else 0
+
+
+def _doubt(found: Regression, before: ProfileSeries, after: ProfileSeries) -> str:
+    """Return why a comparison that does not fail may be wrong, or why its slowdowns do not count; otherwise ''."""
+    from core.report.comparison import MATERIAL_SHARE, load_warning
+
+    if load_warning(before, after):
+        return "cannot tell the code's effect from the load's: repeat both on an idle machine"
+    if found.material_slowdowns:
+        return "cannot tell this from drift: the speed varied as much within the sessions"
+    if found.slowdowns:
+        return f"this does not count: each of these spans takes less than {MATERIAL_SHARE:.0%} of the cycle"
+    return ""
 
 
 def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) -> list[str]:

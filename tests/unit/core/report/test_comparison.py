@@ -277,3 +277,44 @@ def test_slower_trading_cycles_count_even_if_they_are_few(tmp_path, run, period)
     code, text = run(*paths)
     assert code == 1
     assert "but the mean cycle takes" in text
+
+
+def steady_own_ms(seed: int):
+    """Return 80 cycles of 100 ms, in which every span takes 2 ms."""
+    own_ms = np.random.default_rng(seed).normal(2.0, 0.002, (80, len(ROWS)))
+    own_ms[:, 0] += 98.0
+    return own_ms
+
+
+@pytest.mark.slow
+def test_a_slowdown_that_drift_could_explain_does_not_fail(tmp_path, run):
+    after = steady_own_ms(2)
+    after[:, 5] *= 1.2
+    after[:10, 5] *= 3.0
+    code, text = run(saved(tmp_path / "a", steady_own_ms(1)), saved(tmp_path / "b", after))
+    assert "SLOWER?" in text
+    assert "cannot tell this from drift" in text
+    assert code == 0
+
+
+@pytest.mark.slow
+def test_a_slowdown_of_a_negligible_span_is_shown_but_does_not_fail(tmp_path, run):
+    before = steady_own_ms(1)
+    after = steady_own_ms(2)
+    before[:, 5] *= 0.001
+    after[:, 5] *= 0.002
+    code, text = run(saved(tmp_path / "a", before), saved(tmp_path / "b", after))
+    assert f"{ROWS[5]} 0.50× as fast this does not count" in text
+    assert code == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first_share", "second_share", "fails"), [(0.1, 0.1, True), (0.6, 0.1, True), (0.1, 0.3, False), (0.6, 0.6, False)]
+)
+def test_a_slowdown_fails_unless_the_load_could_explain_it(tmp_path, run, first_share, second_share, fails):
+    before = saved(tmp_path / "a", steady_own_ms(1), waiting_share=first_share)
+    after = saved(tmp_path / "b", 2 * steady_own_ms(2), waiting_share=second_share)
+    code, text = run(before, after)
+    assert code == int(fails)
+    assert ("cannot tell" in text) is not fails
