@@ -28,7 +28,7 @@ class Visit(NamedTuple):
     """The explanation for a window of 80 columns."""
 
 
-_, _, _LAST_BYZANTINE, _FIRST_RAFT, _ALL_ON, *_ = STEPS
+_LAST_BYZANTINE, _FIRST_RAFT, _ALL_ON = STEPS[2:5]
 VISITS: Final = {
     _LAST_BYZANTINE: Visit(
         screen="swarm",

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol, runtime_checkable
 
 from textual import work
 
 from core.analysis.captions import CaptionKind
+from core.analysis.tour import ConditionTarget
 from core.client.order_checks import order_checks
 from core.model.conditions import OUTSIDE_VENUE, Condition
 from core.model.records import Fault
@@ -70,13 +70,6 @@ class FaultActions(MonitorBase):
     def on_fault_failed(self, message: FaultFailed) -> None:
         self.notify(message.reason, title="fault injection failed", severity="error", timeout=10, markup=False)
         self.redraw()
-
-
-@runtime_checkable
-class ConditionTarget(Protocol):
-    """A swarm client that can inject conditions. A client written for an earlier release cannot."""
-
-    async def set_condition(self, condition: Condition) -> str: ...
 
 
 def choose_condition(app: MonitorBase, obstacle: Callable[[], str]) -> None:
