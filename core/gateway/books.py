@@ -1,7 +1,7 @@
 """Compares the swarm's books with the account: what the log must book, and which differences last. No I/O.
 
-The invariant: the log's positions and cash, plus what the user keeps aside, equal the account's. The amount kept aside
-is never stored. It is whatever the account holds beyond the books, so every gateway generation derives the same.
+The invariant: the log's positions and cash, plus what the user keeps aside, equal the account's. Kept cash is whatever
+the account holds beyond the books. Kept coins are stored (`core.gateway.kept_coins`).
 """
 
 from __future__ import annotations
@@ -11,6 +11,8 @@ from operator import sub
 from typing import Final
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
+from core.gateway.kept_coins import KeptCoins, KeptRecord
+from core.gateway.ledger import OrderLedger
 from core.gateway.settings import GatewaySettings
 from core.model.books import BooksCheck, BooksState
 from core.model.scale import MarketScale
@@ -29,11 +31,17 @@ class SwarmBooks:
     """The swarm's positions and cash as the log will have them once it has committed every journalled report."""
 
     def __init__(
-        self, portfolio: Callable[[], Portfolio], scale: MarketScale, settings: GatewaySettings, has_prices: bool = True
+        self,
+        portfolio: Callable[[], Portfolio],
+        scale: MarketScale,
+        settings: GatewaySettings,
+        has_prices: bool = True,
+        kept: KeptRecord | None = None,
     ) -> None:
         """`has_prices` is False if the log has no price yet at which to book a change of a position."""
         self._portfolio, self._scale, self._settings = portfolio, scale, settings
         self.has_prices = has_prices
+        self._kept = kept or KeptRecord()
         self.check = BooksCheck()
         self._since_s: dict[tuple[int, int], float] = {}
         """When each difference of the last comparison was first found, by column (0 is cash) and amount."""
@@ -42,6 +50,12 @@ class SwarmBooks:
     def balances(self) -> Balances:
         portfolio = self._portfolio()
         return Balances(portfolio.cash, tuple(portfolio.positions.tolist()))
+
+    def kept_coins(self, ledger: OrderLedger) -> KeptCoins | None:
+        """Return a new tracker of the owner's coins; None if the session keeps none aside."""
+        if not self._settings.keeps_holdings:
+            return None
+        return KeptCoins(self._kept, ledger, self._portfolio, self._settings.now_ms)
 
     def correction(self, account: Balances, journal: Balances) -> Balances:
         """Return what the books must gain to match `account`. A surplus that the user keeps aside is left out.

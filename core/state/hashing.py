@@ -41,6 +41,7 @@ class HashedState(Protocol):
     tracks: PositionTracks
     exits: UnfinishedExits
     shortfalls: Shortfalls
+    kept_lots: dict[int, int]
     stops: StopOrders
     venue_rules: VenueRules
     toggles: Toggles
@@ -76,6 +77,8 @@ def hash_state(state: HashedState) -> bytes:
     ]
     if state.rules >= RULES_OF_OWN_UNITS:
         parts += [state.units, repr((sorted(state.parameters.items()), state.parameters_signed_ns)).encode()]
+    if state.kept_lots:
+        parts.append(repr(("kept", sorted(state.kept_lots.items()))).encode())
     if tracks := state.tracks.to_row():
         parts.append(repr(tracks).encode())
     if state.rules >= RULES_OF_GENERATIONS:

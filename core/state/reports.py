@@ -5,11 +5,12 @@ from __future__ import annotations
 from itertools import compress
 from typing import Any, Final, Protocol
 
-from core.model.orders import BOOKED_BY_HAND, TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
+from core.model.orders import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
 from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
 from core.model.rules import (
     RULES_OF_GENERATIONS,
+    RULES_OF_KEPT_COINS,
     RULES_OF_OWN_UNITS,
     RULES_OF_PRICED_TRANSFERS,
     RULES_OF_SINGLE_ROUND,
@@ -35,6 +36,7 @@ class Books(StopBooks, Protocol):
     decisions_denied: int
     last_report: int
     shortfalls: Shortfalls
+    kept_lots: dict[int, int]
 
     @property
     def logs_stops(self) -> bool: ...
@@ -105,11 +107,17 @@ class _Booking:
             self._fire(firing)
         elif name == BOOKED_BY_HAND and books.rules >= RULES_OF_PRICED_TRANSFERS:
             self._note_booked_by_hand(instrument=trade_id, last_trade_id=price)
+        elif name == KEPT and books.rules >= RULES_OF_KEPT_COINS:
+            self._note_kept(instrument=trade_id, lots=price)
         return row
 
     def _note_booked_by_hand(self, *, instrument: int, last_trade_id: int) -> None:
         if instrument < self._books.portfolio.instruments:
             self._books.generations.booked_by_hand[instrument] = last_trade_id
+
+    def _note_kept(self, *, instrument: int, lots: int) -> None:
+        if instrument < self._books.portfolio.instruments and lots >= 0:
+            self._books.kept_lots[instrument] = lots
 
     def _book_transfer(self, row: tuple[Any, ...]) -> None:
         _, at, _, lots, fee, _, code = row

@@ -103,6 +103,8 @@ def take_snapshot(state: SwarmState) -> bytes:
     if state.rules >= RULES_OF_OWN_UNITS:
         values["units"] = state.units
         values["parameters"] = (sorted(state.parameters.items()), state.parameters_signed_ns)
+    if state.kept_lots:
+        values["kept"] = sorted(state.kept_lots.items())
     if tracks := state.tracks.to_row():
         values["tracks"] = tracks
     if state.rules >= RULES_OF_GENERATIONS:
@@ -165,6 +167,7 @@ def _restore_positions(state: SwarmState, values: dict[str, Any]) -> None:
     state.tracks = PositionTracks.from_row(values.get("tracks", ()), instruments)
     state.exits = UnfinishedExits(values.get("exits", ()))
     state.shortfalls = Shortfalls(values.get("shortfalls", ()))
+    state.kept_lots = dict(values.get("kept", ()))
     state.recent = RecentExposure.from_rows(values["recent"], values["index"], instruments)
     state.results = TradingResults.from_row(values["results"])
     if state.live_bars is not None:
@@ -355,6 +358,7 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     state.tracks = PositionTracks.from_row((*opening.tracks, *opening.tracks), len(spec.instruments))
     state.exits = UnfinishedExits(opening.exits)
     state.shortfalls = Shortfalls(opening.shortfalls)
+    state.kept_lots = dict(opening.kept_lots)
     state.stops = StopOrders.from_bytes(opening.stops)
     if opening.trading_change:
         change = decode_trading(opening.trading_change)

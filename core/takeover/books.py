@@ -29,7 +29,16 @@ from core.gateway.storage.rows import BALANCED_AT, Cost, cost_row, order_of
 from core.market.errors import MarketDataError
 from core.market.live.market_file import NAME, read_steps
 from core.market.symbols import plain_symbol
-from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, OrderRequest, is_result_by_hand, transfer_price_ticks
+from core.model.orders import (
+    FINAL,
+    KEPT,
+    STOP_PREFIX,
+    TOUCH,
+    TRANSFER,
+    OrderRequest,
+    is_result_by_hand,
+    transfer_price_ticks,
+)
 from core.model.proposals import is_absent
 from core.model.records import OrderState
 from core.model.scale import scale_of
@@ -121,6 +130,7 @@ class FinalBooks:
             self._day_books = DayBooks(midnight_step=self._market.step_at(self.day * DAY_MS) - 1)
 
         self._replay(sources.reports(), deque(unmarked))
+        self._kept_lots = self._kept_in_journal(sources) | self._state.kept_lots
         for stop in sources.settled:
             self._read_settled(stop)
         for at in range(len(self._symbols)):
@@ -131,6 +141,16 @@ class FinalBooks:
         bought = {} if takeover is None else takeover.bought
         each = zip(self._symbols, self._held_lots, self.scale.lots, strict=True)
         return [max(0, lots - int(bought.get(symbol, 0) / lot.step)) for symbol, lots, lot in each]
+
+    def _kept_in_journal(self, sources: OrderSources) -> dict[int, int]:
+        """Return what the journal expects of the account beyond the positions. Only a log of version 7 stores that."""
+        journal = sources.current
+        baseline = None if journal is None else journal.reader.value("baseline", None)
+        if journal is None or baseline is None or self._settings.existing_holdings != "keep" or self._state.kept_lots:
+            return {}
+        traded = journal.reader.totals().lots
+        held = self._state.portfolio.positions.tolist()
+        return {at: max(lots + traded.get(at, 0) - held[at], 0) for at, lots in enumerate(baseline[1:])}
 
     def _read_journal(self, sources: OrderSources) -> list[OrderRequest]:
         """Read the orders' states. Return one order of each entry that the log does not mark as committed."""
@@ -197,6 +217,9 @@ class FinalBooks:
         self._last_report = max(self._last_report, report.sequence)
         if report.name == TRANSFER:
             self._read_transfer(report, is_logged=is_logged)
+        elif report.name == KEPT:
+            if not is_logged:
+                self._state.kept_lots[report.instrument] = report.price_ticks
         elif report.name != TOUCH:
             self._read_order_report(report, is_logged=is_logged)
         elif not is_logged:
@@ -379,6 +402,10 @@ class FinalBooks:
         """Return, by symbol, the open positions and those that must stay flat."""
         found = {symbol: self._position(at) for at, symbol in enumerate(self._symbols)}
         return {symbol: each for symbol, each in found.items() if each.amount or each.stays_flat}
+
+    def kept(self) -> dict[str, Decimal]:
+        """Return, by symbol, what the owner keeps aside. It is empty if that is not on record, or without `keep`."""
+        return {self._symbols[at]: lots * self.scale.lots[at].step for at, lots in self._kept_lots.items()}
 
     def _position(self, at: int) -> Position:
         state = self._state

@@ -79,6 +79,15 @@ class _Earlier:
                 positions[symbol] = structs.replace(positions[symbol], stop=managed.stop, signal=managed.signal)
         return positions
 
+    def kept(self) -> dict[str, Decimal]:
+        """Return what the owner keeps aside, by symbol. The session's books count its remainders as the owner's."""
+        kept = self.books().kept()
+        takeover = read_takeover(self.session)
+        for symbol, remainder in ({} if takeover is None else takeover.remainders).items():
+            if symbol in kept:
+                kept[symbol] = max(Decimal(0), kept[symbol] - remainder.amount)
+        return kept
+
 
 def _after_stops(stored: dict[str, Position], ended: Collection[EndedStop]) -> dict[str, Position]:
     """Return the positions that an earlier takeover stored, without what their stop orders have sold since."""
@@ -375,6 +384,7 @@ class Predecessors:
             name=earlier.swarm.name,
             positions={symbol: each for symbol, each in earlier.positions().items() if symbol in symbols},
             keeps_holdings=earlier.keeps_holdings(),
+            kept={symbol: amount for symbol, amount in earlier.kept().items() if symbol in symbols},
             capital=Decimal(str(earlier.session.settings().capital)),
             was_interrupted=earlier.session.was_interrupted(),
             restriction=earlier.restriction(symbols),
@@ -420,7 +430,8 @@ class Predecessors:
         for rules in self._view.symbols:
             symbol = plain_symbol(rules.symbol)
             if symbol in legacy.positions:
-                amount = legacy.positions[symbol].amount - self._view.holding(rules.base)
+                kept = legacy.kept.get(symbol, Decimal(0))
+                amount = legacy.positions[symbol].amount - legacy.left_of(symbol, self._view.holding(rules.base), kept)
                 if amount > 0 and amount >= rules.quantity.step:
                     missing[symbol] = amount
         return missing

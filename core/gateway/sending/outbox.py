@@ -38,6 +38,12 @@ class StopGate(Protocol):
     def awaits_response(self, request: OrderRequest) -> bool: ...
 
 
+class SaleGate(Protocol):
+    """Holds sales back until they are known to spare the kept coins (`kept_first`), and has `Outbox.pump` called."""
+
+    def holds_back(self, request: OrderRequest) -> bool: ...
+
+
 class Outbox:
     """The queue of orders to be sent. `send` is called once for each order, unless the order is dropped first."""
 
@@ -48,10 +54,12 @@ class Outbox:
         *,
         stops: StopGate | None = None,
         cash: CashGate | None = None,
+        sales: SaleGate | None = None,
     ) -> None:
-        """An order stays in the queue while `stops` or `cash` holds it back."""
+        """An order stays in the queue while `stops`, `cash` or `sales` holds it back."""
         self._stops = stops
         self._cash = cash
+        self._sales = sales
         self._send = send
         self._queued_max = queued_max
         self._queue: list[_Waiting | _Turn] = []
@@ -149,7 +157,7 @@ class Outbox:
         """Send queued orders, up to the limit of orders in flight. Those of one instrument keep their order."""
         position = 0
         awaits_cash = False
-        awaiting_stop: set[int] = set()
+        held_back: set[int] = set()
         # A cancel takes its order's slot, so that no stop is cancelled long before that order can follow.
         cancels = 0
         while position < len(self._queue):
@@ -164,7 +172,7 @@ class Outbox:
             if len(self._in_flight) + cancels >= limit:
                 return
             request = order.request
-            if request.instrument in self._busy or request.instrument in awaiting_stop:
+            if request.instrument in self._busy or request.instrument in held_back:
                 position += 1
                 continue
             if self._cash is not None and self._cash.needs_cash(request):
@@ -173,8 +181,12 @@ class Outbox:
                 if awaits_cash:
                     position += 1
                     continue
+            if self._sales is not None and self._sales.holds_back(request):
+                held_back.add(request.instrument)
+                position += 1
+                continue
             if self._stops is not None and self._stops.holds_back(request):
-                awaiting_stop.add(request.instrument)
+                held_back.add(request.instrument)
                 if self._stops.awaits_response(request):
                     cancels += 1
                 position += 1

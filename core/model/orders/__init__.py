@@ -252,7 +252,10 @@ BOOKED_BY_HAND: Final = "booked by hand"
 """Used as the client order id in a report that the books have an instrument's trades by hand up to the trade id in
 `last_price_ticks`. A gateway with a new journal books only the later ones."""
 
-WITHOUT_ORDER: Final = frozenset({TOUCH, TRANSFER, BOOKED_BY_HAND})
+KEPT: Final = "kept"
+"""Used as the client order id in a report that the owner now keeps `last_price_ticks` lots of an instrument aside."""
+
+WITHOUT_ORDER: Final = frozenset({TOUCH, TRANSFER, BOOKED_BY_HAND, KEPT})
 """The names of the reports that belong to no order."""
 
 PRICED_TRANSFER: Final = S.PARTIALLY_FILLED

@@ -34,6 +34,8 @@ BREAKS_RULE: Final = "it breaks a rule of the exchange"
 """Prefix of the reason for denying a paper order that the real exchange would have rejected."""
 LACKS_CASH: Final = "too little cash"
 """Follows `NEVER_REACHED` in the reason for a purchase that was not sent for lack of cash. See also `cash_cut`."""
+KEPT_COINS: Final = "it would have sold coins that you keep"
+"""Follows `NEVER_REACHED` in the reason for a sale that `core.gateway.sending.kept_first` withheld."""
 STOP_FIRED: Final = "the position's stop fired after this order was decided"
 """The reason for a denial. It follows `NEVER_REACHED` if the order was already in the gateway's queue."""
 UNBOOKED_TRADE: Final = "a trade by hand was not booked yet, so the day's loss was unknown"
@@ -159,6 +161,8 @@ def classify_end(state: OrderState, reason: str, *, has_fills: bool) -> tuple[st
         return DENIED, BY_VENUE + _matching(_VENUE, text)
     if reason.endswith(LACKS_CASH):
         return UNFILLED, "cash"
+    if reason.endswith(KEPT_COINS):
+        return UNFILLED, "kept coins"
     if was_overtaken_by_stop(reason):
         return UNFILLED, "stop fired"
     if any(words in text for words in _UNDELIVERED):

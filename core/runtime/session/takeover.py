@@ -93,6 +93,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The rows of `core.state.shortfalls.Shortfalls`."""
     stops: bytes = b""
     """The stop orders that rest at the venue, as encoded `core.state.stops.StopOrders`."""
+    kept_lots: tuple[tuple[int, int], ...] = ()
+    """Each instrument with the lots that the owner keeps aside; empty without `keep`, or before version 7."""
 
 
 class Takeover(msgspec.Struct, frozen=True, kw_only=True):

@@ -94,7 +94,8 @@ async def _fill_by_hand(owner: Owner) -> None:
     await owner.account.trade_by_hand("AAAUSDT", owner.chance.choice([20, -20]))
     fills = owner.exchange.take_fills("AAA")
     assert len({fill.order_id for fill in fills}) == 1
-    owner.judges["AAA"].traded_by_hand(sum(fill.change for fill in fills))
+    locked = sum(order.quantity for order in owner.exchange.resting_stops("AAA"))
+    owner.judges["AAA"].traded_by_hand(sum(fill.change for fill in fills), locked)
 
 
 async def trade_by_hand_between_sessions(owner: Owner) -> None:

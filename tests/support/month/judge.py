@@ -112,8 +112,11 @@ class PositionJudge:
         self._may_sell = True
         self._may_buy = True
 
-    def traded_by_hand(self, change: Decimal) -> None:
-        self._traded_by_hand += change
+    def traded_by_hand(self, change: Decimal, locked: Decimal) -> None:
+        """Record the owner's trade. A sale takes the position first, apart from what its stop order has `locked`."""
+        taken = max(0, min(-change, self._sellable - locked))
+        self.owned -= taken
+        self._traded_by_hand += change + taken
 
     def swept(self, amount: Decimal) -> None:
         self.owned -= amount

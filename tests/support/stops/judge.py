@@ -33,6 +33,7 @@ class Event(IntEnum):
     ACCEPTED = 2
     TRADED = 3
     ENDED = 4
+    AMENDED = 5
     CREDITED = 6
     CASH_MOVED = 7
 
@@ -62,7 +63,7 @@ class Position:
         self.balance = Fraction(0)
         """All coins in the account."""
         self.owned = Fraction(0)
-        """The swarm's part of the balance. Withdrawals and sales by hand take the owner's part first."""
+        """The swarm's part of the balance. Withdrawals and sales by hand take it first, unless its stop locks it."""
         self.orders: list[Order] = []
         """The swarm's orders, oldest first."""
         self._has_fired = False
@@ -102,12 +103,16 @@ class Position:
     def traded(self, order: Order, change: Fraction) -> None:
         if order.is_by_swarm:
             self.owned += change
+            self.balance += change
             self._has_fired |= order.trigger_ticks > 0
-        self.moved(change)
+        else:
+            self.moved(change)
 
     def moved(self, change: Fraction) -> None:
         self.balance += change
-        self.owned = min(self.owned, self.balance)
+        if change < 0:
+            locked = sum(order.lots - order.filled_lots for order in self.open_sales)
+            self.owned = min(self.owned, self.balance, max(self.owned + change, locked))
 
     def stop_cancelled(self, order: Order) -> None:
         if order is not self._may_be_cancelled:
@@ -167,6 +172,8 @@ class StopJudge:
             self._accepted(time_s, values)
         elif kind == Event.TRADED:
             self._traded(time_s, values)
+        elif kind == Event.AMENDED:
+            self._amended(values)
         elif kind == Event.ENDED:
             order = self._orders[values[0]]
             order.ended_s = time_s
@@ -188,6 +195,15 @@ class StopJudge:
         self._orders[number] = order
         if order.is_by_swarm:
             self.positions[instrument].accepted(order)
+
+    def _amended(self, values: list) -> None:
+        number, name, _, lots, _ = values
+        order = self._orders[number]
+        was_by_swarm = order.is_by_swarm
+        order.name = name
+        order.lots = lots
+        if was_by_swarm and not order.is_by_swarm:  # The owner's amendment makes it the owner's order.
+            self.positions[order.instrument].orders.remove(order)
 
     def _traded(self, time_s: float, values: list) -> None:
         number, _, price_ticks, lots, fee, _, commission_e8, commission_asset = values

@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.model.orders import BOOKED_BY_HAND, PRICED_TRANSFER, TOUCH, TRANSFER, InvalidOrder, initialise
+from core.model.orders import BOOKED_BY_HAND, KEPT, PRICED_TRANSFER, TOUCH, TRANSFER, InvalidOrder, initialise
 from core.model.proposals import Reason, Side, bar_rows
 from core.model.records import OrderState
 from core.model.stops import Distances
@@ -25,6 +25,7 @@ from core.state.entries import (
     exit_bytes,
 )
 from core.state.exits import DueExit
+from core.state.handover import KeptHolding, decode_handover, encode_handover
 from core.state.snapshot import restore_snapshot, take_snapshot
 from core.state.stops import WantedStop
 from core.state.wanted_stops import unwanted_stops, wanted_stops
@@ -184,6 +185,22 @@ def test_the_newest_booked_trade_by_hand_survives_a_snapshot():
     position = Position()
     position.reported(BOOKED_BY_HAND, price=2**62)
     assert position.state.generations.booked_by_hand == {0: 2**62}
+
+
+def test_the_next_gateway_learns_the_kept_lots_and_which_position_lacks_its_stop():
+    position = Position()
+    position.reported(KEPT, price=500)
+    assert decode_handover(encode_handover(position.state, 1)).kept == (KeptHolding(0, 500, contested_lots=100),)
+    position.rest_stop()
+    assert decode_handover(encode_handover(position.state, 1)).kept == (KeptHolding(0, 500, contested_lots=0),)
+
+
+def test_under_rules_6_the_state_and_the_handover_have_no_kept_lots():
+    position = Position()
+    position.state.rules = 6
+    position.reported(KEPT, price=500)
+    assert position.state.kept_lots == {}
+    assert b"kept" not in encode_handover(position.state, 1)
 
 
 def test_a_plan_from_before_the_firing_does_not_erase_it():

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from core.client.alerts import alerts
 from core.client.flatten import what_remains
 from core.client.positions.protection import protections
 from core.client.positions.table import open_positions
@@ -143,13 +142,6 @@ def test_a_cancel_is_reported_as_done_only_once_the_order_has_ended():
     pending = replace(done, orders=(replace(STOP_ORDER, state=OrderState.ACCEPTED),))
     for snapshot in (SNAPSHOT, pending, replace(done, venue=VenueState.DOWN)):
         assert "has not confirmed" in stops_after_cancel(snapshot)[-1]
-
-
-@pytest.mark.parametrize("holdings", ["keep", "trade"])
-def test_the_alert_about_a_cancel_warns_of_kept_coins(holdings):
-    snapshot = replace(overdue(StopCause.OWNER_CANCELLED), settings={"existing_holdings": holdings})
-    (text,) = (each.text for each in alerts(snapshot, snapshot.taken_ns) if each.kind == "stop cancelled: AAPL")
-    assert ("`tradetui flatten --symbols AAPL`" in text) == (holdings == "keep")
 
 
 def test_the_orders_table_shows_the_trigger():

@@ -1,0 +1,93 @@
+"""Keeps a sale from the venue until it is known to leave the owner's kept coins in the account.
+
+A sale of coins that a stop order locks, or that have just been bought, goes out at once. Any other waits for a reading
+of the balances, and expires if that shows too few coins. No stop is cancelled for it in the meantime.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sqlite3
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from core.gateway.connector import Connector, ConnectorError
+from core.gateway.kept_coins import KeptCoins
+from core.model.orders import OrderRequest
+from core.model.orders.ends import KEPT_COINS
+from core.runtime.process_care import essential
+from net.tasks import cancel_all
+
+READING_TIMEOUT_S: Final = 2.0
+NOT_READ: Final = "the balances, which must show that it sells no kept coins, could not be read"
+
+
+class SaleQueue(Protocol):
+    """The part of the gateway that queues orders (`Placement`)."""
+
+    def check_queue_after(self, delay_s: float) -> None: ...
+
+    def withdraw(self, is_unwanted: Callable[[OrderRequest], bool], reason: str) -> None: ...
+
+    def commit(self) -> None: ...
+
+
+class KeptFirst:
+    """Decides whether a queued sale waits for the balances, is sent, or expires."""
+
+    def __init__(
+        self, kept: KeptCoins, connector: Connector, queue: SaleQueue, reconcile_soon: Callable[[], None]
+    ) -> None:
+        self._kept = kept
+        self._connector = connector
+        self._queue = queue
+        self._reconcile_soon = reconcile_soon
+        self._waiting: set[int] = set()
+        """The instruments with a sale that needs the next reading."""
+        self._task: asyncio.Task[None] | None = None
+
+    def holds_back(self, request: OrderRequest) -> bool:
+        """Return whether an order whose turn has come must wait, and if so, have the balances read."""
+        if self._may_go(request):
+            return False
+        if lag_ms := self._kept.lag_ms(request.instrument):
+            self._queue.check_queue_after(lag_ms / 1e3)
+            return True
+        self._waiting.add(request.instrument)
+        if self._task is None or self._task.done():
+            self._task = essential(self._serve())
+        return True
+
+    async def stop(self) -> None:
+        await cancel_all(self._task)
+
+    def _may_go(self, request: OrderRequest) -> bool:
+        at = request.instrument
+        return request.side > 0 or request.quantity_lots <= self._kept.certain_lots(at) or not self._kept.lots(at)
+
+    async def _serve(self) -> None:
+        while self._waiting:
+            account = None
+            with contextlib.suppress(ConnectorError, TimeoutError):
+                async with asyncio.timeout(READING_TIMEOUT_S):
+                    account = await self._connector.balances()
+            instruments = {at for at in self._waiting if not self._kept.lag_ms(at)}
+            self._waiting = set()
+            if account is not None:
+                for at in instruments:
+                    self._kept.confirm(at, account)
+            self._release(instruments, NOT_READ if account is None else KEPT_COINS)
+
+    def _release(self, instruments: set[int], reason: str) -> None:
+        """Send the sales in these instruments that may go, and let the others expire."""
+
+        def must_expire(request: OrderRequest) -> bool:
+            if request.instrument not in instruments or self._may_go(request):
+                return False
+            self._reconcile_soon()
+            return True
+
+        self._queue.withdraw(must_expire, reason)
+        with contextlib.suppress(sqlite3.Error):  # The changes stay staged for the next commit.
+            self._queue.commit()

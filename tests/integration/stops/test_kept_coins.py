@@ -1,0 +1,138 @@
+"""The owner keeps 500 coins beside the swarm's 100, and acts at the exchange. The judge sees every order."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+
+import pytest
+
+from core.gateway.doubts import SETTLE_MS
+from core.gateway.stops.policy import OWNER_PAUSE_S
+from core.runtime.session.takeover import read_opening
+from tests.support.stops.exchange import CANCEL, PLACE
+from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, SOLD, Situation, Stage
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.virtual, pytest.mark.slow]
+
+BOOKING_S = 45.0
+"""A reconciliation's interval, and the time to confirm its result."""
+
+
+async def cancel_stop(swarm: Situation) -> None:
+    position = swarm.exchange.position()
+    position.allow_cancel()
+    await swarm.account.request(CANCEL, symbol="AAAUSDT", orderId=position.stop.number)
+
+
+async def books_hold(swarm: Situation, *, position: float, kept: float) -> None:
+    def amounts() -> tuple[float, float]:
+        state = swarm.rig.nodes[0]._state
+        lot = state.spec.lot_sizes[0]
+        return state.portfolio.positions.item(0) * lot, state.kept_lots[0] * lot
+
+    await until(lambda: amounts() == pytest.approx((position, kept)), BOOKING_S, swarm.rig.summary, every_s=0.5)
+
+
+@pytest.mark.ci_cases("raft-new session")
+@pytest.mark.parametrize("then", ["running", "resumed", "lost disk", "new session"])
+def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: str) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=then != "new session") as swarm:
+            await swarm.enter()
+            await swarm.shown_as("resting")
+            if then != "running":
+                await swarm.account.crash(swarm.rig.swarm)
+            await cancel_stop(swarm)
+            await swarm.account.trade_by_hand("AAAUSDT", -100)
+            swarm.exchange.move(93)
+            if then == "lost disk":
+                for folder in swarm.rig.swarm.session.directory.glob("gateway*/"):
+                    shutil.rmtree(folder)
+            if then == "new session":
+                await swarm.start_new_session()
+                assert "It is unknown whose coins left, so 100 count against the position" in swarm.account.printed
+            elif then != "running":
+                await swarm.resume_session()
+            await books_hold(swarm, position=0, kept=KEPT)
+            await swarm.stays_flat(BOUGHT, CANCELLED)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft-running")
+@pytest.mark.parametrize("then", ["running", "new session"])
+def test_coins_that_leave_while_the_stop_rests_are_the_owners(stage: Stage, then: str) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=then == "running") as swarm:
+            await swarm.enter()
+            if then == "new session":
+                await swarm.account.crash(swarm.rig.swarm)
+            await swarm.account.trade_by_hand("AAAUSDT", -200)
+            if then == "new session":
+                await swarm.start_new_session()
+                assert "after 200 have left the account" in swarm.account.printed
+                assert read_opening(swarm.sessions[-1]).kept_lots
+            await books_hold(swarm, position=100, kept=KEPT - 200)
+            swarm.exchange.move(93)
+            await swarm.expect(BOUGHT, FIRED)
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("then", ["running", "new session"])
+def test_the_owners_own_stop_stands_in_for_the_cancelled_one(stage: Stage, then: str) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=True) as swarm:
+            await swarm.enter()
+            await cancel_stop(swarm)
+            terms = {"side": "SELL", "type": "STOP_LOSS", "quantity": "100", "stopPrice": "90"}
+            await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
+            if then == "new session":
+                await swarm.account.crash(swarm.rig.swarm)
+                await swarm.start_new_session()
+                swarm.sessions.pop(0)  # Only the new one books a transfer.
+            await asyncio.sleep(OWNER_PAUSE_S + 5)
+            swarm.exchange.move(93)
+            await asyncio.sleep(5)
+            swarm.exchange.move(89)
+            await books_hold(swarm, position=0, kept=KEPT)
+            await swarm.stays_flat(BOUGHT, CANCELLED)
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+def test_a_stop_that_the_owner_has_reduced_is_joined_by_one_for_the_rest(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=True) as swarm:
+            await swarm.enter()
+            number = swarm.exchange.position().stop.number
+            await swarm.account.request("order.amend.keepPriority", symbol="AAAUSDT", orderId=number, newQty="60")
+            await swarm.expect(BOUGHT, "stop 40 at 95: rests", within_s=BOOKING_S + SETTLE_MS / 1e3)
+            await asyncio.sleep(BOOKING_S)
+            swarm.exchange.move(93)
+            await books_hold(swarm, position=0, kept=KEPT)
+            await swarm.stays_flat(BOUGHT, "stop 40 at 95: filled")
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft-100")
+@pytest.mark.parametrize("sold", [0, 100])
+def test_a_sale_without_a_stop_order_checks_the_balances_first(stage: Stage, sold: int) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=sold > 0) as swarm:
+            await swarm.buy(within_bar=False)
+            # An open sale is of the owner's own coins, as long as no stop order has been touched.
+            terms = {"side": "SELL", "type": "LIMIT", "timeInForce": "GTC", "quantity": "200", "price": "110"}
+            await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
+            if sold:
+                await swarm.account.trade_by_hand("AAAUSDT", -sold)
+            await swarm.trade(signals=0)
+            await books_hold(swarm, position=0, kept=KEPT)
+            await swarm.stays_flat(*([BOUGHT] if sold else [BOUGHT, SOLD]))
+
+    asyncio.run(play())
