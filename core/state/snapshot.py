@@ -351,7 +351,7 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
 
 
 def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> SwarmState:
-    """Return `genesis_state` with the stops and the trading state that the session took over from earlier ones."""
+    """Return `genesis_state` with the stops, limits and trading state that the session took over from earlier ones."""
     state = genesis_state(settings, spec, session.first_roster())
     opening = read_opening(session)
     # The latest tracks and the previous ones are the same.
@@ -360,6 +360,10 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     state.shortfalls = Shortfalls(opening.shortfalls)
     state.kept_lots = dict(opening.kept_lots)
     state.stops = StopOrders.from_bytes(opening.stops)
+    if opening.limits_change:
+        state.limits_change = decode_limits(opening.limits_change)
+        state.limits = state.limits_change.limits
+        state.limits_signed_ns = state.limits_change.signed_ns
     if opening.trading_change:
         change = decode_trading(opening.trading_change)
         state.trading = change.state

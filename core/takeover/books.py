@@ -52,11 +52,12 @@ from core.state.order_requests import request_of
 from core.state.portfolio import Fill
 from core.state.reports import book_transfer, value_deposits_at
 from core.state.shortfalls import Shortfall
-from core.state.signed_changes import MODE_OF, STRICTNESS, TradingChange, TradingState
-from core.state.snapshot import session_genesis
+from core.state.signed_changes import MODE_OF, STRICTNESS, LimitsChange, TradingChange, TradingState
+from core.state.snapshot import genesis_state, session_genesis
 from core.state.stop_reports import keep_closing
 from core.state.venue_rules import RulesUpdate
 from core.takeover.day_books import DayBooks, DayResult
+from core.takeover.operator_changes import OperatorChanges
 from core.takeover.positions import PositionConverter
 from core.takeover.stop_books import EndedStop, OpenStop, StopFirings
 from core.takeover.unmarked import Unmarked, unmarked_payloads
@@ -201,7 +202,7 @@ class FinalBooks:
             self._apply(each)
 
     def _apply(self, unmarked: Unmarked) -> None:
-        """Apply a payload if it can change a position. `restriction` reads newer halts from the gateway."""
+        """Apply a payload if it can change a position or a limit. `restriction` reads newer halts from the gateway."""
         state = self._state
         epoch, entry, payload, _ = unmarked
         match payload:
@@ -211,6 +212,8 @@ class FinalBooks:
                 apply_withdrawal(state, payload, mode=MODE_OF[state.toggles.consensus], epoch=epoch, term=entry.term)
             case RulesUpdate():
                 state.apply_venue_rules(payload)
+            case LimitsChange() if payload.signed_ns > state.limits_signed_ns:
+                state.limits = payload.limits
 
     def _read_report(self, report: Report) -> None:
         is_logged = report.sequence <= self._state.last_report
@@ -494,6 +497,18 @@ class FinalBooks:
         if is_stricter or was_resumed or was_renewed:
             return Restriction(gate.state, gate.reason, self._closed_by(gate.uncommitted))
         return Restriction(state.trading, state.trading_reason, self._closed_by(state.trading_change))
+
+    def operator_changes(self) -> OperatorChanges:
+        """Return the limits and parameters that differ from the session's settings, including inherited ones."""
+        first = genesis_state(self._settings, self._data.spec, self.session.first_roster())
+        before = first.limits_in_money()
+        limits = self._state.limits_in_money()
+        parameters = self._state.parameters
+        return OperatorChanges(
+            lowered_limits={name: value for name, value in limits.items() if value < before[name]},
+            raised_limits={name: value for name, value in limits.items() if value > before[name]},
+            parameters={name: value for name, value in parameters.items() if value != first.parameters.get(name)},
+        )
 
     def _closed_by(self, change: TradingChange | None) -> tuple[str, ...]:
         closing = () if change is None else change.closing

@@ -325,13 +325,19 @@ class Predecessors:
         return {stop.symbol for stop in stops}
 
     def _take_safeguards(self, earlier: _Earlier) -> None:
-        """Take the `keep` and the halt of a session whose positions are outdated."""
+        """Take the `keep`, the halt and the limits of a session whose positions are outdated."""
         name = earlier.swarm.name
         if earlier.keeps_holdings():
             self.keeper = self.keeper or name
         if earlier.session.was_interrupted():
-            restriction = earlier.restriction(owned=())
-            self.legacies.append(Legacy(name=name, positions={}, was_interrupted=True, restriction=restriction))
+            legacy = Legacy(
+                name=name,
+                positions={},
+                was_interrupted=True,
+                restriction=earlier.restriction(owned=()),
+                changes=earlier.books().operator_changes(),
+            )
+            self.legacies.append(legacy)
 
     def _is_owner(self, earlier: _Earlier, symbol: str) -> bool:
         later = self._owners.get(symbol)
@@ -388,6 +394,7 @@ class Predecessors:
             capital=Decimal(str(earlier.session.settings().capital)),
             was_interrupted=earlier.session.was_interrupted(),
             restriction=earlier.restriction(symbols),
+            changes=books.operator_changes(),
             grant=earlier.swarm.name if takeover is None else takeover.grant or takeover.token,
             needs_confirmation=takeover is None,
             stops=tuple(books.open_stops(symbols)),

@@ -95,6 +95,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The stop orders that rest at the venue, as encoded `core.state.stops.StopOrders`."""
     kept_lots: tuple[tuple[int, int], ...] = ()
     """Each instrument with the lots that the owner keeps aside; empty without `keep`, or before version 7."""
+    limits_change: bytes = b""
+    """An encoded change to the lower limits of an interrupted session, signed by this session's first operator."""
 
 
 class Takeover(msgspec.Struct, frozen=True, kw_only=True):
