@@ -12,7 +12,7 @@ from core.accounting.node_book import NodeBook
 from core.accounting.orders.by_order import AtVenue, Decided, Fact, Journalled, Reported, summed
 from core.accounting.orders.sources import FINAL_STATES, NEWEST, NODES, OrderSources, terms_of
 from core.model.orders import PREFIX, STOP_PREFIX, OrderRequest, TimeInForce
-from core.model.orders.ends import NEVER_REACHED, Cause, cash_cut, cause_of
+from core.model.orders.ends import NEVER_REACHED, Cause, cash_cut, cause_of, has_unbooked_fill
 from core.model.records import OrderState as S
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.venue.events import OrderStatus
@@ -85,6 +85,9 @@ class OrderChecks:
         if ours is not None and ours.state == S.DENIED:
             is_vetoed = cause_of(ours.reason) is Cause.LATE_VETO
             self.counts["vetoed after the commit" if is_vetoed else "denied by the gateway"] += 1
+        for each in rows.values():
+            if has_unbooked_fill(each.reason):
+                self._found("fills", name, f"a fill is not booked, because the venue reused a trade id: {each.reason}")
         if self._has_venue:
             theirs = at_venue[0] if at_venue else None
             self._venue_agrees(name, ours, theirs, reported=reported.filled if reported else None, decision=decision)

@@ -44,6 +44,8 @@ CANCELLED_BY_GATEWAY: Final = "the gateway asked to cancel it"
 """Prefix of a stop order's reason, from the gateway's first request to cancel the order."""
 CANCELLED_BY_OWNER: Final = "cancelled at the exchange, not by this swarm"
 """The reason for the end of a resting stop order whose cancellation the gateway had not requested."""
+UNBOOKED_LOTS: Final = "of its lots are trades of another order"
+"""Follows a number in the reason for the end of an order with fills whose trade ids the venue had used before."""
 RESTED_BEFORE: Final = "it rested at the venue under an earlier gateway"
 """The reason for the unknown state of an inherited stop order that the venue had acknowledged."""
 
@@ -121,6 +123,11 @@ def cash_cut(lots: int) -> str:
 def was_unaffordable(reason: str) -> bool:
     """Return whether the gateway sent no part of a purchase, for lack of cash."""
     return reason == f"{NEVER_REACHED}: {LACKS_CASH}"
+
+
+def has_unbooked_fill(reason: str) -> bool:
+    """Return whether an order ended with a fill that the gateway could not book."""
+    return UNBOOKED_LOTS in reason
 
 
 def was_overtaken_by_stop(reason: str) -> bool:

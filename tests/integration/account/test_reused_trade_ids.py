@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from core.accounting.verify import verify
 from core.state.signed_changes import TradingState
 from tests.support.agreement.rig import HEALTHY_BARS, steady, trading
 
@@ -30,5 +31,13 @@ def test_a_sale_that_cannot_be_booked_is_not_repeated(tmp_path: Path, monkeypatc
             snapshot = rig.swarm.snapshot()
             assert snapshot.trading == TradingState.HALTED
             assert "a fill of AAAUSDT is not booked" in snapshot.trading_reason
+
+            await rig.account.stop(rig.swarm)
+            (finding,) = verify(rig.swarm.session).findings
+            assert (finding.rule, "is not booked" in finding.text) == ("fills", True)
+            # The stop has fired, so a session that took over the position would sell it at once.
+            rig.follow(await rig.account.start())
+            await rig.trade_bars()
+            assert await rig.held() == 500
 
     asyncio.run(main())
