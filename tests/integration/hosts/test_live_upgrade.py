@@ -1,4 +1,4 @@
-"""Release 0.5 and this one on a live market, with real processes. The exchange's journal is the judge."""
+"""Earlier releases and this one on a live market, with real processes. The exchange's journal is the judge."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ from core.commands.swarm.members import begin_rules
 from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
 from core.model.toggles import parse_toggles
+from core.protocols.credentials import load_credentials
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, SessionError
 from core.state.entries import DecisionBatch
 from core.venue.events import OrderAccepted, Traded
 from net.storage.log import LogDamaged
+from tests.support.paths import REPOSITORY
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,
@@ -41,17 +43,29 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(900)]
 
-OLD_RULES = 5
+COMMITS = {5: "36c91ca0", 6: "d9ad9309"}
+"""By the newest version of the rules that a release knows: release 0.5 has version 5."""
 OLD_NODES = (0, 2)
 NEW_NODES = (1, 3)
 """With two nodes of each release, every quorum needs both."""
 STOP_LOSS = 0.3
 HOLD = f"[1], sizes=0.1, rebalance=False, stop_loss={STOP_LOSS}"
+RESTING = "[1], sizes=0.1, rebalance=False, stop_loss=0.15, within_bar=True"
+KEPT = 500
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return checkout("36c91ca0", "RELEASE_0_5", tmp_path_factory)
+@dataclass(frozen=True)
+class Release:
+    source: Path
+    rules: int
+
+
+@pytest.fixture(scope="module", params=COMMITS, ids="0.{}".format)
+def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
+    rules = request.param
+    if rules == NEWEST_RULES:
+        return Release(REPOSITORY, rules)
+    return Release(checkout(COMMITS[rules], f"RELEASE_0_{rules}", tmp_path_factory), rules)
 
 
 def write_strategy(folder: Path, targets: str) -> None:
@@ -116,20 +130,26 @@ def run_words(folder: Path) -> tuple[str, ...]:
 
 
 @contextlib.asynccontextmanager
-async def old_position(old: Session, release: Path) -> AsyncIterator[tuple[Processes, ExchangeProcess]]:
+async def old_position(
+    old: Session, release: Release, targets: str = HOLD
+) -> AsyncIterator[tuple[Processes, ExchangeProcess]]:
     """Let the old release buy beside the owner's coins, and stop it. The block must sell just that, and buy nothing."""
     folder = old.directory.parent
     # The price keeps falling, so only the real entry price gives the right stop.
-    site = live_site(folder, lambda bar: 100 - bar / 50, "--balance", "AAA=500")
+    site = live_site(folder, lambda bar: 100 - bar / 50, "--balance", f"AAA={KEPT}")
     async with site as (processes, exchange, settings):
         config = "".join(f'{name} = "{value}"\n' for name, value in settings.items())
         (folder / "local.toml").write_text(config, encoding="utf-8")
-        write_strategy(folder, HOLD)
-        processes.start("old", old, *run_words(folder), "--existing-holdings", "keep", program=tradetui_of(release))
+        write_strategy(folder, targets)
+        processes.start(
+            "old", old, *run_words(folder), "--existing-holdings", "keep", program=tradetui_of(release.source)
+        )
         await until(lambda: fills_at(exchange, 1), PATIENCE_S, "the purchase", every_s=0.5)
+        if targets == RESTING:
+            await until(lambda: orders_at(exchange)[-1].trigger_ticks, PATIENCE_S, "the stop order", every_s=0.5)
         async with watching(old) as client:
-            assert await rules_known(client) == [OLD_RULES] * 4
-        await run_command(*tradetui_of(release), "stop", old.directory)
+            assert await rules_known(client) == [release.rules] * 4
+        await run_command(*tradetui_of(release.source), "stop", old.directory)
         await processes.ended("old")
         purchases = fills_at(exchange, 1)
 
@@ -140,7 +160,7 @@ async def old_position(old: Session, release: Path) -> AsyncIterator[tuple[Proce
     assert verify(old).findings == []
 
 
-def test_a_session_of_release_0_5_hands_over_its_open_position(tmp_path: Path, release: Path) -> None:
+def test_an_old_session_hands_over_its_open_position(tmp_path: Path, release: Release) -> None:
     new = Session(tmp_path / "new")
 
     async def take_over() -> None:
@@ -162,7 +182,7 @@ def test_a_session_of_release_0_5_hands_over_its_open_position(tmp_path: Path, r
     assert verify(new).findings == []
 
 
-def test_a_session_of_release_0_5_is_resumed_with_its_open_position(tmp_path: Path, release: Path) -> None:
+def test_an_old_session_is_resumed_with_its_open_position(tmp_path: Path, release: Release) -> None:
     old = Session(tmp_path / "old")
 
     async def resume() -> None:
@@ -178,6 +198,46 @@ def test_a_session_of_release_0_5_is_resumed_with_its_open_position(tmp_path: Pa
 
     asyncio.run(resume())
     assert replay_node(old, 0).state.tracks.latest.distances[0].stop_loss == STOP_LOSS
+
+
+def owners_client(exchange: ExchangeProcess):
+    """Return a plain ccxt client that knows no address but the local exchange's."""
+    ccxt = pytest.importorskip("ccxt", reason="ccxt is not installed here")
+    keys = load_credentials(exchange.keys_file)
+    options = {"fetchMarkets": {"types": ["spot"]}, "fetchCurrencies": False, "fetchMargins": False}
+    client = ccxt.binance({"apiKey": keys.api_key, "secret": keys.secret, "options": options})
+    client.urls["api"] = dict.fromkeys(("public", "private"), f"{exchange.address.replace('ws:', 'http:')}/api/v3")
+    return client
+
+
+@pytest.mark.parametrize(
+    ("release", "is_sold_by_hand"), [(6, False), (6, True), (NEWEST_RULES, True)], indirect=["release"], scope="module"
+)
+def test_the_kept_coins_outlast_a_takeover_and_a_fall(tmp_path: Path, release: Release, is_sold_by_hand: bool) -> None:
+    new = Session(tmp_path / "new")
+
+    async def take_over() -> None:
+        async with old_position(Session(tmp_path / "old"), release, RESTING) as (processes, exchange):
+            owner = owners_client(exchange)
+            (stop,) = owner.fetch_open_orders("AAA/USDT")
+            if is_sold_by_hand:
+                owner.cancel_order(stop["id"], "AAA/USDT")
+                owner.create_market_sell_order("AAA/USDT", stop["amount"])
+            processes.start("new", new, *run_words(tmp_path))
+            await until(lambda: new.running() is not None, PATIENCE_S, "the new session")
+            async with watching(new) as client:
+                await until(lambda: len(client.snapshot().cycles) >= 3, PATIENCE_S, "three cycles")
+                await exchange.inject("price", "AAAUSDT", "82")
+                wanted = len(client.snapshot().cycles) + 3
+                await until(lambda: len(client.snapshot().cycles) >= wanted, PATIENCE_S, "cycles after the fall")
+            await run_command(*THIS_RELEASE, "stop", new.directory)
+            assert f"you keep {KEPT} AAAUSDT" in await processes.ended("new")
+            assert owner.fetch_balance()["AAA"] == {"free": KEPT, "used": 0, "total": KEPT}
+
+    asyncio.run(take_over())
+    state = replay_node(new, 0).state
+    assert state.kept_lots[0] * state.spec.lot_sizes[0] == pytest.approx(KEPT)
+    assert verify(new).findings == []
 
 
 @dataclass(frozen=True)
@@ -218,23 +278,23 @@ class MixedSwarm:
                 return leader
 
 
-async def trade_mixed(folder: Path, release: Path) -> None:
+async def trade_mixed(folder: Path, release: Release) -> None:
     write_strategy(folder, "[market.step % 2], sizes=0.01")
     operator = Session(folder / "operator")
     hosts = [Session(folder / f"founder-{number}") for number in range(5)]
     async with live_site(folder, lambda bar: 100 + bar % 3 / 100) as (processes, exchange, settings):
         # A node of release 0.5 can take the difference between `starting_cash` and the account for the day's loss.
         chosen = settings | {"link": "delay=10ms", "starting_cash": 100_000}
-        await run_command(*python_of(release, FOUND), json.dumps(chosen), operator.directory)
+        await run_command(*python_of(release.source, FOUND), json.dumps(chosen), operator.directory)
         for node in range(4):
-            program = tradetui_of(release) if node in OLD_NODES else THIS_RELEASE
+            program = tradetui_of(release.source) if node in OLD_NODES else THIS_RELEASE
             processes.start(f"node-{node}", hosts[node], "node", program=program)
         processes.start("gateway", hosts[4], "gateway")
         await orders_arrive(exchange, "from the mixed swarm", count=2)
 
         async with watching(operator) as client:
             swarm = MixedSwarm(client, hosts[0])
-            assert await rules_known(client) == [OLD_RULES, NEWEST_RULES] * 2
+            assert await rules_known(client) == [release.rules, NEWEST_RULES] * 2
             # Early rounds need the new rules, so this refusal keeps them away from the old nodes.
             with pytest.raises(SessionError, match="node 0 and node 2 did not report support"):
                 await begin_rules(operator, PlainConsole(quiet=True))
@@ -256,5 +316,5 @@ async def trade_mixed(folder: Path, release: Path) -> None:
         assert prices == pytest.approx([true_ticks] * len(prices), rel=0.005), "a wrong feed is 1 % too high"
 
 
-def test_either_release_leads_a_mixed_swarm_over_slow_links(tmp_path: Path, release: Path) -> None:
+def test_either_release_leads_a_mixed_swarm_over_slow_links(tmp_path: Path, release: Release) -> None:
     asyncio.run(trade_mixed(tmp_path, release))

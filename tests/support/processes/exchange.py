@@ -30,6 +30,12 @@ class ExchangeProcess:
         (directory,) = self.folder.glob("tradetui-exchange-*")
         return list(read_events(journal_path(directory)))
 
+    async def inject(self, *fault: str) -> None:
+        environment = os.environ | {"TRADETUI_HOME": str(self.folder)}
+        port = self.address.rpartition(":")[2]
+        command = [Path(sys.executable).with_name("tradetui"), "exchange", "inject", "--port", port, *fault]
+        await asyncio.to_thread(subprocess.run, command, env=environment, check=True)
+
 
 @asynccontextmanager
 async def exchange_process(folder: Path, *arguments: str) -> AsyncIterator[ExchangeProcess]:
