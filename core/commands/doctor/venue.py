@@ -108,5 +108,5 @@ async def _symbol(look: ExchangeLook | CcxtLook, view: ExchangeView, rules: Symb
     if refused:
         return name, False, f"an order to buy {terms} would be rejected: {refused}"
     held = view.holding(rules.base)
-    sales = f"{held.normalize():f} can be sold" if held >= step or view.kind == "margin" else "a sale would be rejected"
+    sales = f"{held.normalize():f} can be sold" if held >= step or view.kind == "margin" else "nothing to sell yet"
     return name, True, f"an order to buy {terms} {look.verdict}; {sales}; commission {await look.commission(name)}"
