@@ -103,7 +103,7 @@ def _warn_of_no_takeover(session: Session, settings: Settings, console: Console 
 
 def prune_old_sessions(settings: Settings, console: Console | None) -> list[str]:
     """Remove the stored sessions beyond `kept_sessions`. Print and return the messages that name them."""
-    sentences = prune_sessions(settings.kept_sessions)
+    sentences = prune_sessions(settings.kept_sessions, live_prices=bool(settings.market))
     for sentence in sentences:
         remarks(console or PlainConsole(stderr=True)).print(sentence, markup=False, soft_wrap=True)
     return sentences

@@ -1,7 +1,8 @@
 """Lists the sessions below the home directory, and removes old ones.
 
 Automatic removal never touches a session that is in use. It also keeps a session that traded at an outside venue, whose
-journal is the only local record of real orders, and a session whose settings cannot be read.
+journal is the only local record of real orders, and a session whose settings cannot be read. A start removes only
+sessions of its own kind, so demonstrations and profiles never displace a record of live prices.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ class StoredSession:
     """`running` if a supervisor runs the session; `in use` if only a monitor or a manually started process uses it."""
     venue: Venue
     """Where the session traded; `none` for a profiled program."""
+    has_live_prices: bool = False
 
     @property
     def is_active(self) -> bool:
@@ -66,7 +68,8 @@ def stored_sessions() -> list[StoredSession]:
         with contextlib.suppress(FileNotFoundError):  # Another command is removing it.
             session = Session(directory)
             age_s = time.time() - _started_or_stopped_s(session)
-            found.append(StoredSession(directory, age_s, _state(session, others), _venue(session)))
+            state = _state(session, others)
+            found.append(StoredSession(directory, age_s, state, _venue(session), _has_live_prices(session)))
     # A session dated in the future was made before the clock was set back, so it is older than the rest.
     return sorted(found, key=lambda each: (each.age_s < 0, each.age_s))
 
@@ -112,6 +115,15 @@ def _venue(session: Session) -> Venue:
     return "unknown" if has_journal and not (session.directory / "venue").is_dir() else "embedded"
 
 
+def _has_live_prices(session: Session) -> bool:
+    if session.is_program:
+        return False
+    try:
+        return bool(read_toml(session.settings_file).get("market"))
+    except ConfigError:
+        return False  # Its venue is unknown, so it is never removed automatically.
+
+
 def remove_session(stored: StoredSession) -> None:
     """Delete a session's directory. Raises SessionError if it is in use or cannot be deleted."""
     directory = stored.directory
@@ -127,14 +139,17 @@ def remove_session(stored: StoredSession) -> None:
         raise SessionError(f"{directory} could not be removed completely: {error}") from None
 
 
-def prune_sessions(kept: int, *, programs: bool = False) -> list[str]:
-    """Delete all disposable sessions except the newest `kept`, and return messages for the user. 0 deletes none."""
+def prune_sessions(kept: int, *, programs: bool = False, live_prices: bool = False) -> list[str]:
+    """Delete the disposable sessions of one kind except the newest `kept`, and return messages for the user.
+
+    The kinds are profiled `programs`, swarms on `live_prices`, and swarms on recorded prices. 0 deletes none.
+    """
     if not kept or len(_directories()) <= kept:
         return []
     removed, sentences = [], []
-    # Swarms and profiled programs are counted separately, so that a series of short profiles removes no swarm.
     disposable = [each for each in stored_sessions() if each.is_disposable]
-    for stored in [each for each in disposable if (each.venue == "none") == programs][kept:]:
+    alike = [each for each in disposable if (each.venue == "none") == programs and each.has_live_prices == live_prices]
+    for stored in alike[kept:]:
         try:
             remove_session(stored)
         except SessionError as error:

@@ -12,7 +12,7 @@ import psutil
 import pytest
 from rich.console import Console
 
-from core.launch.start import new_session
+from core.launch.start import new_session, prune_old_sessions
 from core.profiling.session import create_program_session
 from core.runtime.retention import prune_sessions
 from core.runtime.session import SessionError, sessions_root
@@ -178,3 +178,12 @@ def test_profiled_programs_and_swarms_do_not_displace_each_other():
     assert prune_sessions(1, programs=True) == ["removed 1 old session (kept_sessions = 1; 0 keeps all): old"]
     assert swarm.exists()
     assert "python new.py" in command()[1]
+
+
+def test_demonstrations_and_sessions_on_live_prices_do_not_displace_each_other():
+    paper = [stored(f"paper-{days}", days, market="binance:BTCUSDT") for days in (8, 9)]
+    demonstrations = [stored(f"demo-{days}", days) for days in (1, 2)]
+    start(kept_sessions=1)
+    assert [each.exists() for each in (*paper, *demonstrations)] == [True, True, True, False]
+    prune_old_sessions(load_settings(market="binance:BTCUSDT", kept_sessions=1), Console(quiet=True))
+    assert [each.exists() for each in (*paper, *demonstrations)] == [True, False, True, False]
