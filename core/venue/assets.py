@@ -60,7 +60,8 @@ class Assets:
             at, there = self._bnb, account.extra_e8.get(self._bnb, 0)
             bnb = Decimal(str(settings.bnb_price))
             if at < len(closes):
-                there += int(account.base[at] * scale.lots[at].step.scaleb(8))
+                # The order is still open, so the lots that it sells count as locked.
+                there += int((account.base[at] - account.locked_base(at)) * scale.lots[at].step.scaleb(8))
                 bnb = closes[at] * scale.ticks[at].step
             fee_e8 = int(fee_quanta * scale.quantum.step * BNB_SHARE / bnb * 10**8)
             if fee_e8 <= there:

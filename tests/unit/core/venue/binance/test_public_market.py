@@ -115,6 +115,15 @@ def test_a_commission_in_bnb_costs_a_quarter_less_while_there_is_enough() -> Non
     assert fill["commissionAsset"] == "USDT", "less than this trade's commission was left"
 
 
+def test_bnb_that_is_being_sold_pays_no_commission() -> None:
+    market = Market(Commission.BNB)
+    market.exchange.credit(1, "BNB", 10 * 10**8, NOW)
+    sale = "symbol=BNBUSDT&side=SELL&type=MARKET&quantity=10"
+    (fill,) = market.ask("POST", "order", sale, sign=True)["fills"]
+    assert fill["commissionAsset"] == "USDT"
+    assert float(market.free().get("BNB", 0)) == 0.0
+
+
 def test_an_id_is_free_again_once_its_order_has_ended() -> None:
     market = Market()
     first = market.order("BUY", 10, "mine", **REST)
