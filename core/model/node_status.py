@@ -223,6 +223,8 @@ class MarketStatus:
     """Whether the swarm has had time to start, but no bar has been decided, because bars are long."""
     is_overdue: bool = False
     """Whether a closed bar should have been decided by now, and is not."""
+    lag_ms: int | None = None
+    """The least time from a close to the node's first bar over the recent steps; None if unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,6 +45,8 @@ GRACE_MS_MAX: Final = 5_000
 PROBATION_STEPS: Final = 2
 """After an instrument was late, steps wait for it again only once this many consecutive bars were on time."""
 _STEPS_KEPT: Final = 8
+_LAG_STEPS_MIN: Final = 5
+"""More steps than a feed catches up with when it starts."""
 CONNECTING: Final = "connecting"
 """The feed's `problem` until its first connection succeeds or fails."""
 SLOW_REQUEST_S: Final = 1.0
@@ -144,6 +146,14 @@ class Punctuality:
     def first_bar_ms(self, step: int) -> int | None:
         """Return when the wait for a step's other bars began; None until the first has arrived."""
         return self._steps[step][0] - self._grace_ms if step in self._steps else None
+
+    @property
+    def lag_ms(self) -> int | None:
+        """The least time from a close to the step's first bar over the recent steps; None if there are too few."""
+        if len(self._steps) < _LAG_STEPS_MIN:
+            return None
+        first_bars_ms = {step: deadline_ms - self._grace_ms for step, (deadline_ms, _) in self._steps.items()}
+        return min(first_ms - self._market.closing_ms(step) for step, first_ms in first_bars_ms.items())
 
     def is_awaited(self, step: int, instrument: int) -> bool:
         before = (self._steps.get(earlier) for earlier in range(step - PROBATION_STEPS, step))

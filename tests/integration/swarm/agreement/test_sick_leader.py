@@ -19,6 +19,7 @@ from tests.support.agreement.rig import (
     Rig,
     change_strategy,
     falling,
+    steady,
     trading,
 )
 from tests.support.waiting import until
@@ -100,5 +101,17 @@ def test_a_leader_without_a_feed_loses_no_bar_that_its_peers_receive_late(toggle
             await asyncio.sleep(2)  # A node without a feed would not notice the leap.
             with rig.swarm.cut(f"node-{rig.first_leader}", ["test"]):  # The exchange runs in the process `test`.
                 await check_sale(rig)
+
+    asyncio.run(trade())
+
+
+def test_a_leader_whose_bars_are_always_late_is_reported(tmp_path, monkeypatch):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, "Targets(ones, sizes=0.1)", step="1s") as rig:
+            assert not rig.alerts
+            feed = rig.begin_fault()._prices._feed
+            feed.pass_on = lambda take, bar: asyncio.get_running_loop().call_later(0.7, take, bar)
+            await until(lambda: rig.alerts, 30, "an alert")
+            assert "leads, but gets every bar at least 0." in rig.alerts[0]
 
     asyncio.run(trade())
