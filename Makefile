@@ -180,7 +180,7 @@ prove-installation:
 
 prove-peers:
 	PATH="$$PATH:$(BIN)" uv pip install --quiet --python $(BIN)/python --target $(PEERS) --constraint requirements.lock \
-		backtesting bt empyrical-reloaded TA-Lib scikit-learn lightgbm torch
+		backtesting binance-sdk-spot bt empyrical-reloaded TA-Lib scikit-learn lightgbm torch
 	PYTHONPATH="$(abspath $(PEERS))" $(PROVE) -m peers $(THE_REST)
 
 prove-soak:
