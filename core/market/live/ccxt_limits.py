@@ -37,6 +37,24 @@ _DEPTH_CHANGES: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
 _NOT_BRACKETS: Final = bytes(byte for byte in range(256) if byte not in b"[{]}")
 
 
+def _load_only_spot_markets(exchange: Any) -> None:
+    """Keep `load_markets` from an exchange's other services: it fails as a whole if one of them is down or barred."""
+    loaded = exchange.options.get("fetchMarkets")
+    if isinstance(loaded, dict):
+        types = loaded.get("types")
+        spot = {name: name == "spot" for name in types} if isinstance(types, dict) else ["spot"]
+        exchange.options["fetchMarkets"] = loaded | {"types": spot}
+    if exchange.id in BINANCE_CLIENTS:
+        exchange.options["fetchMargins"] = False
+        exchange.has |= {"fetchCurrencies": False}
+    if exchange.id == "mexc":  # ccxt ignores the option for this exchange.
+        exchange.fetch_swap_markets = _no_markets
+
+
+async def _no_markets(*arguments: object) -> list[object]:
+    return []
+
+
 def bounded_exchange(
     kind: Any,
     config: dict[str, Any],
@@ -106,6 +124,7 @@ def bounded_exchange(
     exchange = type(kind.__name__, (kind,), methods)(config)
     if exchange.id in BINANCE_CLIENTS:
         exchange.streaming = exchange.streaming | {"keepAlive": BINANCE_PING_MS}
+    _load_only_spot_markets(exchange)
     if local is not None:
         local.redirect(exchange)
     return exchange

@@ -31,14 +31,13 @@ class LocalExchange:
                 raise ValueError(f"ccxt accepts only an address on this machine, such as 127.0.0.1, and not {host}")
 
     def redirect(self, exchange: Any) -> None:
-        """Replace all URLs of a new ccxt exchange object, and switch off its requests outside the Spot API."""
+        """Replace all URLs of a new ccxt exchange object, and switch off its request for fees, outside the Spot API."""
         known = exchange.urls["api"]
         streams: dict[str, Any] = dict.fromkeys(known["ws"], f"{self.address.streams}/ws")
         streams["ws-api"] = {"spot": f"{self.address.streams}/ws-api/v3"}
         requests = dict.fromkeys(known, f"{self.address.requests}/api/v3")
         exchange.urls = {"api": requests | {"ws": streams}}
-        exchange.options |= {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False}
-        exchange.has |= {"fetchCurrencies": False, "fetchTradingFee": False}
+        exchange.has |= {"fetchTradingFee": False}
 
     def connector(self) -> aiohttp.TCPConnector:
         """Return a connector that reaches only this exchange. It needs a running event loop."""

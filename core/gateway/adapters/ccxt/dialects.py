@@ -6,7 +6,7 @@ ccxt keeps the exchange's own message under `info`, so most corrections read a f
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -36,7 +36,10 @@ class Dialect:
     def prepare(self, exchange: Any) -> None:
         """Adapt a new ccxt exchange object."""
         if self.streamed_market is not None:
-            _drop_other_markets(exchange, *self.streamed_market)
+            orders_key, market_key = self.streamed_market
+            _drop_streamed(
+                exchange, orders_key, lambda row: market_key in row and row[market_key] not in exchange.markets_by_id
+            )
 
     def order(self, order: Row) -> Row:
         """Correct an order from a response or from the stream."""
@@ -57,12 +60,12 @@ class Dialect:
         return [trade for trade in trades if str(trade["order"]) == str(order["id"])]
 
 
-def _drop_other_markets(exchange: Any, orders_key: str, market_key: str) -> None:
-    """Remove orders in markets that are not loaded from each stream message, before ccxt parses the message."""
+def _drop_streamed(exchange: Any, orders_key: str, is_foreign: Callable[[Row], bool]) -> None:
+    """Remove the orders of other markets from each stream message, before ccxt parses the message."""
     handle_message = exchange.handle_message
 
     def is_other(row: object) -> bool:
-        return isinstance(row, dict) and market_key in row and row[market_key] not in exchange.markets_by_id
+        return isinstance(row, dict) and is_foreign(row)
 
     def handle_loaded(client: Any, message: Any) -> None:
         rows = message.get(orders_key) if isinstance(message, dict) else None
@@ -108,6 +111,10 @@ class _Bitvavo(Dialect):
 
 
 class _Bybit(Dialect):
+    def prepare(self, exchange: Any) -> None:
+        """Ignore derivatives. They share the order stream with spot orders, and a perpetual has its pair's id."""
+        _drop_streamed(exchange, "data", lambda row: row.get("category", "spot") != "spot")
+
     def trade(self, trade: Row) -> Row:
         """Recognise a commission in MNT. ccxt infers the asset from the side, and would charge the purchased coin."""
         if trade["info"].get("feeCurrency") != "MNT":
