@@ -19,7 +19,7 @@ from core.market.live.listing_watch import ListingWatch
 from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.quiet_period import QUIET
-from core.market.live.source import MarketSource, OpenedBar, SourceError, UnknownSymbolError
+from core.market.live.source import REQUESTED_STEP_MS_MIN, MarketSource, OpenedBar, SourceError, UnknownSymbolError
 from net.tasks import cancel_all
 
 LOOK_S: Final = 0.1
@@ -33,8 +33,6 @@ ANCHOR_STEPS_MAX: Final = 20
 """How many steps before a gap a request may start, in order to include a bar that the exchange lists."""
 UNHURRIED_MS: Final = 5_000
 """Interval between requests for one instrument if steps are so short that a requested bar arrives too late to trade."""
-REQUESTED_STEP_MS_MIN: Final = 15_000
-"""Minimum step length that leaves time to wait for a bar that has to be requested."""
 FIRST_RETRY_MS: Final = 600
 RETRY_MS_MAX: Final = 30_000
 """Longest back-off between requests. While other instruments get their bars, it can grow to a quarter of a step."""

@@ -20,6 +20,8 @@ Book: TypeAlias = tuple[Sequence[Level], Sequence[Level]]
 """Bids and asks, best first."""
 DELISTED: Final = "delisted"
 """The reason given for not trading a symbol that the exchange no longer lists (compare `Listing.obstacle`)."""
+REQUESTED_STEP_MS_MIN: Final = 15_000
+"""Minimum step length that leaves time to wait for a bar that has to be requested."""
 _EXPONENT_MAX: Final = 18
 """A number with a smaller decimal exponent fits in 64 bits. Testing the exponent is cheaper than the value."""
 _FLOAT_TICKS_MAX: Final = 1e12
