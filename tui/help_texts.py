@@ -187,9 +187,10 @@ HOTTEST: Final = (
 RESULTS: Final[Rows] = (
     ("What each key did", "Each setting that has run has a row, named by the key that led to it; ● marks the running "
      "one. Times are means, and the bars divide them into stages on one scale. ! refers to a warning below the rows."),
-    ("Gain", "The gain compares a row with the row after “vs”, and has a 95 % interval. “Before/after” uses only the "
-     "cycles around the change, so it can differ from the quotient of the two rows. “Experiment” is more precise, and "
-     "“factorial” is averaged over an experiment's other toggles. “Unclear” means that the interval contains 1."),
+    ("Gain", "The gain is the quotient of the row's two times, with a 95 % interval. The first time is that of the "
+     "setting after “vs”. “Before/after” uses the cycles around the change. “Experiment” is more precise, and "
+     "“factorial” is averaged over an experiment's other toggles. “Unclear” means that the interval contains 1. "
+     "└ marks a further comparison of the same setting."),
 )  # fmt: skip
 
 TAIL: Final = (
@@ -246,13 +247,13 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Optimisations", "A switch is off (○──) or on (━━●). A choice has one dot per value (○●○), and its key "
          "selects the next. Backspace undoes your last toggle or preset. A change "
          "takes effect on every node at the next cycle."),
-        ("Last key", "This panel compares the cycles after the last change with those just before it. Its first "
+        ("Last key", "This panel shows the newest result of screen 2, in the direction of the last key. Its first "
          "sentence is the verdict. Below are the mean times of the whole cycle, of an order until its fill, and of "
          "the stage that the key acts on; “≥” means that some orders expired or were overdue. Each ratio has a 95 % "
          "interval. “Unclear” means that the interval contains 1; A then settles it by alternating the toggle. "
          "Rounds, bytes and messages are medians per cycle, counted at the leader. For x, the panel shows the "
          "streams in use on the leader's busiest link. For z, it shows the resumed reconnects; kill node 1 (f) to "
-         "cause some. A new leader, a fault, another condition or a profile ends the comparison."),
+         "cause some. A new leader, a fault, another condition or a pause ends the comparison."),
         ("Consensus", "In a round, the leader proposes a log entry and the nodes commit it. The total counts the "
          "rounds since the nodes started; “+” means that those of a node that restarted before this monitor opened "
          "would be missing. Concurrent rounds are timed as one. The leader shows its last committed entry, and each "
@@ -269,11 +270,11 @@ SCREENS: Final[dict[str, Rows]] = {
         *RESULTS,
         ("Rows", "Enter returns to the selected row's setting, A settles its gain by experiment, and e profiles both "
          "sides. Rounds and bytes are the leader's medians per cycle. Each injected condition or fault has its own "
-         "table. After an experiment, tab exchanges the table for the stages that changed."),
+         "heading. After an experiment, tab exchanges the table for the stages that changed."),
         ("Experiment", "An experiment alternates the two values of a toggle in short blocks of cycles, so that "
          "changes in the machine's speed affect both alike. The result is the ratio of mean cycle times, always from "
-         "off (A) to on (B); above 1, B is faster. The experiment stops when its 95 % interval is narrow enough, or "
-         "ends with “cannot tell”. The bars show the cycle time under each setting. U unfolds the statistics: "
+         "off (A) to on (B). The experiment stops when its 95 % interval is narrow enough, or "
+         "ends as “unclear”. The bars show the cycle time under each setting. U unfolds the statistics: "
          "“what-if” is the upper bound that Amdahl's law gives before the run, ● is the estimate, ├─┤ its interval "
          "and ┊ no change."),
         ("Choosing values", "The toggles s, m and d have more than two values. The dialog proposes the baseline value "

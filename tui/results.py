@@ -1,4 +1,4 @@
-"""Keeps a monitor's table of results up to date, and completes it from the recording after an attach or a seek."""
+"""Keeps a monitor's results up to date, and completes them from the recording after an attach or a seek."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from dataclasses import replace
 from enum import Enum
 from typing import Final
 
-from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.key_conditions import crowding
+from core.analysis.results.change import WARM_UP_CYCLES
 from core.analysis.results.log import ResultLog, disturbances_of
-from core.analysis.results.table import ResultTable, build_table, former_cycles
+from core.analysis.results.table import Results, build_results, former_cycles
 from core.analysis.statistics import newer_than
 from core.model.records import SwarmSnapshot
 from core.runtime.session import Session
@@ -36,54 +36,58 @@ class Past(Enum):
 
 
 class ResultTracker:
-    """Feeds each snapshot's new cycles to a `ResultLog`. The recording is read only once the table is wanted."""
+    """Feeds each snapshot's new cycles to a `ResultLog`. The recording is read only once the results are wanted."""
 
     def __init__(self) -> None:
         self.past = Past.KNOWN
         self._log = ResultLog()
-        self._table = ResultTable()
+        self._results = Results()
         self._snapshot: SwarmSnapshot | None = None
         self._experiments: Sequence[ExperimentState] = ()
-        self._built_from: object = None
+        self._built_events: object = None
+        self._built_cycle = 0
         self._built_ns = 0
         self._is_whole = True
         """Whether the snapshots have held every cycle of the session."""
         self._reading = asyncio.Lock()
 
-    def update(self, snapshot: SwarmSnapshot, experiments: Sequence[ExperimentState], *, at_once: bool) -> ResultTable:
-        """Add the new cycles, and return the table. Unless `at_once`, its figures may be a second old."""
+    def update(self, snapshot: SwarmSnapshot, experiments: Sequence[ExperimentState], *, at_once: bool) -> Results:
+        """Add the new cycles, and return the results. Unless `at_once`, their figures may be a second old."""
         earlier = self._snapshot or snapshot
         if self._log.last is None or former_cycles(snapshot) != former_cycles(earlier):
             self._log = ResultLog(crowding(snapshot))
         self._snapshot = snapshot
-        self._experiments = _as_of(snapshot, experiments)
+        self._take_experiments(_as_of(snapshot, experiments))
         self._notice_missed_cycles(snapshot)
         # A fault that has just ended may still have slowed the new cycles.
         self._add(snapshot, _disturbances(snapshot) or _disturbances(earlier))
-        inputs = (self._last_cycle, snapshot.toggles, snapshot.condition, [each.ended_ns for each in self._experiments])
+        # A key's first cycle and an experiment's end are shown without delay.
+        last_toggles = self._log.last and self._log.last.toggles
+        events = (last_toggles, snapshot.toggles, snapshot.condition, [each.ended_ns for each in self._experiments])
         is_due = at_once or snapshot.taken_ns == earlier.taken_ns
         is_due = is_due or abs(snapshot.taken_ns - self._built_ns) >= TABLE_INTERVAL_NS
-        if is_due and inputs != self._built_from:
-            self._built_from = inputs
+        if events != self._built_events or (is_due and self._last_cycle != self._built_cycle):
+            self._built_events = events
+            self._built_cycle = self._last_cycle
             self._built_ns = snapshot.taken_ns
-            self._table = build_table(self._log, self._experiments, snapshot)
-        return self.table
+            self._results = build_results(self._log, self._experiments, snapshot)
+        return self.results
 
     @property
-    def table(self) -> ResultTable:
+    def results(self) -> Results:
         if self.past is Past.KNOWN or self._is_whole:
-            return self._table
-        return replace(self._table, omissions=(self.past.value, *self._table.omissions))
+            return self._results
+        return replace(self._results, omissions=(self.past.value, *self._results.omissions))
 
-    async def complete(self, source: object) -> ResultTable:
-        """Read the cycles that this monitor missed from the recording of `source`, and return the table."""
+    async def complete(self, source: object) -> Results:
+        """Read the cycles that this monitor missed from the recording of `source`, and return the results."""
         async with self._reading:
             asked = self._snapshot
             if self.past is Past.UNREAD and asked is not None:
                 self.past = Past.READING
                 found = await asyncio.to_thread(_read, source, asked, self._experiments)
                 self.past = found if isinstance(found, Past) else self._continue_from(found, asked)
-        return self.table
+        return self.results
 
     def _continue_from(self, log: ResultLog, asked: SwarmSnapshot) -> Past:
         latest = self._snapshot or asked
@@ -97,7 +101,7 @@ class ResultTracker:
         self._log = log
         for snapshot in (asked, latest):
             self._add(snapshot, _disturbances(snapshot))
-        self._table = build_table(log, self._experiments, latest)
+        self._results = build_results(log, self._experiments, latest)
         return Past.UNREAD if self.past is Past.UNREAD else past
 
     @property
@@ -107,6 +111,15 @@ class ResultTracker:
     def _add(self, snapshot: SwarmSnapshot, disturbances: tuple[str, ...]) -> None:
         fresh = newer_than(snapshot.cycles, max(self._last_cycle, former_cycles(snapshot)))
         self._log.add(fresh, self._experiments, disturbances)
+
+    def _take_experiments(self, experiments: Sequence[ExperimentState]) -> None:
+        """Ask for the recording if another client's experiment has ended, because its cycles counted as keys."""
+        known = {each.started_ns for each in self._experiments}
+        foreign = [each for each in experiments if not each.running and each.started_ns not in known]
+        last = self._log.last
+        if last is not None and any(each.started_ns <= last.started_ns for each in foreign):
+            self.past = Past.UNREAD
+        self._experiments = experiments
 
     def _notice_missed_cycles(self, snapshot: SwarmSnapshot) -> None:
         if not snapshot.cycles:

@@ -14,10 +14,9 @@ from core.analysis.before_after import key_between
 from core.analysis.captions import profiled_cycles_text
 from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
-from core.analysis.promptness import PaceSummary, summarise_pace
+from core.analysis.promptness import Fills, PaceSummary, summarise_pace
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
 from core.analysis.statistics import in_condition, is_current, round_latency_ms, span_table, under
-from core.analysis.verdict.outcome import Fills
 from core.model.conditions import Condition
 from core.model.loop import SpanTree
 from core.model.program import ProgramState

@@ -115,6 +115,11 @@ class PairedRatio:
     def excludes_one(self) -> bool:
         return self.low > 1.0 or self.high < 1.0
 
+    def inverse(self) -> PairedRatio:
+        """Return the reciprocal ratio (second / first) with its interval."""
+        low, high = (1.0 / each if each else inf for each in (self.high, self.low))
+        return PairedRatio(1.0 / self.ratio, low, high)
+
 
 def paired_ratios(
     log_ratios: NDArray[np.float64], seed: int, resamples: int = RATIO_RESAMPLES, confidence: float = CONFIDENCE

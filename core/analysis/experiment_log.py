@@ -7,11 +7,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from math import inf, isfinite, isinf
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
-from core.analysis.before_after import changed_keys
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.captions import CaptionKind
 from core.analysis.designs import Contrast, pair_design, toggle_design
@@ -27,12 +26,14 @@ from core.analysis.interleaved import (
 from core.analysis.overload import ProcessorUse
 from core.analysis.what_if import Projection
 from core.model.conditions import Condition
-from core.model.toggles import ANY_FIELD_OF_KEY, OwnSwitch, Toggles, name_of, word_of
+from core.model.toggles import ANY_FIELD_OF_KEY, OwnSwitch, Toggles, changed_keys, name_of, word_of
 from core.model.toggles import from_dict as toggles_from_dict
 from net.bounded import MIB, LimitError, parse_json, read_bytes
 
 FILE_BYTES_MAX = 16 * MIB
 LINES_MAX = 10_000
+_Value = TypeVar("_Value")
+_Fields = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,9 +225,18 @@ def _add_times(values: dict[str, Any], result: Result, suffix: str) -> None:
         values["processor"][f"cpu_ms_{suffix}"] = list(result.processor.cpu_ms)
 
 
-def compared_ms(values: Mapping[str, Any], name: str) -> float:
+def _compared_ms(values: Mapping[str, Any], name: str) -> float:
     """Return the time `name` of a stored cell or span that its experiment compared: the mean, or else the median."""
-    return float(values.get(f"{name}_mean", values[f"{name}_p50"]))
+    median_ms = _typed(values[f"{name}_p50"], float)
+    return _typed(values.get(f"{name}_mean", median_ms), float)
+
+
+def _typed(value: object, kind: type[_Value]) -> _Value:
+    """Return a stored value as `kind`. Raises ValueError if it has another type."""
+    try:
+        return msgspec.convert(value, kind)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"invalid value in a stored experiment: {error}") from None
 
 
 def from_dict(values: Mapping[str, Any]) -> ExperimentState:
@@ -234,45 +244,54 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
 
     Each span's `first_whole_ms` and `second_whole_ms` are not stored, and are restored as 0.
     """
-    found, cells = values["projection"], values.get("cells", ())
-    toggles = [toggles_from_dict(cell["toggles"]) for cell in cells]
-    result = None
-    if values["contrasts"]:
-        keys = tuple(values["keys"])
-        design = pair_design(*toggles) if len(toggles) == 2 else toggle_design(toggles[0], keys)
-        result = Result(
-            replace(design, cells=tuple(toggles)),  # the user may have chosen other values than the next ones
-            tuple(map(_contrast_from, design.contrasts, values["contrasts"])),
-            tuple(map(_span_from, values["spans"])),
-            tuple(compared_ms(cell, "cycle_ms") for cell in cells),
-            values["replicates"],
-            values["cycles"],
-            tuple(cell["cycle_ms_p99"] for cell in cells if "cycle_ms_p99" in cell),
-            _ratio_from(values.get("p99") or {}),
-            _processor_from(values["processor"]) if values.get("processor") else None,
-            values.get("ratios_of") == "means" or values.get("block_statistic") == "mean",
-        )
-        if result.by_means and values.get("block_statistic") == "median":
-            result = replace(result, medians=_medians_from(values, result))
+    projection = values["projection"]
+    ratio_max = inf if projection["ratio_max"] is None else _typed(projection["ratio_max"], float)
+    keys = _typed(values["keys"], tuple[str, ...])
+    cells = tuple(toggles_from_dict(_typed(cell["toggles"], _Fields)) for cell in values.get("cells", ()))
+    replicates = _typed(values["replicates"], int)
     return ExperimentState(
-        keys=tuple(values["keys"]),
-        label=values["label"],
+        keys=keys,
+        label=_typed(values["label"], str),
         running=False,
-        replicates=values["replicates"],
-        replicates_max=values["replicates"],
+        replicates=replicates,
+        replicates_max=replicates,
         progress=1.0,
-        discarded=values["cycles_discarded"],
-        started_again=values["replicates_started_again"],
-        result=result,
-        failure=values["failure"],
-        projection=Projection(inf if found["ratio_max"] is None else found["ratio_max"], found["assumption"]),
-        started_ns=values["started_ns"],
-        ended_ns=values["ended_ns"],
-        captions=tuple(values["captions"]),
-        cells=tuple(toggles),
-        accepted=toggles_from_dict(values["accepted"]) if values.get("accepted") else None,
+        discarded=_typed(values["cycles_discarded"], int),
+        started_again=_typed(values["replicates_started_again"], int),
+        result=_result_from(values, keys, cells) if _typed(values["contrasts"], list[_Fields]) else None,
+        failure=_typed(values["failure"], str),
+        projection=Projection(ratio_max, _typed(projection["assumption"], str)),
+        started_ns=_typed(values["started_ns"], int),
+        ended_ns=_typed(values["ended_ns"], int),
+        captions=_typed(values["captions"], tuple[str, ...]),
+        cells=cells,
+        accepted=toggles_from_dict(_typed(values["accepted"], _Fields)) if values.get("accepted") else None,
         condition=Condition(values.get("condition", Condition.NONE)),
     )
+
+
+def _result_from(values: Mapping[str, Any], keys: tuple[str, ...], cells: tuple[Toggles, ...]) -> Result:
+    cell_ms = tuple(_compared_ms(cell, "cycle_ms") for cell in values["cells"])
+    if len(cells) < 2 or min(cell_ms) <= 0.0:
+        raise ValueError("invalid result in a stored experiment: expected positive times of at least two settings")
+    design = pair_design(*cells) if len(cells) == 2 else toggle_design(cells[0], keys)
+    if len(design.cells) != len(cells):
+        raise ValueError("invalid result in a stored experiment: its settings do not match its keys")
+    result = Result(
+        design=replace(design, cells=cells),  # the user may have chosen other values than the next ones
+        contrasts=tuple(map(_contrast_from, design.contrasts, values["contrasts"])),
+        spans=tuple(map(_span_from, _typed(values["spans"], list[_Fields]))),
+        cell_ms=cell_ms,
+        replicates=values["replicates"],
+        cycles=_typed(values["cycles"], int),
+        p99_ms=tuple(_typed(cell["cycle_ms_p99"], float) for cell in values["cells"] if "cycle_ms_p99" in cell),
+        p99_ratio=_ratio_from(_typed(values.get("p99") or {}, _Fields)),
+        processor=_processor_from(_typed(values["processor"], _Fields)) if values.get("processor") else None,
+        by_means=values.get("ratios_of") == "means" or values.get("block_statistic") == "mean",
+    )
+    if result.by_means and values.get("block_statistic") == "median":
+        return replace(result, medians=_medians_from(values, result))
+    return result
 
 
 def _medians_from(values: Mapping[str, Any], result: Result) -> Result:
@@ -290,26 +309,21 @@ def _medians_from(values: Mapping[str, Any], result: Result) -> Result:
 
 
 def _contrast_from(contrast: Contrast, values: Mapping[str, Any]) -> ContrastResult:
-    ratio = PairedRatio(values["ratio"], values["ratio_lo"], values["ratio_hi"])
-    return ContrastResult(contrast, ratio, values["verdict"] == SpeedVerdict.NO_DIFFERENCE, fills_from(values))
+    ratio = _ratio_from(values)
+    if ratio is None or ratio.low <= 0.0:
+        raise ValueError("invalid result in a stored experiment: expected a ratio with an interval")
+    is_tight = _typed(values["verdict"], str) == SpeedVerdict.NO_DIFFERENCE
+    return ContrastResult(contrast, ratio, is_tight, _fills_from(values.get("fills")))
 
 
-def fills_from(contrast: Mapping[str, Any]) -> FillEffect | None:
-    """Return a stored contrast's effect on the orders; None if it was not recorded. Raises like `from_dict`."""
-    values = contrast.get("fills")
+def _fills_from(values: Mapping[str, Any] | None) -> FillEffect | None:
     if values is None:
         return None
-    try:
-        first, second = (msgspec.convert(values[side], OrderTotals) for side in ("first", "second"))
-    except msgspec.ValidationError as error:
-        raise ValueError(f"invalid orders in a stored experiment: {error}") from None
-    ratio = _ratio_from(values)
-    if ratio is not None and not min(ratio.ratio, ratio.low, ratio.high) > 0.0:
-        raise ValueError("invalid time to the fill in a stored experiment: expected positive ratios")
-    return FillEffect(first, second, ratio)
+    first, second = (_typed(values[side], OrderTotals) for side in ("first", "second"))
+    return FillEffect(first, second, _ratio_from(values))
 
 
-def fills_to_dict(fills: FillEffect | None) -> dict[str, Any] | None:
+def _fills(fills: FillEffect | None) -> dict[str, Any] | None:
     if fills is None:
         return None
     return {"first": asdict(fills.first), "second": asdict(fills.second), **_ratio(fills.ratio)}
@@ -317,11 +331,11 @@ def fills_to_dict(fills: FillEffect | None) -> dict[str, Any] | None:
 
 def _span_from(values: Mapping[str, Any]) -> SpanResult:
     return SpanResult(
-        name=values["name"],
-        first_ms=compared_ms(values, "first_ms"),
-        second_ms=compared_ms(values, "second_ms"),
-        first_own_ms=compared_ms(values, "first_own_ms"),
-        second_own_ms=compared_ms(values, "second_own_ms"),
+        name=_typed(values["name"], str),
+        first_ms=_compared_ms(values, "first_ms"),
+        second_ms=_compared_ms(values, "second_ms"),
+        first_own_ms=_compared_ms(values, "first_own_ms"),
+        second_own_ms=_compared_ms(values, "second_own_ms"),
         ratio=_ratio_from(values),
         first_whole_ms=0.0,
         second_whole_ms=0.0,
@@ -358,7 +372,7 @@ def _contrast(each: ContrastResult) -> dict[str, Any]:
         "name": each.contrast.name,
         **_ratio(each.ratio),
         "verdict": str(each.verdict),
-        "fills": fills_to_dict(each.fills),
+        "fills": _fills(each.fills),
     }
 
 
@@ -392,5 +406,9 @@ def _ratio(ratio: PairedRatio | None) -> dict[str, float | None]:
 
 
 def _ratio_from(values: Mapping[str, Any]) -> PairedRatio | None:
-    known = values.get("ratio") is not None
-    return PairedRatio(values["ratio"], values["ratio_lo"], values["ratio_hi"]) if known else None
+    if values.get("ratio") is None:
+        return None
+    ratio = PairedRatio(*(_typed(values[name], float) for name in ("ratio", "ratio_lo", "ratio_hi")))
+    if not (ratio.ratio > 0.0 and ratio.low >= 0.0 and ratio.high > 0.0):
+        raise ValueError("invalid ratio in a stored experiment: expected positive numbers")
+    return ratio

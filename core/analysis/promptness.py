@@ -2,30 +2,45 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 import numpy as np
 
+from core.analysis.experiments.fills import OrderTotals, fill_time_text
 from core.model.records import CycleRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FillSummary:
-    """The time to the fill over all orders of some cycles. `OrderTimes` explains how each kind of order counts."""
+class FillSummary(OrderTotals):
+    """The totals of at least one order, with the percentiles of the time to the fill."""
 
-    orders: int
-    unfilled: int
-    expired: int
-    waiting: int
     mean_ms: float
     p50_ms: float
     p99_ms: float
 
+
+@dataclass(frozen=True, slots=True)
+class Fills:
+    """The orders of some cycles, if their times were recorded."""
+
+    summary: FillSummary | None
+    is_recorded: bool
+
+    @classmethod
+    def of(cls, cycles: Sequence[CycleRecord]) -> Fills:
+        lacks_times = any(record.orders_sent and record.order_times is None for record in cycles)
+        return cls(summarise_fills(cycles), is_recorded=not lacks_times)
+
     @property
-    def lost(self) -> int:
-        """Number of orders that expired or were still waiting. If there are any, the times are lower bounds."""
-        return self.expired + self.waiting
+    def totals(self) -> OrderTotals | None:
+        """None if orders were sent, but not timed."""
+        if self.summary is None and self.is_recorded:
+            return OrderTotals(orders=0, unfilled=0, expired=0, waiting=0, mean_ms=None)
+        return self.summary
+
+    def text(self, duration: Callable[[float], str]) -> str:
+        return fill_time_text(self.totals, duration)
 
 
 def fill_times_ms(record: CycleRecord) -> tuple[float, ...]:

@@ -1,11 +1,9 @@
-"""The swarm's cycle in plain words: its stages, the part of it that each toggle acts on, and typical figures."""
+"""The swarm's cycle in plain words: its stages, and the part of it that each toggle acts on."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import StrEnum
-from statistics import fmean, median_low
 from typing import Final, NamedTuple
 
 from core.analysis.what_if import ACTS_ON
@@ -114,29 +112,9 @@ def stage_times_ms(stage: Stage, cycles: Sequence[CycleRecord]) -> list[float]:
     return [record.inclusive_ms.item(at) for record in cycles]
 
 
-@dataclass(frozen=True, slots=True)
-class TypicalCycle:
-    """The mean time and the median counts of some cycles. Messages and bytes are the leader's, in both directions."""
-
-    cycles: int
-    wall_ms: float
-    rounds: int
-    messages: int
-    bytes_on_wire: int
-    shares: dict[Group, float]
-    """Each group's share of the total time."""
-
-
-def typical_cycle(cycles: Sequence[CycleRecord]) -> TypicalCycle:
-    """Summarise at least one cycle of a swarm."""
+def group_shares(cycles: Sequence[CycleRecord]) -> dict[Group, float]:
+    """Return each group's share of the total time of some cycles of a swarm."""
     total_ms = sum(record.wall_ms for record in cycles) or 1.0
     consensus, orders = (sum(stage_times_ms(stage, cycles)) / total_ms for stage in (CONSENSUS, ORDERS))
     other = sum(record.untimed_ms for record in cycles) / total_ms
-    return TypicalCycle(
-        cycles=len(cycles),
-        wall_ms=fmean(record.wall_ms for record in cycles),
-        rounds=median_low(record.rounds for record in cycles),
-        messages=median_low(record.messages for record in cycles),
-        bytes_on_wire=median_low(record.bytes_on_wire for record in cycles),
-        shares=dict(zip(Group, (max(0.0, 1.0 - consensus - orders - other), consensus, orders, other), strict=True)),
-    )
+    return dict(zip(Group, (max(0.0, 1.0 - consensus - orders - other), consensus, orders, other), strict=True))

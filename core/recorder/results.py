@@ -11,9 +11,9 @@ import duckdb
 import msgspec
 import numpy as np
 
-from core.analysis.before_after import CYCLES_KEPT, WARM_UP_CYCLES
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.key_conditions import crowding
+from core.analysis.results.change import CYCLES_KEPT, WARM_UP_CYCLES
 from core.analysis.results.log import ResultLog, disturbances_of
 from core.analysis.results.table import former_cycles
 from core.model.records import CycleRecord, SwarmSnapshot

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import numpy as np
 
 from core.accounting.profit import EquityCurve
+from core.analysis.promptness import Fills
 from core.analysis.stages import STAGES
-from core.analysis.verdict.outcome import Fills
 from core.client.fits import fit_summary
 from core.client.hangs.description import hang_summary
 from core.formats import ZONE, format_amount
@@ -19,12 +19,11 @@ from core.model.toggles import listed
 from core.model.trade_changes import INCOMPLETE, ChangeCount
 from core.report.in_short import ALL_NOT_MEASURED, experiments, headline
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
-from core.report.optimisations import Optimisation
+from core.report.optimisations import Optimisation, gain_words
 from core.report.profile import summary_of_all
 from core.report.promptness import promptness_text
 from core.report.report import Report, earned_figures, under_what
-from core.report.results.document import results_section
-from core.report.results.row_text import ResultWords
+from core.report.results.document import results_sections
 from core.runtime.endpoints import peer_name
 from core.runtime.plain_text import duration, plain
 from core.tracing.coordination import PARTS
@@ -40,7 +39,7 @@ def document_of(report: Report) -> Document:
         subtitle=f"session {report.evidence.session}, report made {report.made} {ZONE}",
         sections=(
             _in_short(report),
-            *_results(report),
+            *results_sections(report.evidence.results, report.evidence.end.loop),
             _trace(report),
             _summary(report),
             _ranking(report),
@@ -80,11 +79,6 @@ def _in_short(report: Report) -> Section:
     said += tuple(f"Your strategy at the end: {text}" for text in fits)
     said += tuple(hang_summary(report.evidence.end.hangs))
     return Section("In short", (*blocks, *((Items(said),) if said else ())))
-
-
-def _results(report: Report) -> list[Section]:
-    sections = (results_section(ResultWords(table, report.evidence.end.loop)) for table in report.evidence.results)
-    return [section for section in sections if section.blocks]
 
 
 def _footing(report: Report) -> str:
@@ -293,7 +287,7 @@ def _projections(report: Report) -> Section:
     reasons = tuple(f"{each.name}: {each.why_different}." for each in report.optimisations if each.why_different)
     missing = [each.key for each in report.optimisations if each.measured is None]
     columns = (
-        "toggles", "change", "acts on", "at most", "measured", "95 %", "ms before → after", "cycles", "differ",
+        "toggles", "change", "acts on", "at most", "measured (95 % interval)", "ms before → after", "cycles", "differ",
         "captions",
     )  # fmt: skip
     blocks: list[Block] = [
@@ -301,11 +295,11 @@ def _projections(report: Report) -> Section:
         ReportTable(
             columns,
             rows,
-            "Ratios of cycle times; above 1 is faster. 'At most' applies Amdahl's law to exclusive time. 'Measured'"
+            "'At most' is the speed-up of the cycle by Amdahl's law, applied to exclusive time. 'Measured'"
             " comes from an interleaved experiment that started from this profile's settings, under the captions"
             " shown.",
             text_columns=2,
-            wrapped=(9,),
+            wrapped=(8,),
         ),
     ]
     if reasons:
@@ -337,8 +331,7 @@ def _experiments(report: Report) -> ReportTable:
         (
             each.change,
             each.began_with,
-            f"{each.ratio:.2f} × ({each.low:.2f}–{each.high:.2f})",
-            each.verdict + each.fill_clause + (f"; ended early: {each.failure}" if each.failure else ""),
+            gain_words(each) + each.fill_clause + (f"; ended early: {each.failure}" if each.failure else ""),
             f"{each.cycles:,}",
             ", ".join(each.captions) or "none",
             each.fills,
@@ -346,11 +339,11 @@ def _experiments(report: Report) -> ReportTable:
         for each in report.experiments
     )
     return ReportTable(
-        ("changed", "from", "ratio, 95 %", "verdict", "cycles", "captions", "time to the fill"),
+        ("changed", "from", "gain (95 % interval)", "cycles", "captions", "time to the fill"),
         rows,
-        "Every experiment of this session, oldest first. Above 1: faster with the change.",
+        "Every experiment of this session, oldest first, in the direction in which it ran.",
         text_columns=2,
-        wrapped=(0, 1, 3, 5, 6),
+        wrapped=(0, 1, 2, 4, 5),
     )
 
 
@@ -362,8 +355,7 @@ def _projection_row(each: Optimisation) -> tuple[str, ...]:
         f"{each.name} {each.change}" if len(each.key) == 1 else f"{each.change} together",
         f"{each.share:.1%}",
         _ratio(each.projected),
-        _ratio(m.ratio) if m else NOT_MEASURED,
-        f"{m.low:.2f}–{m.high:.2f}" if m else "",
+        gain_words(m) if m else NOT_MEASURED,
         f"{m.first_ms:.2f} → {m.second_ms:.2f}" if m else "",
         f"{m.cycles:,}" if m else "",
         differ,

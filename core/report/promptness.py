@@ -6,8 +6,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from core.analysis.promptness import PaceSummary, summarise_fills, summarise_pace
-from core.analysis.verdict.outcome import Fills
+from core.analysis.promptness import Fills, PaceSummary, summarise_fills, summarise_pace
 from core.analysis.what_if import BACKLOG_SHARE_MIN, BACKPRESSURE
 from core.model.records import CycleRecord
 from core.report.evidence import Evidence

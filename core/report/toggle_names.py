@@ -5,7 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from core.model.toggles import ANY_FIELD_OF_KEY, Consensus, DtwKernel, OwnSwitch, Serialization, Toggles, word_of
+from core.model.toggles import (
+    ANY_FIELD_OF_KEY,
+    BASELINE,
+    OPTIMISED,
+    Consensus,
+    DtwKernel,
+    OwnSwitch,
+    Serialization,
+    Toggles,
+    changed_keys,
+    in_words,
+    name_of,
+    word_of,
+)
 from core.runtime.plain_text import plain
 
 NAME_OF_KEY = {
@@ -35,3 +48,23 @@ def value_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = (), *, is_
     if value is Serialization.MSGPACK_COLUMNS and not is_short:
         return "MessagePack columns"
     return _VALUES.get(value) or plain(word_of(toggles, key, own))
+
+
+def setting_name(toggles: Toggles, own: Sequence[OwnSwitch] = ()) -> str:
+    """Name a swarm's setting by what is switched on, as in `batching + Cap'n Proto + Raft`.
+
+    A setting that is closer to all on is named by what it lacks, as in `all on but batching off`.
+    """
+    keys = changed_keys(BASELINE, toggles)
+    if not keys or len(changed_keys(OPTIMISED, toggles)) < len(keys):
+        return plain(in_words(toggles, own))
+    return " + ".join(option_name(toggles, key, own) for key in keys)
+
+
+def option_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = ()) -> str:
+    """Name a toggle's value so that it is clear alone: `batching`, `batching off`, `Raft`, `DTW pruned`."""
+    value = value_name(toggles, key, own)
+    if key in ("s", "m"):
+        return value
+    name = "DTW" if key == "d" else NAME_OF_KEY.get(key) or plain(name_of(key, own))
+    return name if value == "on" else f"{name} {value}"

@@ -64,6 +64,14 @@ def duration(value_ms: float) -> str:
     return f"{value_ms / 3.6e6:,.1f} h"
 
 
+def duration_change(before_ms: float, after_ms: float) -> str:
+    """Format two times like `duration`, with a shared unit once: `55.0 → 18.6 ms`, `1.20 s → 384 ms`."""
+    before = duration(before_ms)
+    after = duration(after_ms)
+    _, space, unit = after.partition(" ")
+    return f"{before.removesuffix(space + unit)} → {after}"
+
+
 _UNITS: Final = (("ns", 1e-6, 999.5), ("µs", 1e-3, 999.5), ("ms", 1.0, 999.5), ("s", 1e3, 119.5), ("min", 6e4, 119.5))
 
 

@@ -38,7 +38,7 @@ TUTORIAL_STEPS = (
     ("Press `a`", r"what to compare\?"),
     ("then `c`, then `enter`", r"[Ee]xperiment: async confirm off → on.*makes cycles \S+ faster"),
     (END_EARLY, r"Last experiment: async confirm off → on.*makes cycles \S+ faster"),
-    ("press `1`", r"async confirm +○── off"),
+    ("press `1`", r"async confirm +○── off.*Last result: c"),
     ("Press `i`", r"Inject a condition"),
     ("and then `5`", r"Runs with.*slow exchange"),
     ("press `p`", r"Last key: p"),
@@ -129,7 +129,7 @@ def test_the_guides_bot_is_profiled_and_its_faster_function_is_confirmed(tmp_pat
 def test_every_command_runs_as_written(tmp_path: Path) -> None:
     page = guide("measuring").replace("cycles = 60", "cycles = 10")  # the shortest sweep
     described = {
-        "tradetui experiment": r"b batching off→on: faster.*time to the fill",
+        "tradetui experiment": r"b batching off→on: \S+ faster.*time to the fill",
         "tradetui compare": COMPARISON,
         "tradetui sweep": r"8 runs of 10 cycles.*b=on.*nodes=7",
     }

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import csv
 import json
+import re
 from dataclasses import replace
 from itertools import groupby
 from statistics import fmean, median_low
@@ -14,6 +15,7 @@ from types import SimpleNamespace
 import duckdb
 import pytest
 
+from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.toggles import parse_toggles, pressed
 from core.recorder.process import recording_file
@@ -23,8 +25,7 @@ from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
 from core.report.report import make_report
-from core.report.results.document import table_values
-from core.report.results.row_text import ResultWords
+from core.report.results.document import results_values
 from core.runtime.session import Session
 from tests.support.program import FakeProgram
 from tests.support.tui.fixtures import FakeSession
@@ -64,7 +65,7 @@ def sitting(tmp_path_factory):
     with contextlib.closing(SessionRecording(recording_file(session))) as recording:
         recording.append(moments)
         recording.export_parquet(session.directory)
-    return SimpleNamespace(session=session, watched=watching.table, last=moments[-1].state)
+    return SimpleNamespace(session=session, watched=watching.results, last=moments[-1].state)
 
 
 def assert_agrees(rows, sitting):
@@ -85,7 +86,7 @@ def assert_agrees(rows, sitting):
 
 
 def test_the_rows_of_a_watching_monitor_agree_with_the_recording(sitting):
-    assert_agrees(table_values(ResultWords(sitting.watched, sitting.last.loop)), sitting)
+    assert_agrees(results_values(sitting.watched, sitting.last.loop)[0], sitting)
 
 
 def attached_table(sitting, session):
@@ -140,7 +141,7 @@ def test_a_replay_shows_and_exports_the_rows_up_to_its_position(sitting, tmp_pat
 def test_the_report_has_the_same_table(sitting):
     sitting.session.settings_file.touch()
     evidence = read_evidence(sitting.session, parse_toggles("b,s"))
-    assert sitting.watched in evidence.results
+    assert evidence.results == sitting.watched
     assert "| 4 | m Raft |" in to_markdown(document_of(make_report(evidence, {})))
 
 
@@ -150,8 +151,7 @@ def test_the_switch_of_a_program_gets_a_row():
     program.toggles = pressed(program.toggles, "t")
     program.advance(200)
     snapshot = program.snapshot()
-    words = ResultWords(ResultTracker().update(snapshot, (), at_once=True), snapshot.loop)
-    first, second = table_values(words)
+    ((first, second),) = results_values(ResultTracker().update(snapshot, (), at_once=True), snapshot.loop)
     assert (first["key"], second["basis"], second["rounds"]) == ("the original code", "before/after", None)
     switched = [each.wall_ms for each in snapshot.cycles if each.toggles.switch_t]
     assert second["cycle_ms"] == pytest.approx(fmean(switched[3:]))
@@ -177,6 +177,27 @@ def test_enter_returns_to_a_row_and_its_two_sides_can_be_profiled_and_settled(tm
         assert app._experiments.running.experiment.design.cells == sides
         await app.settle()
         assert client.session.toggles == parse_toggles("b,s,m=raft")
+
+    drive(SIZES[0], body)
+
+
+def test_a_row_under_another_condition_stays_in_view_and_is_not_settled_here():
+    async def body(app, client, pilot):
+        session = client.session
+        for key in "bsmoxz":
+            session.press(key)
+            session.advance(10)
+        session.advance(10)
+        session.press("p")
+        session.advance(10)
+        for at in range(-20, 0):
+            session.cycles[at] = replace(session.cycles[at], condition=Condition.SLOW_EXCHANGE)
+        session.advance(80)  # so many that the quick presses no longer look like an experiment
+        await pilot.press("2")
+        assert re.search(r"With a slow exchange +│\n.* 1 .*\n.* 2 p parallel orders .* → ", await settle(app, pilot))
+        await pilot.press("up", "A")
+        assert "that row was measured with a slow exchange" in await settle(app, pilot)
+        assert app._experiments.running is None
 
     drive(SIZES[0], body)
 

@@ -18,10 +18,12 @@ import pytest
 from core.analysis.designs import toggle_design
 from core.analysis.experiment_log import ExperimentState, from_dict, to_dict
 from core.analysis.interleaved import InterleavedExperiment
+from core.analysis.ratios import ratio_text
 from core.analysis.what_if import Projection
 from core.model.node_status import abstaining
 from core.model.records import InControl
 from core.model.toggles import BASELINE, Consensus, Toggles, name_of, pressed
+from core.runtime.plain_text import duration_change
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, is_as_stored, play, screen_text, settle, utc
 from tui.app import MonitorApp
@@ -178,8 +180,7 @@ def test_a_running_experiment_is_as_it_was_looked_at(size):
             return said
 
     first, later = asyncio.run(session())
-    assert "no interval yet" in first
-    assert "no clear difference yet" in first
+    assert re.search(r"makes no clear difference yet\. +│", first)
     assert "enter  keep on" not in first
     assert "enter  keep on" in later
     is_as_stored("compare-running", size, later)
@@ -672,8 +673,9 @@ def test_a_factorial_result_tells_its_main_effects_and_a_fault_that_is_over():
 
     result, text = asyncio.run(session())
     for effect in result.main_effects:
-        assert re.search(f"{name_of(effect.contrast.name)} off → on +{effect.ratio.ratio:.2f}× faster", text)
-    assert "Results under other conditions or faults are kept apart." in text
+        stated = f"{duration_change(*result.side_times_ms(effect))}  {ratio_text(effect.ratio)}"
+        assert re.search(f"{name_of(effect.contrast.name)} off → on +{re.escape(stated)}", text)
+        assert text.count(stated) == 2, "the table has the same figures"
     assert "fault: node 2 sends 20 ms late" in text
 
 

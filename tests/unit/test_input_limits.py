@@ -20,7 +20,7 @@ from core.client.place import LocalPlace
 from core.launch.sweep_run import read_spec
 from core.protocols.credentials import CredentialsError, load_credentials
 from core.report.comparison import load_series
-from core.report.stored_experiments import read_valid_experiments
+from core.report.stored_experiments import read_stored_experiments
 from core.runtime.session import OPERATOR_ID, SessionError, create_session
 from core.runtime.settings import ConfigError, load_settings
 from core.strategy.patterns.library import mined_library
@@ -98,7 +98,7 @@ def test_a_sweep_is_counted_before_it_is_expanded(tmp_path: Path, monkeypatch: p
 def test_deep_and_incomplete_experiments_count_as_damaged(tmp_path: Path) -> None:
     (file := tmp_path / "experiments.jsonl").write_text(f'{DEEP}\n{{"label": 1}}\n', encoding="utf-8")
     assert experiment_log.read_experiments(file) == ([{"label": 1}], 1)
-    assert read_valid_experiments(file) == ([], 2)
+    assert read_stored_experiments(file) == ((), (), 2)
 
 
 def test_bad_themes_are_named_and_the_others_are_used(tmp_path: Path) -> None:

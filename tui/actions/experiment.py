@@ -10,14 +10,15 @@ from functools import cached_property, partial
 from textual import work
 from textual.worker import Worker, WorkerError
 
-from core.analysis.before_after import Change
 from core.analysis.designs import Design, chosen_design, pair_design
 from core.analysis.experiment_log import ExperimentState, to_dict
 from core.analysis.experiment_run import STOPPED_BY_HAND, run_experiment
+from core.analysis.results.change import Change
 from core.client.other_load import OwnLoadCheck, measuring_other_load
 from core.model.program import ProgramState
 from core.model.toggles import DtwKernel, Toggles, listed, name_of
-from core.report.experiment_words import condition_hint, harm_of_keeping
+from core.report.experiment_words import harm_of_keeping
+from core.report.results.row_text import context_text
 from tui.dialogs.experiment import ExperimentDialog, SwarmExperimentDialog, WorseFillsDialog
 from tui.dialogs.new_code import after_warning, before_running, before_switching_to
 from tui.dialogs.venue import ask_first, consensus_risk, switch_question
@@ -26,7 +27,6 @@ from tui.messages import ExperimentEnded, SettingKept
 from tui.monitor_base import MonitorBase, said_of
 from tui.screens import CompareScreen
 from tui.view import View
-from tui.widgets.compare.experiment_text import ExperimentWords
 from tui.widgets.toggles import preset_of
 
 SETTLE_S = 30.0
@@ -84,19 +84,24 @@ class ExperimentActions(MonitorBase):
 
     def action_settle(self) -> None:
         """Start an experiment on the selected row of the results, or else on the last toggle change."""
-        change = self._live.change
+        results = self._live.key_results
         row = self.front.selected_row if isinstance(self.front, CompareScreen) else None
+        change = self._live.change
+        if change is not None and change.context.condition is not results.context.condition:
+            change = None
         if row is None and change is None:
-            row = self._live.key_results.present_row
+            row = results.present_row
         if obstacle := self._experiment_obstacle("A"):
             self._say(obstacle)
+        elif row is not None and row.context.condition is not results.context.condition:
+            self._say(f"not started: that row was measured {context_text(row.context)}; press i to choose that first")
         elif row is not None and row.reference is not None:
             self._settle_pair(row.reference, row.toggles)
-        elif row is not None and len(self._live.key_results.rows) > 1:
+        elif row is not None and len(results.present.rows) > 1:
             self._say("nothing to settle in the first row: select a later one on screen 2")
         elif change is None:
             self._say("nothing to settle: press a toggle's key first, or a to choose an experiment")
-        elif change.after != self._live.snapshot.toggles:
+        elif change.after != self._live.snapshot.toggles and not change.is_experiment:
             self._say("not started: no cycle has ended since the last key; press A again")
         else:
             self._settle_pair(change.before, change.after)
@@ -248,21 +253,12 @@ class ExperimentActions(MonitorBase):
         self._say("ending the experiment: restoring the toggles")
 
     def on_experiment_ended(self, message: ExperimentEnded) -> None:
-        state = self._experiments.states()[-1]
-        if message.reason:
+        is_shown = isinstance(self.front, CompareScreen)  # its panel also says why an experiment ended early
+        is_unsaved = message.reason != self._experiments.states()[-1].failure
+        if message.reason and (is_unsaved or not is_shown):
             self.notify(message.reason, title="experiment ended early", severity="warning", timeout=15, markup=False)
-        elif state.result is not None:
-            words = ExperimentWords(state, self._live.snapshot.loop)
-            text = "".join(part.text for part in words.sentence())
-            if hint := condition_hint(state, self._live.snapshot):
-                text += f"\n{hint}"
-            if state.overload_warning:
-                text += f"\n{state.overload_warning}"
-            if state.accepted is not None:
-                loop = self._live.snapshot.loop
-                kept = loop.in_words(state.accepted)
-                text += f"\nended early with a significant result; the {loop.noun} continues with {kept}"
-            self.notify(text, title=words.title, timeout=15, markup=False)
+        elif not is_shown:
+            self._say("the experiment has ended: screen 2 has its result")
         self.redraw()
 
     @property

@@ -18,6 +18,8 @@ class DrawnColumn(NamedTuple, Generic[Item]):
     heading: str
     """Padded to the column's width. If empty, the column is not drawn, but can still be sorted by and saved."""
     cell: Callable[[Item], Iterable[Part]]
+    label: Callable[[Item], str] | None = None
+    """See `Column.label`."""
 
 
 def figures(
@@ -51,15 +53,25 @@ def table_rows(
     height: int,
     above: Sequence[Row] = (),
 ) -> list[Row]:
-    """Set the columns of `table`, and return the rows `above`, a header, and as many `items` as fit in `height` lines.
-
-    Columns with the same name count as one for sorting and saving, at the position of the first.
-    """
-    table.columns = tuple({each.name: Column(each.name, each.value) for each in columns if each.name}.values())
+    """Set the columns of `table`, and return the rows `above`, a header, and the `items` that fit in `height` lines."""
+    set_columns(table, columns)
     shown = table.show(items, 1 + len(above), height - 1 - len(above))
-    drawn = [each for each in columns if each.heading]
-    heading = tuple(table.head(each.name, each.heading) if each.name else Part(each.heading, "muted") for each in drawn)
-    return [*above, heading, *(tuple(part for each in drawn for part in each.cell(item)) for item in shown)]
+    return [*above, header_row(table, columns), *(item_row(columns, item) for item in shown)]
+
+
+def set_columns(table: Table[Item], columns: Sequence[DrawnColumn[Item]]) -> None:
+    """Let `table` sort and save by `columns`. Those with the same name count as one, at the position of the first."""
+    named = {each.name: Column(each.name, each.value, label=each.label) for each in columns if each.name}
+    table.columns = tuple(named.values())
+
+
+def header_row(table: Table[Item], columns: Sequence[DrawnColumn[Item]]) -> Row:
+    drawn = (each for each in columns if each.heading)
+    return tuple(table.head(each.name, each.heading) if each.name else Part(each.heading, "muted") for each in drawn)
+
+
+def item_row(columns: Sequence[DrawnColumn[Item]], item: Item) -> Row:
+    return tuple(part for each in columns if each.heading for part in each.cell(item))
 
 
 def fitting_widths(rows: Sequence[Mapping[str, str]], width: int, dropped_first: Sequence[str]) -> dict[str, int]:

@@ -64,6 +64,8 @@ class Table(Generic[Item]):
         self.hides_small = False
         self.columns = tuple(columns)
         self.cursor: RowKey | None = None
+        self.home: RowKey | None = None
+        """The row to keep in view while none is selected or sorted, instead of the first or the last."""
         self.words = ""
         """The filter text. Only rows that contain all its words are shown; `!word` excludes rows."""
         self.sorted_by = ""
@@ -152,7 +154,11 @@ class Table(Generic[Item]):
         return [line for line, key in self._line_keys.items() if key == self.cursor]
 
     def _begin(self) -> int:
-        """Return the index of the row that is kept in view while no row is selected: the first or the last."""
+        """Return the index of the row that is kept in view while no row is selected."""
+        if self.home is not None and not self.sorted_by:
+            for place, item in enumerate(self.rows):
+                if self.key(item) == self.home:
+                    return place
         return len(self.rows) - 1 if self._newest_last and not self.sorted_by else 0
 
     def _with_chosen(self, items: Sequence[Item]) -> Sequence[Item]:

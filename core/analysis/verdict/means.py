@@ -74,6 +74,10 @@ class Timing:
     def is_slower(self) -> bool:
         return self.is_sure and self.after_ms > self.before_ms
 
+    def turned(self) -> Timing:
+        """Return the timing of the opposite change."""
+        return Timing(self.after_ms, self.before_ms, self.interval and self.interval.inverse())
+
 
 @dataclass(frozen=True, slots=True)
 class SideTimes:

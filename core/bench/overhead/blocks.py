@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import TypeVar
 
-from core.analysis.before_after import WARM_UP_CYCLES
+from core.analysis.results.change import WARM_UP_CYCLES
 from core.analysis.statistics import newer_than
 from core.bench.harness import alternate
 from core.bench.rows import Figure, Row, Samples

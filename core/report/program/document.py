@@ -17,11 +17,10 @@ from core.model.loop import UNTIMED, function_of
 from core.model.program import ProgramState, ProgramStatus
 from core.model.tries import NOT_A_SANDBOX
 from core.report.evidence import CYCLES_MIN
-from core.report.experiment_words import processor_words, ratio_words
+from core.report.experiment_words import effect_text, processor_words
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
 from core.report.program.findings import ProgramReport
-from core.report.results.document import results_section
-from core.report.results.row_text import ResultWords
+from core.report.results.document import results_sections
 from core.runtime.plain_text import duration
 
 PARTS_SHOWN: Final = 4
@@ -29,11 +28,13 @@ PART_SHARE_MIN: Final = 0.02
 
 
 def document_of(report: ProgramReport) -> Document:
-    sections = (_in_short, _results, _whole_run, _stages, _slowest, _tries, _experiments, _code, _measured_under)
+    details = (_whole_run, _stages, _slowest, _tries, _experiments, _code, _measured_under)
+    results = results_sections(report.results, report.run.program.loop)
+    sections = (_in_short(report), *results, *(make(report) for make in details))
     return Document(
         title=f"Where the time of {report.run.program.loop.name} goes",
         subtitle=f"session {report.session}, report made {report.made} {ZONE}",
-        sections=tuple(section for make in sections if (section := make(report)).blocks),
+        sections=tuple(section for section in sections if section.blocks),
     )
 
 
@@ -95,10 +96,6 @@ def _in_short(report: ProgramReport) -> Section:
         headline = hang_sentence(longest)
     items += hang_summary(hangs)
     return Section("In short", (Headline(headline), Items((*items, *report.run.program.warnings))))
-
-
-def _results(report: ProgramReport) -> Section:
-    return results_section(ResultWords(report.results, report.run.program.loop))
 
 
 def _whole_run(report: ProgramReport) -> Section:
@@ -174,7 +171,10 @@ def _experiment(state: ExperimentState) -> str:
     found = []
     if (result := state.result) is not None:
         is_pair = len(result.cell_ms) == 2
-        found = [" ".join((each.contrast.name,) * (not is_pair) + ratio_words(each)) for each in result.main_effects]
+        found = [
+            effect_text(each) if is_pair else f"{each.contrast.name} {effect_text(each)}"
+            for each in result.main_effects
+        ]
         if is_pair:
             found.append(f"mean cycle {' → '.join(map(duration, result.cell_ms))}")
         if result.processor is not None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 from core.analysis import experiment_log
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState
-from core.analysis.results.table import ResultTable, build_table
+from core.analysis.results.table import Results, build_results
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
 from core.analysis.what_if import amdahl, is_sequential
@@ -25,10 +25,8 @@ from core.recorder.recording import SessionRecording
 from core.recorder.results import read_results
 from core.report.evidence import CYCLES_MIN, CYCLES_READ
 from core.report.profile import RankedSpan, ranking
-from core.report.results.document import table_values
-from core.report.results.row_text import ResultWords
-from core.report.stored_experiments import read_valid_experiments
-from core.runtime.masking import mask_values
+from core.report.results.document import results_values
+from core.report.stored_experiments import read_stored_experiments
 from core.runtime.session import Session, SessionError
 
 SLOWEST_SHOWN: Final = 5
@@ -76,7 +74,7 @@ class ProgramReport:
     slowest: tuple[CycleRecord, ...]
     experiments: tuple[ExperimentState, ...]
     experiments_damaged: int
-    results: ResultTable
+    results: Results
 
     @property
     def has_intervals(self) -> bool:
@@ -103,11 +101,8 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
     cycles = groups[toggles]
     table = span_table(cycles, loop.spans)
     ran = {row.name for row in table.rows if row.inclusive_ms}
-    stored, damaged = read_valid_experiments(session.experiments_file)
-    experiments = []
-    for values in mask_values(stored):
-        with contextlib.suppress(KeyError, TypeError, ValueError):
-            experiments.append(from_off_to_on(experiment_log.from_dict(values), loop.switches))
+    stored = read_stored_experiments(session.experiments_file)
+    experiments = tuple(from_off_to_on(each, loop.switches) for each in stored.states)
     with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
         log = read_results(recording, run.end, experiments)
     return ProgramReport(
@@ -123,9 +118,9 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
         ),
         heavy=heavy_cycles(cycles),
         slowest=slowest_cycles((each for each in run.end.cycles if each.toggles == toggles), SLOWEST_SHOWN),
-        experiments=tuple(experiments),
-        experiments_damaged=damaged + len(stored) - len(experiments),
-        results=build_table(log, experiments, run.end),
+        experiments=experiments,
+        experiments_damaged=stored.damaged,
+        results=build_results(log, experiments, run.end),
     )
 
 
@@ -151,7 +146,7 @@ def to_dict(report: ProgramReport) -> dict[str, Any]:
             "cycle_ms_max": table.root.max_ms,
             "heavy_cycles": None if report.heavy is None else asdict(report.heavy),
         },
-        "results": [table_values(ResultWords(report.results, program.loop))],
+        "results": results_values(report.results, program.loop),
         "run": [asdict(part) for part in program.run],
         "sampled_lines": [asdict(line) for line in program.lines],
         "ranking": [_stage(report, stage) for stage in report.ranking],

@@ -53,8 +53,8 @@ def test_enter_asks_before_it_keeps_worse_fills(size):
         ended(app._experiments.start(app._live, ("b",), 1).experiment, with_late_fills)
         app._experiments.end(2)
         await pilot.press("2")
-        text = await settle(app, pilot)
-        for words in ("but fills take 7.00× as long", "expired 0 → 192", "keep on despite its fills"):
+        text = " ".join((await settle(app, pilot)).replace("│", "").split())
+        for words in ("but fills come 7.00× later", "expired 0 → 192", "keep on despite its fills"):
             assert words in text
         await pilot.press("enter")
         assert "shortens the cycle, but fills" in await settle(app, pilot)

@@ -83,7 +83,11 @@ def sentence(state):
 
 @pytest.mark.parametrize(
     ("on_ms", "effect"),
-    [(5.0, "cycles 2.00× faster"), (12.5, "cycles 1.25× slower"), (10.0, "no difference to the cycle")],
+    [
+        (5.0, "cycles 2.00× faster (2.00–2.00)"),
+        (12.5, "cycles 1.25× slower (1.25–1.25)"),
+        (10.0, "no difference to the cycle (1.00–1.00)"),
+    ],
 )
 def test_the_sentence_gives_the_direction_in_words(on_ms, effect):
     state = ended(InterleavedExperiment(DESIGN), lambda n, each: record(n, on_ms if each.batching else 10.0, each))
@@ -109,4 +113,4 @@ def test_an_overload_warning_follows_the_sentence_that_it_qualifies():
     assert lines[1] == "Warning: overloaded machine (do not trust this result)."
     assert OVERLOAD_CAPTION not in "".join(lines[2:])
     first, *_ = ExperimentPanel().rows(view, 116, 5)
-    assert "95 % interval" in "".join(part.text for part in first)
+    assert "(1.00–1.00)" in "".join(part.text for part in first)

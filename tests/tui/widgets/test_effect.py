@@ -42,10 +42,10 @@ def verdict(key, after=None, *, read_only=False, **snapshot_changes):
     [
         (25.0, FILLED, "Cycles are 4.0× faster."),
         (25.0, OrderTimes((200.0,)), "Cycles are 4.0× faster, and fills come 3.0× sooner."),
-        (25.0, OrderTimes((7200.0,)), "Cycles are 4.0× faster, but fills come 12× later."),
-        (25.0, OrderTimes((720.0,)), "Cycles are 4.0× faster, but fills may come later."),
+        (25.0, OrderTimes((7200.0,)), "Cycles are 4.0× faster, but fills come 12.0× later."),
+        (25.0, OrderTimes((780.0,)), "Cycles are 4.0× faster, but fills may come later."),
         (25.0, OrderTimes((9.0,), expired_ms=(9.0,)), "Cycles are 4.0× faster, but 40 of 80 orders expired."),
-        (25.0, OrderTimes(waiting_ms=(9e3,)), "Cycles are 4.0× faster, but 40 of 40 orders expired or are overdue."),
+        (25.0, OrderTimes(waiting_ms=(600.0,)), "Cycles are 4.0× faster, but 40 of 40 orders expired or are overdue."),
         (25.0, OrderTimes(unfilled_ms=(9.0,)), "Cycles are 4.0× faster, but 40 of 40 orders did not fill."),
         (400.0, OrderTimes((200.0,)), "Cycles are 4.0× slower, but fills come 3.0× sooner."),
         (100.0, OrderTimes((1800.0,)), "Fills come 3.0× later."),
@@ -69,9 +69,8 @@ def test_the_time_to_the_fill_has_a_row(after, row):
 
 
 def test_a_faster_stage_does_not_hide_later_fills():
-    text = verdict("c", {"order_times": OrderTimes((780.0,))})
-    assert text.startswith("Orders got ")
-    assert "× faster, but fills may come later." in text
+    assert verdict("c").startswith("Orders got ")
+    assert verdict("c", {"order_times": OrderTimes((780.0,))}).startswith("Fills may come later. A settles it.")
 
 
 def test_an_unclear_verdict_offers_only_keys_that_work():
@@ -86,7 +85,7 @@ def test_only_a_toggle_without_gain_names_a_condition():
 
 
 def test_a_verdict_from_another_condition_says_so():
-    assert "Measured before the condition changed." in verdict("p", condition=Condition.REGION)
+    assert "Measured with no injected condition." in verdict("p", condition=Condition.REGION)
 
 
 def test_a_key_that_comes_with_another_condition_is_not_judged():
@@ -141,7 +140,7 @@ def test_cycles_that_only_reduce_positions_are_not_credited_to_the_key():
     session.advance(10)
     later = builder.build(replace(session.snapshot(), trading="reducing"), session.now_ns)
     assert later.change.ended == "the trading state changed"
-    assert later.change.outcome == view.change.outcome
+    assert later.change.gain == view.change.gain
 
 
 def test_the_bar_from_before_the_key_is_not_shown_under_another_condition():

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from core.analysis.adviser import Goal, Suggestion
 from core.analysis.order_path import path_of
 from core.analysis.stages import Group
 from core.model.hangs import Hang
@@ -34,6 +35,13 @@ def test_the_sentence_offers_only_what_this_monitor_can_do():
     assert text_of(headline(view, Mode(), 80)).endswith("Next: press b to batch the votes.")
     assert text_of(headline(view, Mode(read_only=True), 80)).endswith("of the cycle.")
     assert "press e" in text_of(headline(view_of(FakeSession(cycles=40, toggles=OPTIMISED)), Mode(), 80))
+
+
+def test_a_key_that_acts_on_another_stage_than_the_slowest_names_its_own():
+    view = replace(view_of(FakeSession(cycles=40)), advice=(Suggestion("p", Goal.CYCLE, 1.2),))
+    sentence = text_of(headline(view, Mode(), 80))
+    assert sentence.startswith("Slowest: consensus")
+    assert sentence.endswith("Next: press p to speed up orders.")
 
 
 def test_an_overloaded_machine_is_named_instead_of_a_stage():

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
-from core.analysis.results.table import ResultRow
-from core.report.results.document import row_values
-from core.report.results.row_text import METHOD, ResultWords
+from core.analysis.results.change import UNDISTURBED
+from core.analysis.results.measures import Basis
+from core.analysis.results.table import ResultRow, Results, ResultTable
+from core.report.results.row_text import FACTORIAL_NOTE, TITLE, ResultWords, context_text
 from tui.view import View
+from tui.widgets.columns import header_row, set_columns
 from tui.widgets.compare.result_rows import ResultRows
-from tui.widgets.panel import EMPTY, Part, Row, fold, key_part
-from tui.widgets.table import Column, RowKey, Table, Value
+from tui.widgets.panel import EMPTY, Part, Row, first_fitting, fold, key_part
+from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.waiting import blames_overload
 
@@ -20,65 +22,101 @@ _ROWS_MIN = 5
 
 
 class ResultsPanel(TablePanel):
-    """One row for each setting that has run under the present condition."""
+    """One row for each setting that has run, under a heading for each condition or fault."""
 
     is_read_only = False
     _hidden = ""
+    _heading_lines: frozenset[int] = frozenset()
 
     def new_table(self) -> Table[ResultRow]:
         return Table(_key_of, (), newest_last=True)
 
     def heading(self, view: View) -> str:
-        return ResultWords(view.key_results, view.snapshot.loop).title
+        results = view.key_results
+        return TITLE if _has_headings(results) else _words(view, results.present).title
 
     def remark(self) -> str:
         return self._hidden + super().remark()
 
+    def cursor_lines(self) -> Iterable[int]:
+        return [line for line in super().cursor_lines() if line not in self._heading_lines]
+
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         results = view.key_results
-        words = ResultWords(results, view.snapshot.loop)
-        top = [line for sentence in self._answer(view, words) for line in fold((sentence,), width, 0)]
-        if not results.rows:
+        top = [line for sentence in self._answer(view) for line in fold((sentence,), width, 0)]
+        rows = results.rows
+        if not rows:
             return top
-        names = row_values(words, results.rows[0])
-        self.table.columns = tuple(Column(name, partial(_value, words, name)) for name in names)
-        notes = [*(f"! {each}" for each in words.warnings()), *results.omissions]
+        notes = [*_warnings(view), *results.omissions]
         warnings = fold((Part(" ".join(notes), "warning"),), width) if notes else []
-        keys = [] if self.is_read_only else [self._keys(view)]
 
-        count = len(results.rows)
-        room = height - len(top) - 1 - len(keys)
-        kept_warnings = warnings[: max(0, room - min(count, _ROWS_MIN))]
+        headings = len(results.tables) if _has_headings(results) else 0
+        key_lines = 0 if self.is_read_only else 1
+        room = height - len(top) - 1 - key_lines
+        kept_warnings = warnings[: max(0, room - min(len(rows) + headings, _ROWS_MIN))]
         room -= len(kept_warnings)
-        lines = _lines_per_row(count, room)
+        lines = _lines_per_row(len(rows), room - headings)
         if lines == 3:
             top.append(EMPTY)
-        layout = ResultRows(words, width, lines)
-        shown = self.table.show(results.rows, len(top) + 1, max(1, room), lambda _: lines)
-        page = [*top, layout.head()]
-        for row in shown:
-            page += layout.draw(row, is_selected=_key_of(row) == self.table.cursor)
-        self._note_hidden(len(self.table.rows) - len(shown), layout.is_complete and kept_warnings == warnings)
+        words = _words(view, results.present)
+        layout = ResultRows(words, rows, width=width, lines=lines, mark=partial(self._mark, results))
+        set_columns(self.table, layout.columns)
+        shown, body = self._body(results, layout, first_line=len(top) + 1, room=max(1, room), lines=lines)
+        page = [*top, header_row(self.table, layout.columns), *body]
+        self._note_hidden(len(self.table.rows) - shown, layout.is_complete and kept_warnings == warnings)
 
-        room = height - len(keys) - len(kept_warnings)
-        for detail in self._details(view, words, layout, is_spacious=lines == 3):
+        room = height - key_lines - len(kept_warnings)
+        for detail in (layout.legend(), _factorial_note(rows), self._advice(view) if len(rows) > 1 else EMPTY):
             folded = fold(detail, width, 0)
-            if len(page) + len(folded) <= room:
+            if detail and len(page) + len(folded) <= room:
                 page += folded
+        keys = [] if self.is_read_only else [self._keys(view, words, width)]
         return [*page, *[EMPTY] * (room - len(page)), *kept_warnings, *keys]
+
+    def _body(
+        self, results: Results, layout: ResultRows, *, first_line: int, room: int, lines: int
+    ) -> tuple[int, list[Row]]:
+        """Return the number of rows that fit, and their lines. The first row of each context has a heading."""
+        has_headings = _has_headings(results)
+
+        def opens_context(row: ResultRow) -> bool:
+            at = next(at for at, each in enumerate(self.table.rows) if each is row)
+            return has_headings and (at == 0 or self.table.rows[at - 1].context != row.context)
+
+        def lines_of(row: ResultRow) -> int:
+            return lines + opens_context(row)
+
+        newest = results.newest_row
+        self.table.home = None if newest is None else _key_of(newest)
+        shown = self.table.show(results.rows, first_line, room, lines_of)
+        body: list[Row] = []
+        if has_headings and shown and not opens_context(shown[0]):  # its heading has scrolled out of view
+            shown = self.table.show(results.rows, first_line + 1, max(1, room - 1), lines_of)
+            body.append(EMPTY if opens_context(shown[0]) else _context_heading(shown[0]))
+        heading_lines = set()
+        for row in shown:
+            if opens_context(row):
+                heading_lines.add(first_line + len(body))
+                body.append(_context_heading(row))
+            body += layout.draw(row)
+        self._heading_lines = frozenset(heading_lines)
+        return len(shown), body
+
+    def _mark(self, results: Results, row: ResultRow) -> Row:
+        is_running = (row.context, row.toggles) == (results.context, results.toggles) and not row.is_continuation
+        number = "" if row.is_continuation else row.number
+        cursor = "›" if _key_of(row) == self.table.cursor else " "
+        return Part("●" if is_running else " ", "accent"), Part(f"{number:>2}{cursor}", "muted")
 
     def _note_hidden(self, rows: int, is_complete: bool) -> None:
         self._hidden = f" · {rows} hidden" if rows else ""
         if not is_complete:
             self._hidden += " · more in a larger panel (Z)"
 
-    def _answer(self, view: View, words: ResultWords) -> Iterator[Part]:
-        if len(words.table.rows) > 1:
-            yield Part(words.headline(), "strong")
-            if unclear := words.unclear():
-                key = self.own_keys.get("app.settle", "A")
-                remedy = "" if self.is_read_only else f": select the row (↑↓), and press {key} to settle it"
-                yield Part(f"{unclear}{remedy}.")
+    def _answer(self, view: View) -> Iterator[Part]:
+        if headlines := _headlines(view):
+            yield from (Part(each, "strong") for each in headlines)
+            yield from self._offer(view)
         elif not view.snapshot.loop.keys:
             yield Part("This program has nothing to switch.", "strong")
             yield Part("Start it with --try OLD=NEW, or mark alternatives with tradetui.probe.switch.")
@@ -91,6 +129,18 @@ class ResultsPanel(TablePanel):
         if view.is_experiment_elsewhere:
             yield Part("Another operator's experiment is running.", "warning")
 
+    def _offer(self, view: View) -> Row:
+        """Name the present context's open questions. This is the only place where the table offers an experiment."""
+        table = view.key_results.present
+        # Repeating an experiment that ran to its end would not settle anything.
+        rows = [row for row in table.rows if row.gain is None or not row.gain.is_final]
+        unsettled = _words(view, table).unsettled(rows)
+        if not unsettled:
+            return EMPTY
+        key = self.own_keys.get("app.settle", "A")
+        remedy = "" if self.is_read_only else f": select the row (↑↓), and press {key} to settle it"
+        return (Part(_in_context(view.key_results, table, f"{unsettled}{remedy}.")),)
+
     def _advice(self, view: View) -> Row:
         is_experimenting = view.is_experiment_elsewhere or (view.experiment is not None and view.experiment.running)
         if self.is_read_only or is_experimenting or not view.advice or blames_overload(view):
@@ -98,47 +148,75 @@ class ResultsPanel(TablePanel):
         best = view.advice[0]
         return (Part(f"Next to try: {best.key}, to {best.purpose}.", "plain", f"app.press('{best.key}')"),)
 
-    def _details(self, view: View, words: ResultWords, layout: ResultRows, *, is_spacious: bool) -> Iterator[Row]:
-        """Yield the lines below the rows, the most important first."""
-        space = [EMPTY] if is_spacious else []
-        yield layout.legend()
-        yield from space
-        if overall := words.overall():
-            yield (Part(overall, "strong"),)
-        if len(words.table.rows) > 1 and (advice := self._advice(view)):
-            yield advice
-        if (row := self.table.chosen() or words.table.present_row) is not None:
-            yield (Part(f"Row {row.number} is {words.setting(row)}. {words.evidence(row)}"),)
-        yield from space
-        yield (Part(METHOD, "muted"),)
-
-    def _keys(self, view: View) -> Row:
+    def _keys(self, view: View, words: ResultWords, width: int) -> Row:
         if not view.snapshot.loop.keys or (view.experiment is not None and view.experiment.running):
             return EMPTY
         if len(view.key_results.rows) < 2:
             return _key("a", "compare toggles by experiment", "app.experiment")
-        keys = (*_key("enter", "return to it", "open"), *_key("A", "settle it", "app.settle"))
+        others = _key("A", "settle it", "app.settle")
         if view.snapshot.loop.is_swarm:
-            keys += _key("e", "profile both", "app.export")
-        if self.table.cursor is None:
+            others += _key("e", "profile both", "app.export")
+        keys = (*_key("enter", "return to it", "open"), *others)
+        if (row := self.table.chosen()) is None:
             return (*_key("↑↓", "pick a row:", "move(0)"), *keys)
-        return keys
+        return first_fitting(width, (*_key("enter", f"return to {words.setting(row)}", "open"), *others), keys)
+
+
+def _words(view: View, table: ResultTable) -> ResultWords:
+    return ResultWords(table, view.snapshot.loop)
+
+
+def _has_headings(results: Results) -> bool:
+    return len(results.tables) > 1
+
+
+def _context_heading(row: ResultRow) -> Row:
+    text = context_text(row.context)
+    return (Part(text[0].upper() + text[1:], "accent"),)
+
+
+def _in_context(results: Results, table: ResultTable, sentence: str) -> str:
+    """Begin a sentence on one of several tables with that table's context, unless nothing was injected."""
+    if not _has_headings(results) or table.context == UNDISTURBED:
+        return sentence
+    text = context_text(table.context)
+    return f"{text[0].upper()}{text[1:]}: {sentence[0].lower()}{sentence[1:]}"
+
+
+def _headlines(view: View) -> list[str]:
+    """Return the headline of the present table, and that of the newest result's if it is another one."""
+    results = view.key_results
+    contexts = (results.context, results.context if results.change is None else results.change.context)
+    tables = [results.table_of(context) for context in dict.fromkeys(contexts)]
+    found = ((table, _words(view, table).headline()) for table in tables)
+    return [_in_context(results, table, headline) for table, headline in found if headline]
+
+
+def _warnings(view: View) -> Iterator[str]:
+    results = view.key_results
+    is_overload_shown = view.experiment is not None and bool(view.experiment.overload_warning)  # in the panel below
+    for table in results.tables:
+        if warnings := " ".join(_words(view, table).warnings(with_overload=not is_overload_shown)):
+            yield f"! {_in_context(results, table, warnings)}"
+
+
+def _factorial_note(rows: Sequence[ResultRow]) -> Row:
+    if not any(row.gain is not None and row.gain.basis is Basis.FACTORIAL for row in rows):
+        return EMPTY
+    return (Part(FACTORIAL_NOTE, "muted"),)
 
 
 def _lines_per_row(count: int, room: int) -> int:
-    """Give each bar a line of its own if the legend still fits, and add a blank line if all details do."""
-    if 3 * count + 8 <= room:
+    """Give each bar a line of its own if the legend still fits, and add a blank line if there is room to spare."""
+    if 3 * count + 4 <= room:
         return 3
     return 2 if 2 * count < room else 1
 
 
 def _key_of(row: ResultRow) -> RowKey:
-    against = f" against {row.reference.label()}" if row.is_repeat and row.reference else ""
-    return RowKey("result", row.toggles.label() + against)
-
-
-def _value(words: ResultWords, name: str, row: ResultRow) -> Value:
-    return row_values(words, row)[name]
+    against = f" against {row.reference.label()}" if row.is_continuation and row.reference else ""
+    context = "" if row.context == UNDISTURBED else f" {context_text(row.context)}"
+    return RowKey("result", row.toggles.label() + against + context)
 
 
 def _key(key: str, text: str, action: str) -> Row:

@@ -4,28 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
 from core.analysis.changed_spans import changed_spans, main_changes
 from core.analysis.interleaved import Result, SpanResult
+from core.analysis.ratios import ratio_text
 from core.analysis.statistics import OWN_PARENT
 from core.analysis.what_if import amdahl, is_sequential
 from core.model.loop import UNTIMED, Loop, SpanTree
 from core.model.spans import DEPTH, INDEX
-from core.model.toggles import differences
+from core.model.toggles import Toggles, differences
 from core.report.experiment_words import interval_line, reach_of
 from core.runtime.plain_text import duration
 from tui.figures import milliseconds, shortened
 from tui.view import View
+from tui.widgets.columns import DrawnColumn, drawn_only, figures, item_row, saved_only, set_columns, table_rows
 from tui.widgets.compare.experiment_text import ExperimentWords
 from tui.widgets.compare.stages import BAR_LINES, StageRows
-from tui.widgets.panel import Part, Row
+from tui.widgets.panel import Part, Row, fit
 from tui.widgets.program.labels import name_cell
 from tui.widgets.spans import span_label
-from tui.widgets.table import Column, RowKey, Table
+from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
-_BAR_CELLS_MIN = 18
+_BAR_CELLS_MIN = 10
+_GAIN_CELLS = 28
+_ALONE_CELLS = 6
 VAGUE = 3.0
 """Log half-width above which a span's interval is hidden as uninformative: a factor of about 20 either way."""
 
@@ -60,18 +65,20 @@ class SpanRatiosPanel(TablePanel):
             self._left_out = max(0, len(result.cell_ms) - (height - 1))
             return _cells(result, height, loop)
         sides = ExperimentWords(state, loop).sides
-        self.table.columns = _columns(view, sides)
+        spans = [span for span in result.spans if span.name not in view.table.idle or span.first_ms or span.second_ms]
+        columns = _SpanColumns(result, view, sides, width).all()
         if not self._shows_all(view):
+            set_columns(self.table, columns)
             return self._stage_rows(
                 main_changes(result, loop.spans), StageRows(result, loop.spans, sides, width), height
             )
-        spans = [span for span in result.spans if span.name not in view.table.idle or span.first_ms or span.second_ms]
-        if not self.table.is_arranged:
-            self._left_out = max(0, len(spans) - max(1, height - 1))
-        changed = changed_spans(result, loop.spans)
-        if result.main.ratio.excludes_one:
-            changed.add(loop.spans.root)
-        return _span_rows(spans, view, sides, width=width, height=height, table=self.table, changed=changed)
+        spans = _in_tree_order(spans, loop.spans)
+        if not self.table.is_arranged and len(spans) > height - 1:
+            kept = _most_changed(spans, loop.spans, max(1, height - 1))
+            self._left_out = len(spans) - len(kept)
+            spans = [spans[k] for k in kept]
+        items = [ShownRatio(span, _depth(loop.spans, span.name)) for span in spans]
+        return table_rows(self.table, columns, items, height)
 
     def _stage_rows(self, changes: list[tuple[SpanResult, SpanResult]], stages: StageRows, height: int) -> list[Row]:
         room = max(1, height - 1)
@@ -86,18 +93,19 @@ class SpanRatiosPanel(TablePanel):
 
 
 def _cells(result: Result, height: int, loop: Loop) -> list[Row]:
-    head = "mean cycle" if result.by_means else "median cycle"
-    if loop.is_swarm:
-        head += " ms"
-    rows = [(Part(f"{head:>15}  the first setting, then changes from it", "muted"),)]
+    """Return the cycle time under each setting of a factorial experiment."""
     first = result.design.cells[0]
-    return rows + [
-        (
-            Part(f"{milliseconds(ms) if loop.is_swarm else duration(ms):>15}  "),
-            Part(", ".join(differences(toggles, first, loop.switches)) or loop.in_words(toggles), "muted"),
-        )
-        for toggles, ms in list(zip(result.design.cells, result.cell_ms, strict=True))[: height - 1]
+
+    def changes(cell: tuple[Toggles, float]) -> Row:
+        toggles, _ = cell
+        return (Part(f"  {', '.join(differences(toggles, first, loop.switches)) or loop.in_words(toggles)}", "muted"),)
+
+    columns: list[DrawnColumn[tuple[Toggles, float]]] = [
+        figures("mean cycle" if result.by_means else "median cycle", itemgetter(1), 15, duration),
+        drawn_only("  the first setting, then changes from it", changes),
     ]
+    cells = list(zip(result.design.cells, result.cell_ms, strict=True))[: height - 1]
+    return [tuple(Part(each.heading, "muted") for each in columns), *(item_row(columns, cell) for cell in cells)]
 
 
 class ShownRatio(NamedTuple):
@@ -105,27 +113,84 @@ class ShownRatio(NamedTuple):
     depth: int
 
 
-class _Layout(NamedTuple):
-    """The widths of the name, of each time and of the interval's picture, and the end of that picture's axis."""
+class _SpanColumns:
+    """The columns that compare each span's time under the two settings of an experiment."""
 
-    name: int
-    cells: int
-    bar: int
-    reach: float
+    def __init__(self, result: Result, view: View, sides: Sequence[str], width: int) -> None:
+        self._view = view
+        self._tree = view.snapshot.loop.spans
+        self._sides = sides
+        self._whole_ms = result.spans[0].first_ms
+        self._changed = changed_spans(result, self._tree)
+        if result.main.ratio.excludes_one:
+            self._changed.add(self._tree.root)
+        self._reach = reach_of(span.ratio for span in result.spans if span.ratio is not None)
+        self._headings = [shortened(side.removeprefix("MessagePack "), 11).rstrip() for side in sides]
+        self._time_cells = max(8 if self._tree.is_swarm else 9, *(len(each) + 1 for each in self._headings))
+        room = width - _GAIN_CELLS - _ALONE_CELLS - 2 * self._time_cells
+        self._name_cells = min(36 if self._tree.is_swarm else 44, max(12, room))
+        self._bar_cells = room - self._name_cells - 1
+
+    def all(self) -> list[DrawnColumn[ShownRatio]]:
+        first, second = self._sides
+        return [
+            DrawnColumn("span", attrgetter("span.name"), "span".ljust(self._name_cells), self._name, self._label),
+            figures(f"ms, {first}", attrgetter("span.first_ms"), self._time_cells, self._time, title=self._headings[0]),
+            figures(
+                f"ms, {second}", attrgetter("span.second_ms"), self._time_cells, self._time, title=self._headings[1]
+            ),
+            DrawnColumn(
+                "ratio", partial(_figure, name="ratio"), "  gain (95 % interval)".ljust(_GAIN_CELLS), self._gain
+            ),
+            *(saved_only(name, partial(_figure, name=name)) for name in ("low", "high")),
+            drawn_only("alone".rjust(_ALONE_CELLS), self._alone),
+            drawn_only(" " if self._bar_cells >= _BAR_CELLS_MIN else "", self._picture),
+        ]
+
+    def _label(self, shown: ShownRatio) -> str:
+        return span_label(self._view, shown.span.name)
+
+    def _name(self, shown: ShownRatio) -> Sequence[Part]:
+        span, depth = shown
+        if not self._tree.is_swarm:
+            return name_cell(span.name, self._name_cells, "plain" if depth else "strong", depth)
+        label = " " * (2 if self._name_cells >= 36 else 1) * depth + self._label(shown)
+        style = {0: "strong", 1: "plain"}.get(depth, "muted")
+        return [Part(f"{shortened(label, self._name_cells - 1)} ", style)]
+
+    def _time(self, time_ms: float) -> str:
+        if not time_ms:
+            return "–"
+        return milliseconds(time_ms) if self._tree.is_swarm else duration(time_ms)
+
+    def _style(self, span: SpanResult) -> str:
+        if span.ratio is None or span.name not in self._changed:
+            return "muted"
+        return "good" if span.ratio.ratio > 1.0 else "error"
+
+    def _gain(self, shown: ShownRatio) -> Row:
+        ratio = shown.span.ratio
+        text = "–" if ratio is None or ratio.half_width > VAGUE else ratio_text(ratio)
+        return fit([Part(f"  {text}", self._style(shown.span))], _GAIN_CELLS)
+
+    def _alone(self, shown: ShownRatio) -> Row:
+        """Format the cycle's speed-up if only this span's exclusive time had changed (Amdahl's law)."""
+        span, depth = shown
+        if not is_sequential(self._tree, span.name):
+            return (Part("–".rjust(_ALONE_CELLS), "muted"),)
+        if depth == 0 or self._whole_ms <= 0.0 or not span.second_own_ms or not span.first_own_ms:
+            return (Part(" " * _ALONE_CELLS),)
+        gain = amdahl(min(1.0, span.first_own_ms / self._whole_ms), span.first_own_ms / span.second_own_ms)
+        return (Part(f"{gain:.2f}×".rjust(_ALONE_CELLS), "muted" if abs(gain - 1.0) < 0.01 else "plain"),)
+
+    def _picture(self, shown: ShownRatio) -> Row:
+        if shown.span.ratio is None:
+            return ()
+        return (Part(f" {interval_line(shown.span.ratio, self._bar_cells, self._reach)}", self._style(shown.span)),)
 
 
 def _figure(shown: ShownRatio, name: str) -> float | None:
     return None if shown.span.ratio is None else float(getattr(shown.span.ratio, name))
-
-
-def _columns(view: View, words: Sequence[str]) -> tuple[Column[ShownRatio], ...]:
-    first, second = words
-    return (
-        Column("span", lambda shown: shown.span.name, label=lambda shown: span_label(view, shown.span.name)),
-        Column(f"ms, {first}", lambda shown: shown.span.first_ms),
-        Column(f"ms, {second}", lambda shown: shown.span.second_ms),
-        *(Column(name, partial(_figure, name=name)) for name in ("ratio", "low", "high")),
-    )
 
 
 def _depth(tree: SpanTree, name: str) -> int:
@@ -134,41 +199,9 @@ def _depth(tree: SpanTree, name: str) -> int:
     return DEPTH[INDEX[OWN_PARENT]] + 1 + name.count("/") if tree.is_swarm and name != UNTIMED else 1
 
 
-def _span_rows(
-    spans: Sequence[SpanResult],
-    view: View,
-    words: Sequence[str],
-    *,
-    width: int,
-    height: int,
-    table: Table[ShownRatio],
-    changed: set[str],
-) -> list[Row]:
-    """Return the table that compares each span's time under both settings. If it exceeds `height`, keep only the spans
-    that changed most, unless the user has sorted or filtered it."""
-    tree = view.snapshot.loop.spans
-    columns = table.columns
+def _in_tree_order(spans: Sequence[SpanResult], tree: SpanTree) -> list[SpanResult]:
     place = {name: at for at, name in enumerate(tree.family(tree.root))} | {UNTIMED: len(tree.depths)}
-    spans = sorted(spans, key=lambda span: place.get(span.name, place.get(OWN_PARENT, len(place)) + 0.5))
-    whole_ms = spans[0].first_ms
-    order: Sequence[int] = range(len(spans))
-    if len(spans) > height - 1 and not table.is_arranged:
-        order = _most_changed(spans, tree, max(1, height - 1))
-    words = [shortened(word.removeprefix("MessagePack "), 11).rstrip() for word in words]
-    cells = max(8 if tree.is_swarm else 9, *(len(word) + 1 for word in words))
-    name = min(36 if tree.is_swarm else 44, max(12, width - 31 - 2 * cells))
-    bar = width - name - 31 - 2 * cells
-    shown = table.show([ShownRatio(spans[k], _depth(tree, spans[k].name)) for k in order], 1, height - 1)
-    reach = reach_of([each.span.ratio for each in shown if each.span.ratio is not None])
-    header = (
-        table.head("span", f"{'span':<{name}}"),
-        *(table.head(column.name, word.rjust(cells)) for column, word in zip(columns[1:3], words, strict=True)),
-        table.head("ratio", f"{'ratio':>8}"),
-        Part(f"  {'95 % interval':<{_interval_cells(bar)}}{'alone':>6}", "muted"),
-    )
-    layout = _Layout(name=name, cells=cells, bar=bar, reach=reach)
-    rows = [_span_row(each, view, layout, whole_ms=whole_ms, is_changed=each.span.name in changed) for each in shown]
-    return [header, *rows]
+    return sorted(spans, key=lambda span: place.get(span.name, place.get(OWN_PARENT, len(place)) + 0.5))
 
 
 def _most_changed(spans: Sequence[SpanResult], tree: SpanTree, count: int) -> list[int]:
@@ -178,47 +211,3 @@ def _most_changed(spans: Sequence[SpanResult], tree: SpanTree, count: int) -> li
         paths.append([*(paths[-1][: _depth(tree, span.name)] if paths else ()), k])
     paths.sort(key=lambda path: -abs(spans[path[-1]].first_own_ms - spans[path[-1]].second_own_ms))
     return sorted(list(dict.fromkeys(k for path in paths for k in path))[:count])
-
-
-def _span_row(shown: ShownRatio, view: View, layout: _Layout, *, whole_ms: float, is_changed: bool) -> Row:
-    tree = view.snapshot.loop.spans
-    span, depth = shown
-    name, cells, bar, reach = layout
-    times = span.first_ms, span.second_ms
-    if tree.is_swarm:
-        label = " " * (2 if name >= 36 else 1) * depth + span_label(view, span.name)
-        parts = [Part(f"{shortened(label, name - 1)} ", "strong" if depth == 0 else "plain" if depth == 1 else "muted")]
-        parts += [Part(f"{milliseconds(ms) if ms else '–':>{cells}}") for ms in times]
-    else:
-        parts = name_cell(span.name, name, "plain" if depth else "strong", depth)
-        parts += [Part(f"{duration(ms) if ms else '–':>{cells}}") for ms in times]
-    alone = _alone(span, depth, whole_ms) if is_sequential(tree, span.name) else Part(f"{'–':>6}", "muted")
-    ratio = span.ratio
-    if ratio is None:
-        return (*parts, Part(f"{'–':>8}  {'':<{_interval_cells(bar)}}", "muted"), alone)
-    style = "muted"
-    mark = ""
-    if is_changed:
-        style = "good" if ratio.ratio > 1.0 else "error"
-        mark = "faster" if ratio.ratio > 1.0 else "slower"
-    digits = 2 if ratio.ratio < 1_000.0 else 0
-    parts += [
-        Part(f"{ratio.ratio:>8.{digits}f}", style),
-        Part(f"  {'–' if ratio.half_width > VAGUE else f'{ratio.low:.{digits}f}–{ratio.high:.{digits}f}':<15}", style),
-    ]
-    if bar < _BAR_CELLS_MIN:
-        return (*parts, alone)
-    return (*parts, Part(f"{mark:<7}", style), alone, Part(f" {interval_line(ratio, bar - 8, reach)}", style))
-
-
-def _interval_cells(bar: int) -> int:
-    """Return the width of the confidence interval column. It also shows the verdict if `bar` is wide enough to draw."""
-    return 15 if bar < _BAR_CELLS_MIN else 22
-
-
-def _alone(span: SpanResult, depth: int, whole_ms: float) -> Part:
-    """Format the cycle's speed-up if only this span's exclusive time had changed (Amdahl's law)."""
-    if depth == 0 or whole_ms <= 0.0 or not span.second_own_ms or not span.first_own_ms:
-        return Part(f"{'':>6}")
-    gain = amdahl(min(1.0, span.first_own_ms / whole_ms), span.first_own_ms / span.second_own_ms)
-    return Part(f"{gain:>5.2f}×", "muted" if abs(gain - 1.0) < 0.01 else "plain")

@@ -19,6 +19,7 @@ from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState, state_of, to_dict, with_captions
 from core.analysis.experiment_run import run_experiment
 from core.analysis.interleaved import REPLICATES_MIN, InterleavedExperiment, Plan
+from core.analysis.ratios import ratio_text
 from core.analysis.rhythm import BLOCK_CYCLES_MAX, swarm_plan, trading_period
 from core.analysis.statistics import span_table, under
 from core.analysis.what_if import batch_of, what_if
@@ -29,9 +30,17 @@ from core.model.conditions import Condition
 from core.model.node_status import own_switches
 from core.model.phase import RunState
 from core.model.toggles import BASELINE, SWITCH_OF_KEY, TOGGLE_KEYS, toggle_hint, with_keys
-from core.report.experiment_words import condition_hint, fill_clause, fill_words, processor_words, progress_lines
+from core.report.experiment_words import (
+    condition_hint,
+    effect_text,
+    fill_clause,
+    fill_words,
+    processor_words,
+    progress_lines,
+)
 from core.runtime.consoles import remarks
 from core.runtime.output_file import write_json
+from core.runtime.plain_text import duration_change
 from core.runtime.session import Session, SessionError, machine
 from core.runtime.session.attendance import Attendance
 from core.runtime.settings import Settings
@@ -245,8 +254,8 @@ def lines_of(state: ExperimentState) -> list[str]:
     if state.condition is not Condition.NONE:
         lines.append(f"  injected condition: {state.condition}")
     if (p99 := state.result.p99_ratio) is not None:
-        times = " → ".join(f"{ms:.2f}" for ms in state.result.p99_ms)
-        lines.append(f"  p99: {p99.ratio:.3f}× ({p99.low:.3f}–{p99.high:.3f})  {times} ms")
+        times = duration_change(*state.result.p99_ms)
+        lines.append(f"  p99: {ratio_text(p99)}  {times}")
     if state.result.processor is not None:
         lines.append("  " + "  ".join(processor_words(state.result.processor)))
         if note := state.result.processor.own_load_note("swarm"):
@@ -260,16 +269,16 @@ def lines_of(state: ExperimentState) -> list[str]:
 
 def _line(state: ExperimentState, each: Any) -> str:
     assert state.result is not None
-    ratio, result = each.ratio, state.result
+    result = state.result
     name = state.label if len(result.design.cells) == 2 else each.contrast.name
-    times = " → ".join(f"{ms:.2f}" for ms in result.cell_ms) + " ms" if len(result.cell_ms) == 2 else ""
+    times = duration_change(*result.side_times_ms(each)) if each in result.main_effects else ""
     took_s = (state.ended_ns - state.started_ns) / 1e9
     # In a factorial design the projection covers all toggles together, so it applies to no single contrast.
     is_pair = len(result.design.cells) == 2 and isfinite(state.projection.ratio)
     expected = f"at most {state.projection.ratio:.2f}× expected; " if is_pair else ""
     fills = fill_clause(each.verdict, each.fills) if each in result.main_effects else ""
     return (
-        f"{name}: {each.verdict}, {ratio.ratio:.3f}× ({ratio.low:.3f}–{ratio.high:.3f}){fills}  {times}  "
+        f"{name}: {effect_text(each)}{fills}  {times}  "
         f"{expected}{result.cycles} cycles, {result.replicates} replicates, "
         f"{took_s:.0f} s"
     )

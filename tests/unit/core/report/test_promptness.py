@@ -61,7 +61,7 @@ def test_an_experiment_that_found_later_fills_overrules_the_estimate(evidence):
     found["contrasts"][0]["fills"] = sides | {"ratio": 0.5, "ratio_lo": 0.4, "ratio_hi": 0.6}
     report = report_on(evidence, snapshot, (found,))
     assert to_dict(report)["keys_to_try"][0]["key"] == "p"
-    assert "Leave async confirmation off: fills take 2.00× as long." in [each.text for each in report.recommendations]
+    assert "Leave async confirmation off: fills come 2.0× later." in [each.text for each in report.recommendations]
 
 
 def test_the_totals_cover_all_conditions_but_the_times_only_one(evidence):

@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 
 from core.analysis.bootstrap import median_interval, quotient_intervals
+from core.analysis.results.table import Results
 from core.client.place import LocalPlace
 from core.commands.results.report import parse_days
 from core.cores import usable_cores
@@ -32,6 +33,7 @@ from core.report.profile import STEPS, Verdict, make_profile, verdict_of
 from core.report.recommendations import gpu_verdict
 from core.report.reference import known_flaws, reference_profile
 from core.report.report import make_report, to_dict, under_what
+from core.report.results.row_text import gain_text, times_text
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import ConfigError
 from tests.support.command_line import said
@@ -239,14 +241,14 @@ def test_whatever_was_measured_is_in_the_report(session):
     report = make_report(evidence, {})
     text = to_markdown(document_of(report))
     assert "b batching on→off" in text
-    assert "0.50 × (0.45–0.55)" in text
+    assert "2.00× slower (1.82–2.22)" in text
     assert "ended early: the lead keeps changing" in text
     assert "Every toggle is on in this profile. See 'Projected and measured' for the measured gain of each." in text
     assert [each["ratio"] for each in to_dict(report)["experiments"]] == [0.5, 0.9]
 
 
 def test_it_opens_with_what_all_optimisations_bring(session):
-    """As an experiment measured it, whichever way it went; else as they ran one after the other."""
+    """As an experiment measured it, whichever way it went; else as the table has it, or as they ran at any time."""
     evidence = read_evidence(session, BASELINE)
     own = {"untimed": (40.0, 4.0)}
     there, back = (
@@ -255,8 +257,11 @@ def test_it_opens_with_what_all_optimisations_bring(session):
     )
     for measured in (there, back):
         text = headline(replace(evidence, experiments=(measured, experiment(BASELINE, BASELINE, 1.0, own))))
-        assert text.startswith("All on: 40.0 → 4.00 ms per cycle, 10.0 times as fast (95 %: 9.0"), text
+        assert text.startswith("All on: 40.0 → 4.00 ms per cycle, 10.0× faster (9."), text
         assert text.endswith("with venue latency 3 ms (injected).")
+    (_, row) = evidence.results.rows
+    assert f"All on: {times_text(row)} per cycle, {gain_text(row)}" in headline(replace(evidence, experiments=()))
+    evidence = replace(evidence, results=Results())
     ran = headline(replace(evidence, experiments=(there | {"failure": "stopped by hand"},)))
     assert "The two settings ran one after the other; for a confidence interval" in ran
     few = {toggles: cycles[:7] if toggles == BASELINE else cycles for toggles, cycles in evidence.by_toggles.items()}
@@ -278,10 +283,9 @@ def test_each_experiment_is_a_sentence_without_a_key(session):
     said = experiments(replace(evidence, experiments=(slower, unclear | {"failure": "the lead keeps changing"})))
     under = ", with venue latency 3 ms (injected)"
     assert said == (
-        "Serialization Cap'n Proto, from all off: 10.0 → 20.0 ms per cycle, 2.00 times as long (95 %: 1.82 to 2.22)"
-        f"{under}.",
-        "Batching on, from all on but batching off: 9.90 → 10.0 ms per cycle, no statistically significant"
-        f" difference{under}, but it ended early: the lead keeps changing.",
+        f"Serialization Cap'n Proto, from all off: 10.0 → 20.0 ms per cycle, 2.00× slower (1.82–2.22){under}.",
+        "Batching on, from all on but batching off: 9.90 → 10.0 ms per cycle, unclear (0.90–1.10)"
+        f"{under}, but it ended early: the lead keeps changing.",
     )
     (said,) = experiments(replace(evidence, experiments=(slower | {"accepted": BASELINE.as_dict()},)))
     assert said.endswith(f"{under}; it ended early, once the result was certain.")

@@ -8,7 +8,10 @@ import pytest
 from core.analysis.designs import pair_design, toggle_design
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import from_dict, to_dict
+from core.analysis.experiments.estimator import Estimator
+from core.analysis.experiments.fills import FillLog
 from core.analysis.interleaved import InterleavedExperiment, Plan
+from core.analysis.results.measures import adjacent_gain
 from core.commands.research.experiment.running import lines_of
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
@@ -20,7 +23,7 @@ from tests.support.sessions.interleaved import BATCHED, DESIGN, ended, record, w
 from tests.support.sessions.recorded import recorded_session
 from tests.support.tui.fixtures import FakeClient, FakeSession
 
-HARM = "fills take 7.00× as long and 192 of 384 orders did not fill"
+HARM = "fills come 7.00× later and 192 of 384 orders expired"
 
 
 def measured(cycle_of, design=DESIGN):
@@ -32,7 +35,7 @@ def test_the_first_sentence_names_late_and_lost_fills(design):
     stored = json.dumps(to_dict(measured(with_late_fills, design)), allow_nan=False)
     state = from_off_to_on(from_dict(json.loads(stored)))
     first, fills, *_ = lines_of(state)
-    assert f"faster, 4.000× (4.000–4.000), but {HARM}" in first
+    assert f"4.00× faster (4.00–4.00), but {HARM}" in first
     assert "expired 0 → 192 of 384 → 384 orders" in fills
     assert harm_of_keeping(state, BATCHED) == HARM
     assert not harm_of_keeping(state, BASELINE)
@@ -40,8 +43,24 @@ def test_the_first_sentence_names_late_and_lost_fills(design):
 
 def test_a_factorial_design_blames_the_right_toggle():
     batching, parallel, *_ = lines_of(measured(with_late_fills, toggle_design(BASELINE, "bp")))
-    assert "but fills take 7.00× as long" in batching
+    assert "but fills come 7.00× later" in batching
     assert "but" not in parallel
+
+
+@pytest.mark.parametrize(
+    ("orders", "unfilled", "harm"), [(50, 12, "12 of 50 orders did not fill"), (2_000, 150, ""), (50, 9, "")]
+)
+def test_a_key_and_an_experiment_judge_unfilled_orders_by_one_rule(orders, unfilled, harm):
+    def cycles(toggles, lost):
+        ends = [OrderTimes(unfilled_ms=(5.0,))] * lost + [OrderTimes((5.0,))] * (orders - lost)
+        return [replace(record(n, 5.0, toggles), order_times=each) for n, each in enumerate(ends)]
+
+    before = cycles(BASELINE, 0)
+    after = cycles(BATCHED, unfilled)
+    log = FillLog(2)
+    log.add([(0, before), (1, after)])
+    assert log.effect(DESIGN.contrasts[0], Estimator(seed=0, is_watched=True)).harm == harm
+    assert adjacent_gain(before, after, crowded=1.0, started_ns=0, is_rough=False).harm == harm
 
 
 def test_quick_rejections_are_not_a_gain():
@@ -65,7 +84,7 @@ def test_the_report_names_the_fills_and_skips_damaged_ones(tmp_path):
     damaged = line.replace('"expired": 192', '"expired": "many"')
     session.experiments_file.write_text(f"{line}\n{damaged}\n", encoding="utf-8")
     (sentence,) = experiments(read_evidence(session))
-    assert f"4.00 times as fast (95 %: 4.00 to 4.00), but {HARM}." in sentence
+    assert f"4.00× faster (4.00–4.00), but {HARM}." in sentence
 
 
 def test_a_result_belongs_to_one_condition():

@@ -9,14 +9,15 @@ import pytest
 
 from core.analysis.designs import pair_design, toggle_design
 from core.analysis.interleaved import InterleavedExperiment
-from core.analysis.results.log import Context, ResultLog
+from core.analysis.results.change import Context
+from core.analysis.results.log import REDUCING, ResultLog
 from core.analysis.results.measures import Basis
-from core.analysis.results.table import build_table
+from core.analysis.results.table import build_results
 from core.model.conditions import Condition
 from core.model.loop import swarm_loop
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, OwnSwitch, parse_toggles, pressed
-from core.report.results.row_text import ResultWords, gain_text
+from core.report.results.row_text import ResultWords, gain_text, times_text
 from tests.support.recorded import loads
 from tests.support.sessions.interleaved import BATCHED, ended, record
 from tests.support.tiers import sized
@@ -50,9 +51,13 @@ class Sitting:
         self.experiments.append(replace(state, **changes))
         return self
 
-    def table(self, context=None):
+    def results(self):
         snapshot = replace(SNAPSHOT, toggles=self.log.last.toggles, condition=self.log.last.condition)
-        return build_table(self.log, self.experiments, snapshot, context)
+        return build_results(self.log, self.experiments, snapshot)
+
+    def table(self, context=None):
+        results = self.results()
+        return results.table_of(context or results.context)
 
     def words(self):
         return ResultWords(self.table(), swarm_loop((OwnSwitch("t", "cache", "cold", "warm"),)))
@@ -73,7 +78,7 @@ def test_nine_of_ten_intervals_of_keys_without_effect_contain_one(load):
             toggles = pressed(toggles, key)
             log.add([replace(each, toggles=toggles) for each in cycles[at : at + length]], ())
             at += length
-        intervals += [row.gain.interval for row in build_table(log, (), SNAPSHOT).rows[1:]]
+        intervals += [row.gain.interval for row in build_results(log, (), SNAPSHOT).rows[1:]]
     stated = [each for each in intervals if each is not None]
     assert len(stated) >= 0.9 * len(intervals)
     assert np.mean([not each.excludes_one for each in stated]) >= 0.9
@@ -82,7 +87,7 @@ def test_nine_of_ten_intervals_of_keys_without_effect_contain_one(load):
 def test_a_gain_is_against_the_neighbouring_cycles_and_not_against_the_older_row():
     _, batched, compact = Sitting().run("b", 20.0, 243).run("b", 60.0, 480).run("b,s", 60.0).table().rows
     assert (batched.figures.cycle_ms, batched.clear_ratio) == (20.0, 5.0)
-    assert compact.gain.times_ms == (60.0, 60.0)
+    assert times_text(compact) == "60.0 → 60.0 ms"
     assert compact.is_unclear
 
 
@@ -106,7 +111,7 @@ def test_each_condition_and_fault_has_its_own_table(other):
 def test_quick_presses_are_measured_together_and_counted():
     words = Sitting().run("b", 50.0, 2).run("b,p", 20.0).words()
     assert [words.label(row) for row in words.table.rows] == ["all off", "b p on"]
-    assert words.table.omissions == ("Too brief to get a row: 1 setting.",)
+    assert list(words.warnings()) == ["Too brief to get a row: 1 setting."]
 
 
 def test_of_two_comparisons_the_longer_stays_although_the_shorter_looks_better():
@@ -116,9 +121,14 @@ def test_of_two_comparisons_the_longer_stays_although_the_shorter_looks_better()
 
 def test_an_overall_gain_needs_a_comparison_of_its_own():
     sitting = Sitting().run("b", 20.0).run("b,t", 5.0)
-    assert not sitting.words().overall()
+    assert not any(row.is_continuation for row in sitting.table().rows)
     assert sitting.words().headline().endswith("“t cache warm” may have helped as much.")
-    assert sitting.run("baseline", 50.0).words().overall().startswith("Row 3 against row 1, before/after: 10.0× faster")
+    rows = sitting.run("baseline", 50.0).table().rows
+    assert [(row.number, row.reference_number, row.is_continuation) for row in rows[2:]] == [
+        (3, 2, False),
+        (3, 1, True),
+    ]
+    assert (times_text(rows[3]), rows[3].clear_ratio) == ("50.0 → 5.00 ms", 10.0)
 
 
 def test_the_headline_says_that_fills_came_later():
@@ -139,7 +149,7 @@ def test_a_factorial_experiment_adds_a_row_per_key_and_none_for_its_blocks():
     sitting.experiment(toggle_design(BASELINE, "bp"), started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 4 * 10**9)
     rows = sitting.run("b,p", 80.0, 25).run("b", 80.0, 25).run("baseline", 100.0).table().rows
     assert [(row.keys, row.gain.basis) for row in rows[1:]] == [(("b",), Basis.FACTORIAL), (("p",), Basis.FACTORIAL)]
-    assert rows[1].figures.cycle_ms == 80.0
+    assert [times_text(row) for row in rows[1:]] == ["100 → 80.0 ms", "89.4 → 89.4 ms"]
 
 
 def test_a_brief_first_setting_keeps_its_row_so_that_the_first_key_can_be_settled():
@@ -148,14 +158,14 @@ def test_a_brief_first_setting_keeps_its_row_so_that_the_first_key_can_be_settle
     assert [row.figures.cycle_ms for row in words.table.rows] == [100.0, 10.0, 2.0]
     assert words.headline().startswith("Of those measured, “c async confirm” helped most")
     assert words.headline().endswith("No gain is measured yet for “b batching”.")
-    assert words.unclear() == "“b batching” is unclear"
+    assert words.unsettled(words.table.rows) == "“b batching” is unclear"
     assert "measured" not in sitting.experiment(pair_design(BASELINE, BATCHED)).words().headline()
 
 
 def test_a_key_that_was_undone_too_soon_is_named():
     words = Sitting().run("b", 10.0, 2).run("baseline", 100.0).run("c", 20.0).words()
     assert words.headline().endswith("No gain is measured yet for “b batching”.")
-    assert words.unclear() == "“b batching” is unclear"
+    assert words.unsettled(words.table.rows) == "“b batching” is not compared"
 
 
 def test_a_key_helped_if_turning_it_off_made_cycles_slower():
@@ -173,10 +183,49 @@ def test_an_unclear_key_whose_interval_ends_below_the_best_gain_is_no_rival():
 
 
 @pytest.mark.parametrize("lines", [1, 2])
-def test_narrow_rows_show_the_changed_key_and_a_reference_time_that_has_drifted(lines):
-    words = Sitting("b").run("b,s", 100.0).run("b", 40.0, idle_s=60).run("b,c", 10.0).words()
-    layout = ResultRows(words, 76, lines)
-    drawn = (line for row in words.table.rows for line in layout.draw(row, is_selected=False))
-    text = "".join(part.text for line in drawn for part in line)
-    assert "all off but b " in text
-    assert "vs 1: 40.0 ms → 10.0 ms" in text
+def test_narrow_rows_show_the_changed_keys_and_the_times_behind_a_gain(lines):
+    sitting = Sitting("b,s,m=raft").run("b,s,m=raft,p", 100.0).run("b,s,m=raft", 40.0, idle_s=60)
+    words = sitting.run("b,s,m=raft,c", 10.0).words()
+    assert words.label(words.table.rows[0]) == "batching + Cap'n Proto + Raft"
+    layout = ResultRows(words, words.table.rows, width=76, lines=lines, mark=lambda row: ())
+    text = "".join(part.text for row in words.table.rows for line in layout.draw(row) for part in line)
+    assert "b + s + m " in text
+    assert "40.0 → 10.0 ms  4.0× faster" in text
+
+
+def test_a_setting_that_is_reached_in_two_ways_has_one_row():
+    sitting = Sitting("optimised")
+    for value, ms in (("msgpack-columns", 110.0), ("msgpack", 120.0), ("capnp", 90.0)):
+        sitting.run(f"optimised,s={value}", ms)
+    rows = sitting.table().rows
+    assert [row.number for row in rows if not row.is_continuation] == [1, 2, 3]
+    assert [times_text(row) for row in rows if row.number == 3] == ["110 → 120 ms", "90.0 → 120 ms"]
+
+
+def test_the_newest_result_survives_an_experiment_and_an_undone_key():
+    sitting = Sitting().run("b", 20.0).run("b,o", 20.0, 2).run("b", 20.0)
+    assert (sitting.results().change.keys, sitting.results().change.gain.interval.ratio) == (("b",), 5.0)
+    design = pair_design(BATCHED, parse_toggles("b,c"))
+    change = sitting.experiment(design, started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 1).results().change
+    assert (change.keys, change.is_experiment, change.gain.basis) == (("c",), True, Basis.EXPERIMENT)
+
+
+def test_undoing_a_key_shows_the_same_result_in_the_other_direction():
+    results = Sitting().run("b", 50.0).run("baseline", 900.0, 10).results()
+    assert results.change.gain == results.rows[1].gain.turned()
+    assert not results.change.has_own_gain
+
+
+def test_a_key_that_was_measured_under_a_condition_is_not_called_unmeasured_without_it():
+    slow = {"condition": Condition.SLOW_EXCHANGE}
+    sitting = Sitting().run("baseline", 400.0, **slow).run("p", 100.0, **slow).run("p", 90.0)
+    words = sitting.words()
+    assert (words.headline(), words.unsettled(words.table.rows)) == ("", "")
+    assert sitting.results().newest_row.clear_ratio == 4.0
+
+
+def test_an_experiment_while_trading_only_reduces_counts_only_there():
+    sitting = Sitting()
+    sitting.experiment(pair_design(BASELINE, BATCHED), started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 10**9)
+    tables = sitting.run("b", 80.0, 5, faults=(REDUCING,)).results().tables
+    assert [(table.context.disturbances, len(table.rows)) for table in tables] == [((REDUCING,), 2)]

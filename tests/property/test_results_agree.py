@@ -1,0 +1,274 @@
+"""Whatever an operator does, each key has one result: on screen 1, on screen 2, in the export and in the report."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import csv
+import json
+import random
+import re
+from dataclasses import replace
+from math import nan
+from statistics import fmean
+from types import SimpleNamespace
+
+import pytest
+
+from core.analysis.designs import toggle_design
+from core.analysis.experiment_log import state_of, to_dict
+from core.analysis.interleaved import InterleavedExperiment, Plan
+from core.analysis.what_if import Projection
+from core.commands.research.experiment.running import lines_of
+from core.model.conditions import Condition
+from core.model.order_times import OrderTimes
+from core.recorder.process import recording_file
+from core.recorder.recording import Moment, SessionRecording
+from core.report.document import document_of
+from core.report.evidence import read_evidence
+from core.report.layout import to_markdown
+from core.report.report import make_report
+from core.report.report import to_dict as report_values
+from core.report.results.document import results_values, write_results
+from core.report.results.row_text import speed_text
+from core.runtime.plain_text import duration_change
+from core.runtime.session import Session
+from tests.support.tiers import sized
+from tests.support.tui.fixtures import FakeSession
+from tui.experiments import Experiments
+from tui.view import ViewBuilder
+from tui.widgets.compare import ResultsPanel
+from tui.widgets.overview.effect import EffectPanel
+
+pytestmark = pytest.mark.slow
+KEYS = "bsmopc09"
+PLAN = Plan(block_cycles=4, warm_up_cycles=1, replicates_min=6, replicates_max=6, by_means=True)
+KEPT_CYCLES = 40
+"""The number of cycles that a snapshot holds."""
+MS_PER_UNIT = {"µs": 1e-3, "ms": 1.0, "s": 1e3}
+RESULT = re.compile(
+    r"(?P<before>[\d.]+)(?: (?P<before_unit>µs|ms|s))? → (?P<after>[\d.]+) (?P<unit>µs|ms|s)[ !|]+"
+    r"(?P<verdict>(?:(?P<factor>[\d.]+)× (?P<word>faster|slower)|unclear|no difference) "
+    r"\((?P<low>[\d.]+)–(?P<high>[\d.]+)\))"
+)
+
+
+def results_in(lines):
+    """Return the two times and the verdict of each line that states a gain, and check that the times give it."""
+    found = []
+    for match in filter(None, map(RESULT.search, lines)):
+        before_ms = float(match["before"]) * MS_PER_UNIT[match["before_unit"] or match["unit"]]
+        after_ms = float(match["after"]) * MS_PER_UNIT[match["unit"]]
+        quotient = after_ms / before_ms if match["word"] == "slower" else before_ms / after_ms
+        if match["factor"]:
+            rounding = 0.5 * 10.0 ** -len(match["factor"].partition(".")[2])
+            assert abs(quotient - float(match["factor"])) <= rounding + 0.011 * quotient, match[0]
+        else:
+            assert float(match["low"]) - 0.02 <= quotient <= float(match["high"]) + 0.02, match[0]
+        found.append((before_ms, after_ms, match["verdict"]))
+    return found
+
+
+def is_same_result(first, second):
+    """Return whether two results are equal, or describe opposite directions of one comparison."""
+    if first[:2] != second[1::-1] or first[0] == first[1]:
+        return first == second or first[0] == first[1] == second[0] == second[1]
+    opposite = {"faster": "slower", "slower": "faster"}
+    if "×" not in first[2]:
+        return first[2].partition("(")[0] == second[2].partition("(")[0]
+    return re.sub("faster|slower", lambda word: opposite[word[0]], first[2]) == second[2]
+
+
+def drawn(panel, view):
+    return ["".join(part.text for part in row) for row in panel.rows(view, 160, 400)]
+
+
+class Sitting:
+    """An invented swarm with its recording, and a monitor that an operator uses at random."""
+
+    def __init__(self, folder, seed):
+        self.random = random.Random(seed)
+        self.session = Session(folder)
+        self.session.settings_file.touch()
+        self.swarm = FakeSession(seed)
+        self.condition = Condition.NONE
+        self.earlier_toggles = []
+        self.cycles = []
+        self.unrecorded = []
+        self.stored = []
+        self.running = ()
+        self.builder = ViewBuilder()
+        self.template = replace(self.swarm.snapshot(), orders=(), traced=None)
+        self.run(30)
+
+    def cycle(self):
+        """Run a cycle. Asynchronous confirmation delays its fills, and a condition stretches it."""
+        self.swarm.advance(1)
+        record = self.swarm.cycles[-1]
+        fill_ms = record.wall_ms * (4.0 if record.toggles.async_confirmation else 0.8)
+        added_ms = 0.0
+        if self.condition is not Condition.NONE:
+            added_ms = 20.0 if record.toggles.parallel_orders else 120.0
+        self.swarm.now_ns += int(added_ms * 1e6)
+        record = replace(
+            record,
+            wall_ms=record.wall_ms + added_ms,
+            condition=self.condition,
+            order_times=OrderTimes((fill_ms,) * record.orders_sent),
+        )
+        self.cycles.append(record)
+        return record
+
+    def snapshot(self):
+        return replace(
+            self.template,
+            taken_ns=self.swarm.now_ns,
+            toggles=self.swarm.toggles,
+            condition=self.condition,
+            cycles=tuple(self.cycles[-KEPT_CYCLES:]),
+            cycles_total=len(self.cycles),
+        )
+
+    def look(self):
+        experiments = (*Experiments(self.stored).states(), *self.running)
+        return self.builder.update(self.snapshot(), self.swarm.now_ns, experiments)
+
+    def push(self, fresh):
+        self.unrecorded.append(Moment(self.snapshot(), tuple(fresh)))
+        self.look()
+
+    def run(self, count):
+        while count:
+            batch = min(count, self.random.randint(5, KEPT_CYCLES))
+            self.push([self.cycle() for _ in range(batch)])
+            count -= batch
+
+    def wait(self):
+        self.run(self.random.choice((1, 4, 12, 12, 40)))
+
+    def press(self):
+        self.earlier_toggles.append(self.swarm.toggles)
+        self.swarm.press(self.random.choice(KEYS))
+        self.wait()
+
+    def undo(self):
+        if self.earlier_toggles:
+            self.swarm.toggles = self.earlier_toggles.pop()
+        self.wait()
+
+    def inject(self):
+        self.condition = self.random.choice((Condition.NONE, Condition.REGION, Condition.SLOW_EXCHANGE))
+        self.wait()
+
+    def experiment(self, *, is_own=True):
+        """Run an experiment on one or two keys. The monitor learns of another client's only when it has ended."""
+        original = self.swarm.toggles
+        keys = self.random.sample("bpc", self.random.choice((1, 1, 2)))
+        experiment = InterleavedExperiment(toggle_design(original, keys), PLAN)
+        about = (experiment, Projection(nan, ""), (), self.swarm.now_ns)
+        self.running = (state_of(*about),) if is_own else ()
+        while not experiment.finished:
+            fresh = []
+            while not experiment.finished and len(fresh) < KEPT_CYCLES:
+                self.swarm.toggles = experiment.wanted
+                fresh.append(self.cycle())
+                experiment.observe(fresh[-1])
+            self.push(fresh)
+        self.swarm.toggles = original
+        self.running = ()
+        self.stored.append(to_dict(state_of(*about, self.swarm.now_ns)))
+        self.run(12)
+        if not is_own:
+            self.read_recording()
+
+    def foreign_experiment(self):
+        self.experiment(is_own=False)
+
+    def attach(self):
+        watched = self.look().key_results
+        self.builder = ViewBuilder()
+        self.look()
+        self.read_recording()
+        assert self.look().key_results == watched
+
+    def read_recording(self):
+        self.write_session()
+        asyncio.run(self.builder.results.complete(SimpleNamespace(session=self.session)))
+
+    def write_session(self):
+        with contextlib.closing(SessionRecording(recording_file(self.session))) as recording:
+            if self.unrecorded:
+                recording.append(self.unrecorded)
+        self.unrecorded = []
+        self.session.experiments_file.write_text("".join(json.dumps(each) + "\n" for each in self.stored), "utf-8")
+
+
+def check_monitor_and_export(sitting, view, folder):
+    """Return the results that screen 2 states, after comparing them with screen 1 and the export."""
+    results = view.key_results
+    table = results_in(line for line in drawn(ResultsPanel(), view) if "“" not in line)
+    measured = [row for row in results.rows if row.gain and row.gain.interval]
+    assert len(table) == len(measured)
+    for each in results.tables:
+        settings = [row.toggles for row in each.rows if not row.is_continuation]
+        assert len(set(settings)) == len(settings)
+
+    first_screen = drawn(EffectPanel(), view)
+    assert not (table and "No change to compare yet" in first_screen[0])
+    last_key = results_in(line for line in first_screen if line.startswith("whole cycle"))
+    assert bool(last_key) == (results.newest_row in measured)
+    if last_key:
+        assert is_same_result(last_key[0], table[measured.index(results.newest_row)])
+        if view.change.after == results.newest_row.toggles:
+            assert results.newest_row.gain.harm in first_screen[0].lower()
+
+    folder.mkdir()
+    write_results(folder, results, view.snapshot.loop, ())
+    if table:
+        assert results_in((folder / "results.md").read_text("utf-8").splitlines()) == table
+        for row in csv.DictReader((folder / "results.csv").read_text("utf-8").splitlines()):
+            check_against_cycles(row, sitting.cycles)
+    return table
+
+
+def check_against_cycles(row, cycles):
+    if row["ratio"]:
+        assert float(row["ratio"]) == pytest.approx(float(row["reference_ms"]) / float(row["cycle_ms"]))
+    if row["basis"] == "before/after":
+        for time, side in (("cycle_ms", ""), ("reference_ms", "reference_")):
+            compared = cycles[int(row[f"{side}first_cycle"]) - 1 : int(row[f"{side}last_cycle"])]
+            assert float(row[time]) == pytest.approx(fmean(each.wall_ms for each in compared))
+            assert {(each.toggles, each.condition) for each in compared} == {(compared[0].toggles, row["condition"])}
+
+
+@pytest.mark.parametrize("seed", range(sized(2, full=40)))
+def test_every_view_states_the_same_results_and_none_disappears(seed, tmp_path):
+    sitting = Sitting(tmp_path, seed)
+    rare = [sitting.experiment, sitting.foreign_experiment, sitting.attach]
+    steps = [*[sitting.press] * 7, *[sitting.undo, sitting.inject] * 2, *rare] * sized(1, full=3)
+    sitting.random.shuffle(steps)
+    known = set()
+    for number, step in enumerate(steps):
+        experiments = len(sitting.stored)
+        step()
+        view = sitting.look()
+        table = check_monitor_and_export(sitting, view, tmp_path / f"export-{number}")
+        rows = (row for row in view.key_results.rows if row.gain and row.gain.interval)
+        measured = {(row.context, frozenset((row.reference, row.toggles))) for row in rows}
+        assert known <= measured
+        known = measured
+        if len(sitting.stored) > experiments and len(view.experiment.cells) == 2:
+            printed = lines_of(view.experiment)[0]
+            gain = view.change.gain
+            assert speed_text(gain) in printed
+            assert duration_change(gain.before.cycle_ms, gain.after.cycle_ms) in printed
+
+    sitting.write_session()
+    report = make_report(read_evidence(sitting.session), {})
+    assert report.evidence.results == view.key_results
+    sections = re.findall(
+        r"^## What each key did.*?(?=^## )", to_markdown(document_of(report)), re.DOTALL | re.MULTILINE
+    )
+    assert results_in("".join(sections).splitlines()) == table
+    assert report_values(report)["results"] == results_values(view.key_results, view.snapshot.loop)
+    assert len(table) >= 3
