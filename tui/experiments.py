@@ -13,6 +13,7 @@ from core.analysis.designs import Design, pair_design, toggle_design
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
 from core.analysis.interleaved import InterleavedExperiment, Plan
+from core.analysis.link_bytes import slowest_link
 from core.analysis.rhythm import plan_for, settling_plan, shortest_s, swarm_plan
 from core.analysis.statistics import under
 from core.analysis.what_if import Projection, batch_of, limit_without, what_if
@@ -59,7 +60,8 @@ def project(view: View, keys: tuple[str, ...]) -> Projection:
     batch_max, in_flight = _whole(settings.get("batch_max"), 20), _whole(settings.get("orders_in_flight"), 8)
     batch = batch_of(batch_max, view.snapshot)
     cycles = under(view.snapshot.cycles, toggles, view.table.cycles)
-    return what_if(view.table, toggles, toggle_design(toggles, keys).keys, batch, in_flight, cycles=cycles)
+    link = slowest_link(settings.get("link"))
+    return what_if(view.table, toggles, toggle_design(toggles, keys).keys, batch, in_flight, cycles=cycles, link=link)
 
 
 def is_projected(design: Design, current: Toggles, keys: tuple[str, ...]) -> bool:

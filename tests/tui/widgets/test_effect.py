@@ -9,10 +9,12 @@ import pytest
 from core.analysis.verdict.means import SideTimes, compare
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
+from core.model.spans import INDEX
 from core.model.toggles import parse_toggles
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode
+from tui.widgets.compare import ResultsPanel
 from tui.widgets.overview.effect import EffectPanel
 from tui.widgets.overview.headline import HeadlinePanel
 from tui.widgets.panel import row_cells
@@ -77,6 +79,18 @@ def test_an_unclear_verdict_offers_only_keys_that_work():
     assert verdict("z").startswith("Cannot tell a change from noise. A settles it.")
     assert "settles" not in verdict("z", read_only=True)
     assert "press i" not in verdict("p", read_only=True)
+
+
+def test_neither_screen_offers_an_experiment_on_an_encoding_that_is_too_small_to_matter():
+    session = FakeSession(cycles=43, toggles=parse_toggles("b"))
+    session.press("s")
+    session.advance(43)
+    for record in session.cycles:
+        record.exclusive_ms[INDEX["quic_message_serialization"]] = 0.01
+    view = ViewBuilder().build(session.snapshot(), session.now_ns)
+    for rows in (EffectPanel().rows(view, 51, 6), ResultsPanel().rows(view, 76, 20)[:4]):
+        assert "s can gain at most 1 %. Try it with a narrow link" in text_of(rows)
+        assert "settle" not in text_of(rows)
 
 
 def test_only_a_toggle_without_gain_names_a_condition():

@@ -15,6 +15,7 @@ from tui.widgets.compare.result_rows import ResultRows
 from tui.widgets.panel import EMPTY, Part, Row, first_fitting, fold, key_part
 from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
+from tui.widgets.toggles import instead_of_settling
 from tui.widgets.waiting import blames_overload
 
 _ROWS_MIN = 5
@@ -132,14 +133,21 @@ class ResultsPanel(TablePanel):
     def _offer(self, view: View) -> Row:
         """Name the present context's open questions. This is the only place where the table offers an experiment."""
         table = view.key_results.present
-        # Repeating an experiment that ran to its end would not settle anything.
-        rows = [row for row in table.rows if row.gain is None or not row.gain.is_final]
-        unsettled = _words(view, table).unsettled(rows)
-        if not unsettled:
-            return EMPTY
-        key = self.own_keys.get("app.settle", "A")
-        remedy = "" if self.is_read_only else f": select the row (↑↓), and press {key} to settle it"
-        return (Part(_in_context(view.key_results, table, f"{unsettled}{remedy}.")),)
+        rows = []
+        limits = []
+        for row in table.rows:
+            if row.reference is None or not (row.is_unclear or row.is_uncompared):
+                continue
+            if limit := instead_of_settling(row.reference, row.toggles, view.snapshot, may_press=not self.is_read_only):
+                limits.append(limit)
+            elif row.gain is None or not row.gain.is_final:  # repeating a whole experiment would settle nothing
+                rows.append(row)
+        sentences = limits[-1:]
+        if unsettled := _words(view, table).unsettled(rows):
+            key = self.own_keys.get("app.settle", "A")
+            remedy = "" if self.is_read_only else f": select the row (↑↓), and press {key} to settle it"
+            sentences.insert(0, f"{unsettled}{remedy}.")
+        return tuple(Part(_in_context(view.key_results, table, each)) for each in sentences)
 
     def _advice(self, view: View) -> Row:
         is_experimenting = view.is_experiment_elsewhere or (view.experiment is not None and view.experiment.running)

@@ -19,6 +19,7 @@ from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState, state_of, to_dict, with_captions
 from core.analysis.experiment_run import run_experiment
 from core.analysis.interleaved import REPLICATES_MIN, InterleavedExperiment, Plan
+from core.analysis.link_bytes import slowest_link
 from core.analysis.ratios import ratio_text
 from core.analysis.rhythm import BLOCK_CYCLES_MAX, swarm_plan, trading_period
 from core.analysis.statistics import span_table, under
@@ -191,7 +192,10 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
     table = span_table(cycles)
     design = design_of(client, keys)
     batch = batch_of(settings.batch_max, snapshot)
-    projection = what_if(table, snapshot.toggles, design.keys, batch, settings.orders_in_flight, cycles=cycles)
+    link = slowest_link(settings.link)
+    projection = what_if(
+        table, snapshot.toggles, design.keys, batch, settings.orders_in_flight, cycles=cycles, link=link
+    )
     experiment = InterleavedExperiment(design, plan, seed=snapshot.cycles_total)
     started_ns, captions = time.time_ns(), snapshot.captions
     switches = own_switches(snapshot.nodes)

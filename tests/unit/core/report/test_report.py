@@ -259,7 +259,7 @@ def test_it_opens_with_what_all_optimisations_bring(session):
         text = headline(replace(evidence, experiments=(measured, experiment(BASELINE, BASELINE, 1.0, own))))
         assert text.startswith("All on: 40.0 → 4.00 ms per cycle, 10.0× faster (9."), text
         assert text.endswith("with venue latency 3 ms (injected).")
-    (_, row) = evidence.results.rows
+    row = evidence.results.present.row_between(BASELINE, OPTIMISED)
     assert f"All on: {times_text(row)} per cycle, {gain_text(row)}" in headline(replace(evidence, experiments=()))
     evidence = replace(evidence, results=Results())
     ran = headline(replace(evidence, experiments=(there | {"failure": "stopped by hand"},)))
