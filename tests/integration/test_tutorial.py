@@ -38,7 +38,7 @@ TUTORIAL_STEPS = (
     ("Press `a`", r"what to compare\?"),
     ("then `c`, then `enter`", r"[Ee]xperiment: async confirm off → on.*makes cycles \S+ faster"),
     (END_EARLY, r"Last experiment: async confirm off → on.*makes cycles \S+ faster"),
-    ("press `1`", r"async confirm +○── off.*Last result: c"),
+    ("press `1`", r"^(?=.*Last result: c).*async confirm +○── off"),
     ("Press `i`", r"Inject a condition"),
     ("and then `5`", r"Runs with.*slow exchange"),
     ("press `p`", r"Last key: p"),
