@@ -131,9 +131,10 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             ""),
         Key("L", "program's cycle", "profiled program: time another function or loop as the cycle", "choose_cycle"),
         Key("e", "profile snapshot",
-            "profile the leader for 2 s. Writes the profile, spans, toggles, the table of results, a screenshot and an"
-            " index to a folder under `profiles` in the monitor's working directory. On the compare screen: profile"
-            " both sides of the selected row or of the last experiment, and compare each function's cost per decision",
+            "profile the cycle in all processes for 2 to 4 s, or at the next cycle if they are far apart. Writes the"
+            " profile, spans, toggles, the table of results, a screenshot and an index to a folder under `profiles` in"
+            " the monitor's working directory, or else in the session's folder. On the compare screen: profile both"
+            " sides of the selected row or of the last experiment, and compare each function's and wait's cost",
             "profile"),
         Key("f", "inject a fault",
             "inject a fault into a node: kill, pause, isolate or slow it, or make it lie or invent a trade; figures"
@@ -383,10 +384,11 @@ SCREENS: Final[dict[str, Rows]] = {
          "whichever node was leader."),
         ("Over time", "This heat map shows the latency of one stage of the trading cycle. Each column is a second and "
          "each row a latency range; the fuller a cell, the more trading cycles had that latency."),
-        ("Flame view", f"{FLAME_VIEW} The leader's idle time is excluded. After an A/B profile the graph shows B: ▼ is "
-         "less time per decision than in A, ▲ more, and ~ too few samples to tell; changes in the machine's load are "
-         "not accounted for. The second row divides the samples into stages by their source files, and each box has "
-         "the colour of its stage. “Network” is QUIC, for votes, orders and monitors alike."),
+        ("Flame view", f"{FLAME_VIEW} The graph follows the cycle's critical path: the stages of screen 1, then the "
+         "processes that each stage waited for, then their functions. A name in brackets is time in which nothing "
+         "computed. Sampling slows the swarm, so each stage is scaled to its time before. After an A/B profile the "
+         "graph shows B: ▼ is less time per decision than in A, ▲ more, and ~ too few samples to tell; changes in the "
+         "machine's load are not accounted for."),
         HOTTEST,
     ),
     "cycle": CYCLE,

@@ -72,7 +72,7 @@ class SwarmClient(CycleSource, Protocol):
         second: Toggles,
         tell: Callable[[str], None],
     ) -> tuple[Path, PairDiff]:
-        """Profile the leader under both settings, into folders `a` and `b`, and restore the toggles.
+        """Profile the cycle under both settings, into folders `a` and `b`, and restore the toggles.
 
         `tell` is called with an error message if the toggles cannot be restored.
         """

@@ -16,7 +16,7 @@ from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
 from core.analysis.promptness import Fills, PaceSummary, summarise_pace
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
-from core.analysis.statistics import in_condition, is_current, round_latency_ms, span_table, under
+from core.analysis.statistics import RECENT_CYCLES, in_condition, is_current, round_latency_ms, span_table, under
 from core.model.conditions import Condition
 from core.model.loop import SpanTree
 from core.model.program import ProgramState
@@ -25,7 +25,7 @@ from core.model.spans import INDEX
 from core.model.toggles import Toggles
 from tui.figures import bar_scale
 
-WINDOW_CYCLES = 200
+WINDOW_CYCLES = RECENT_CYCLES
 PROGRAM_TABLE_NS: Final = 500_000_000
 HISTORY_S = 600
 NODE_HISTORY_S = 180

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
+from statistics import fmean
 from typing import Final, NamedTuple
 
 from core.analysis.what_if import ACTS_ON
@@ -110,6 +111,12 @@ def stage_times_ms(stage: Stage, cycles: Sequence[CycleRecord]) -> list[float]:
         return [record.wall_ms for record in cycles]
     at = INDEX[stage.span]
     return [record.inclusive_ms.item(at) for record in cycles]
+
+
+def mean_stage_times_ms(cycles: Sequence[CycleRecord]) -> dict[str, float]:
+    """Return the mean time of each of `STAGES` in at least one cycle, as screen 1 shows it."""
+    times_ms = {span: fmean(stage_times_ms(stage, cycles)) for span, stage in STAGES.items() if span != UNTIMED}
+    return times_ms | {UNTIMED: fmean(record.untimed_ms for record in cycles)}
 
 
 def group_shares(cycles: Sequence[CycleRecord]) -> dict[Group, float]:

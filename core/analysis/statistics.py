@@ -22,6 +22,8 @@ from core.model.spans import DEPTH, INDEX
 from core.model.toggles import Toggles
 
 PERCENTILES = (50.0, 95.0, 99.0)
+RECENT_CYCLES: Final = 200
+"""The stages' times on screen 1 and in a profile are those of this many cycles."""
 
 _AGENT_SPANS: Final = frozenset(SWARM_SPANS.names[1:]) - {
     *SWARM_SPANS.family("quic_coordination"),

@@ -1,7 +1,7 @@
-"""Renders a sampled session as the files of a profile, in a child process.
+"""Renders samples as the files of a profile, in a child process.
 
 Rendering holds the interpreter lock for seconds. In a thread it would stall the event loop of a leader or a monitor.
-The child reads a packed session from stdin, and writes the files by name to stdout, as MessagePack.
+The child reads a packed session or a `Gathered` from stdin, and writes the files by name to stdout, as MessagePack.
 """
 
 from __future__ import annotations
@@ -14,11 +14,13 @@ from typing import Final
 import msgspec
 from pyinstrument.session import Session as ProfileSession
 
+from core.client.profile.gathered import Gathered
 from core.runtime.module_command import environment_of, module_command
 from core.tracing.sampling import render
 
 SESSION_BYTES_MAX: Final = 512 << 20
 """Limit on the unpacked size of a sampled session. A minute of samples takes about 70 MB."""
+_CYCLE: Final = "cycle"
 
 
 def pack_session(session: ProfileSession) -> bytes:
@@ -31,7 +33,17 @@ async def render_in_child(packed: bytes) -> dict[str, bytes]:
 
     Raises ValueError if rendering fails. Cancelling kills the child.
     """
-    pipe, command = asyncio.subprocess.PIPE, module_command("core.client.profile_rendering")
+    return await _run_child(packed)
+
+
+async def analyse_in_child(gathered: Gathered) -> dict[str, bytes]:
+    """Return the files of a profile of the cycle, like `render_in_child`."""
+    return await _run_child(msgspec.msgpack.encode(gathered), _CYCLE)
+
+
+async def _run_child(packed: bytes, *arguments: str) -> dict[str, bytes]:
+    pipe = asyncio.subprocess.PIPE
+    command = module_command("core.client.profile_rendering", *arguments)
     try:
         child = await asyncio.create_subprocess_exec(
             *command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment_of("renderer")
@@ -50,9 +62,17 @@ async def render_in_child(packed: bytes) -> dict[str, bytes]:
     return msgspec.msgpack.decode(files, type=dict[str, bytes])
 
 
-if __name__ == "__main__":
+def _files(packed: bytes) -> dict[str, bytes]:
+    if _CYCLE in sys.argv[1:]:
+        from core.client.profile.files import profile_files  # Nodes import this module, and never analyse.
+
+        return profile_files(msgspec.msgpack.decode(packed, type=Gathered))
     unpacker = zlib.decompressobj()
-    text = unpacker.decompress(sys.stdin.buffer.read(), SESSION_BYTES_MAX)
+    text = unpacker.decompress(packed, SESSION_BYTES_MAX)
     if not unpacker.eof:
         sys.exit(f"the samples are incomplete or larger than {SESSION_BYTES_MAX >> 20} MB")
-    sys.stdout.buffer.write(msgspec.msgpack.encode(render(ProfileSession.from_json(msgspec.json.decode(text)))))
+    return render(ProfileSession.from_json(msgspec.json.decode(text)))
+
+
+if __name__ == "__main__":
+    sys.stdout.buffer.write(msgspec.msgpack.encode(_files(sys.stdin.buffer.read())))

@@ -1,7 +1,7 @@
-"""Writes the export folder of the key `e`: the leader's profile, the spans, the toggles and a screenshot.
+"""Writes the export folder of the key `e`: the cycle's profile, the spans, the toggles and a screenshot.
 
-After an experiment it holds a pair: the leader's profile under both sets of toggles, with the cost of each function per
-decision. pyinstrument slows both alike, so compare these costs with each other, not with the cycle time.
+After an experiment it holds a pair: the profile under both sets of toggles, with the cost of each function and wait per
+decision.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import csv
 import json
 import re
+import tempfile
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from typing import Any, Protocol
 
 from core.analysis.experiment_run import ToggledSwarm, put_back
 from core.analysis.statistics import in_condition, is_current, span_summary, under
+from core.client.profile.gathered import SUMMARY_FILE
 from core.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles, in_words
@@ -47,7 +49,7 @@ class FunctionCost:
 
 @dataclass(frozen=True, slots=True)
 class LeaderProfile:
-    """A profile of the leader: its files, and the number of decisions committed while it was taken."""
+    """A profile of the cycle: its files, and the number of decisions for which its time stands."""
 
     toggles: Toggles
     files: dict[str, bytes]
@@ -66,7 +68,7 @@ class PairDiff:
 
     @property
     def total_us(self) -> tuple[float, float]:
-        """The total time of the event loop's thread in each profile, including waits, in µs per decision."""
+        """The total time of each profile, including waits, in µs per decision."""
         return sum(f.first_us for f in self.functions), sum(f.second_us for f in self.functions)
 
 
@@ -89,7 +91,7 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
                 "while the swarm trades"
             )
         if "profile.folded" not in side.files:
-            raise ValueError("profiling failed: the leader sent no stacks (samples of the call stack)")
+            raise ValueError("profiling failed: the profile has no stacks (samples of the call stack)")
         costs.append({name: us / side.decisions for name, us in self_times_us(side.files["profile.folded"]).items()})
     names = costs[0].keys() | costs[1].keys()
     functions = [FunctionCost(name, costs[0].get(name, 0.0), costs[1].get(name, 0.0)) for name in names]
@@ -100,7 +102,7 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
 async def take_pair(
     swarm: ProfiledSwarm, first: Toggles, second: Toggles, seconds: float, tell: Callable[[str], None]
 ) -> tuple[LeaderProfile, LeaderProfile]:
-    """Profile the leader for `seconds` under `first` and then under `second`, and always restore the toggles.
+    """Profile the cycle for `seconds` under `first` and then under `second`, and always restore the toggles.
 
     `tell` receives a message if they cannot be restored. Raises TimeoutError if the swarm does not settle under either
     set of toggles; errors of `swarm` propagate.
@@ -145,18 +147,22 @@ def write_pair(folder: Path, first: LeaderProfile, second: LeaderProfile, diff: 
         for each in diff.functions:
             writer.writerow([each.function, each.first_us, each.second_us, each.change_us])
     sides = " and ".join(f"`{name}/` with {in_words(side.toggles)}" for name, side in (("a", first), ("b", second)))
-    write_index(folder, f"The leader was profiled twice: {sides}.")
+    write_index(folder, f"The cycle was profiled twice: {sides}.")
 
 
 INDEX_FILE = "README.md"
 _OPENED_BY = {
-    "screen.svg": ("a screenshot of the monitor", "a browser"),
-    "profile.html": ("where the loop spent its time, as a tree to unfold", "a browser"),
+    "profile.html": ("where the cycle spends its time, as a tree to unfold", "a browser"),
     "profile.speedscope.json": ("the same as a flame graph", "<https://www.speedscope.app>: drop the file there"),
     "profile.txt": ("the same as text", "any editor"),
     "profile.folded": ("the same as folded stacks", "`flamegraph.pl`, `inferno-flamegraph`"),
     "profile.pyisession": ("the same in pyinstrument's format", "`pyinstrument --load FILE`"),
-    "diff.csv": ("what each function costs in `a` and in `b`, µs per decision", "a spreadsheet"),
+    "diff.csv": ("what each function and wait costs in `a` and in `b`, µs per decision", "a spreadsheet"),
+    SUMMARY_FILE: ("the cycle's time with and without sampling, and who was not sampled", "any editor"),
+    "processes.html": ("all the work of each process, also off the cycle's path", "a browser"),
+    "processes.folded": ("the same as folded stacks", "`flamegraph.pl`, `inferno-flamegraph`, speedscope"),
+    "processes.pyisession": ("the same in pyinstrument's format", "`pyinstrument --load FILE`"),
+    "screen.svg": ("a screenshot of the monitor", "a browser"),
     "trace.json": ("the last cycles on one time axis, with every process", "<https://ui.perfetto.dev>"),
     SLOW_CYCLES_FILE: ("slow and usual cycles, with causes and critical paths", "<https://ui.perfetto.dev>"),
     "spans.csv": ("how long each part of a cycle takes", "a spreadsheet"),
@@ -189,6 +195,17 @@ def _index_row(path: Path) -> str:
 
 
 FILE_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")
+
+
+def why_unwritable(directory: Path) -> str:
+    """Return why no export can be written below `directory`, which need not exist; empty if one can."""
+    try:
+        existing = next(each for each in (directory, *directory.absolute().parents) if each.exists())
+        with tempfile.TemporaryFile(dir=existing, buffering=0) as file:
+            file.write(b"\0")
+    except OSError as error:
+        return error.strerror or str(error)
+    return ""
 
 
 def new_export_folder(directory: Path, suffix: str) -> Path:

@@ -11,9 +11,9 @@ import msgspec
 
 from core.client.pushes import SwarmNews
 from core.client.questions import Questions
-from core.client.slow_cycles import DRIFT, MemberClock
 from core.model.messages import Control
 from core.runtime.session import GATEWAY_ID
+from core.tracing.causes.clocks import DRIFT, MemberClock
 from core.tracing.rounds.assembly import ClockOffset, assemble
 from core.tracing.rounds.evidence import (
     BatchId,

@@ -7,6 +7,7 @@ and `core.node.operators` executes the requests.
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import Any, ClassVar, Final, Self
 
 import msgspec
@@ -97,6 +98,23 @@ class TakeProfile(ControlRequest):
     seconds: float
     raw: bool = False
     """Whether the monitor renders the samples itself. Those of earlier releases need rendered files."""
+
+
+class SampleStep(StrEnum):
+    SAMPLE = "sample"
+    """Start sampling, or renew the lease."""
+    STOP = "stop"
+    COLLECT = "collect"
+    """Return the samples, and end the profile."""
+
+
+class SampleRequest(ControlRequest):
+    """One step of a profile of the cycle (`core.client.profile`). Gateways accept this request too."""
+
+    kind = Control.SAMPLE
+    step: SampleStep
+    profile: int
+    """A random number that the requests of one profile share."""
 
 
 # Requests that only read

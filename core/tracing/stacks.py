@@ -8,13 +8,33 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 from functools import cache
 from pathlib import PurePath
+
+import msgspec
 
 FRAMES_MAX = 200
 SEPARATOR = "\x00"
 ATTRIBUTES = "\x01"
 _CLASS_ATTRIBUTE = "c"
+
+
+class Level(StrEnum):
+    """The kinds of frames that the profile of a cycle adds to the sampled ones. The value stands in for a file."""
+
+    CYCLE = "swarm"
+    STAGE = "stage"
+    PROCESS = "process"
+    GROUP = "group"
+    LEAF = "no code"
+
+    def frame(self, name: str) -> str:
+        """Return a pyinstrument frame identifier. pyinstrument would collapse one whose file is in angle brackets."""
+        return SEPARATOR.join((name, self.value, "0"))
+
+
+_LEVELS = frozenset[str](Level)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +74,8 @@ def with_class(identifier: str) -> str:
 def frame_name(identifier: str) -> str:
     """Shorten a pyinstrument frame identifier (function, path and line) to the form `judge trader.py:120`."""
     function, file, line = (*identifier.partition(ATTRIBUTES)[0].split(SEPARATOR), "", "")[:3]
-    place = f"{PurePath(file).name}:{line}" if file and not file.startswith("<") else ""
+    is_source = file and not file.startswith("<") and file not in _LEVELS
+    place = f"{PurePath(file).name}:{line}" if is_source else ""
     return f"{function} {place}".strip().replace(";", ",")
 
 
@@ -88,6 +109,25 @@ def self_times_us(folded: bytes) -> dict[str, int]:
 def flame(folded: bytes) -> FlameFrame:
     """Build the flame graph's tree, whose root is named `all`. Raises ValueError for malformed stacks."""
     return _grown("all", stacks(folded), 0)
+
+
+class _Session(msgspec.Struct):
+    """The part of pyinstrument's session that is read here."""
+
+    frame_records: list[tuple[list[str], float]]
+
+
+def flame_of_session(session_json: bytes) -> FlameFrame:
+    """Build the flame graph's tree from a `profile.pyisession`, which also has the methods' classes.
+
+    The root is the session's only outermost frame. Raises ValueError for a malformed session.
+    """
+    try:
+        records = msgspec.json.decode(session_json, type=_Session).frame_records
+    except msgspec.DecodeError as error:
+        raise ValueError(f"cannot read the profile's samples: {error}") from None
+    tree = flame(fold([([with_class(frame) for frame in stack], seconds) for stack, seconds in records]))
+    return tree.below[0] if len(tree.below) == 1 else tree
 
 
 def _grown(name: str, rows: list[tuple[list[str], int]], depth: int) -> FlameFrame:

@@ -112,7 +112,7 @@ def test_the_tutorial_leads_to_a_profile_that_pyinstrument_opens(tmp_path: Path)
             if pattern.startswith(("Last key", "Runs with")):
                 pause(terminal)
         assert terminal.wait(TIMEOUT_S) == 0, terminal.text()
-    check(run_all(page, tmp_path), {"pyinstrument --load": r"Samples: +\d+.*Runner\.run"})
+    check(run_all(page, tmp_path), {"pyinstrument --load": r"Samples: +\d+.*cycle .*orders .*gateway "})
     assert list(tmp_path.glob("profiles/*/profile.html"))
 
 

@@ -577,7 +577,7 @@ def test_a_profile_in_a_and_b_is_shown_by_function_and_as_a_flame(size, tmp_path
             await pilot.press("5")
             await settle(app, pilot)
             app.action_show_tab("flame")
-            assert "samples the leader's loop" in await settle(app, pilot)
+            assert "follows the cycle through all processes" in await settle(app, pilot)
             app.action_show_tab("heat")
             await pilot.press("2")
             play(app, client, ("b",))
@@ -592,7 +592,7 @@ def test_a_profile_in_a_and_b_is_shown_by_function_and_as_a_flame(size, tmp_path
             assert "cannot run an experiment while" in await settle(app, pilot)
             assert client.pressed == []
             client.export_gate.set()
-            while "Flame view of the leader at" not in await settle(app, pilot):
+            while "Flame view of the cycle at" not in await settle(app, pilot):
                 await pilot.pause(0.02)
             assert re.search(r"▼cycle\._coordinate( | .*\n│ │)-57%", await settle(app, pilot))
             await pilot.press("2", "tab")

@@ -82,7 +82,9 @@ async def bench_timers(run: Run, toggles: str, replicates: int, block: int, seco
         native, noted = await _native(client, session, seconds)
         cycles = list(client.cycles)[-400:]
         exported = await export_rows(run, client, session, replicates, block)
-        shares = share_rows(cycles, (await client.profile(seconds))["files"]["profile.folded"])
+        # The cycle's profile takes its stages' times from the span timers, so it cannot check them.
+        lines = (await client.profile(seconds))["files"]["processes.folded"].splitlines(keepends=True)
+        shares = share_rows(cycles, b"".join(line for line in lines if b" (leader);" in line))
     run.details += [*(explained(span, row) for span, row in shares.items()), *noted]
     yield [*cost_rows(on, off, cycles), *exported, *shares.values(), *native]
 

@@ -20,7 +20,7 @@ from core.runtime.strategy_source import StrategySource
 from core.strategy.fits.schedule import FitTerms, FitWindow
 from core.strategy.model_process.packing import PackedAnswer, PackedMarket
 from core.strategy.runner import ResultRules, TimedPart
-from core.tracing.thread_sampling import Sample
+from core.tracing.thread_sampling import TimedSample
 from net.bounded import KIB
 
 HEADER: Final = struct.Struct("<Q?")
@@ -89,7 +89,7 @@ class Called(Struct, frozen=True):
     lines: list[str]
     """The first lines that were printed since the previous call."""
     line_count: int
-    samples: list[Sample]
+    samples: list[TimedSample]
 
 
 class Failed(Struct, frozen=True):

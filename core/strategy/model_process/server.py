@@ -33,7 +33,7 @@ from core.strategy.runner import Question, StrategyRunner
 from core.strategy.user.answers import Answer
 from core.strategy.user.history import BarHistory
 from core.strategy.user.tracebacks import TracebackLog
-from core.tracing.thread_sampling import Sample, running_profiles, sampled_thread
+from core.tracing.thread_sampling import TimedSample, running_profiles, sampled_thread
 
 Result = TypeVar("Result")
 
@@ -149,7 +149,7 @@ class ModelServer:
         market = unpack_market(request.market, self._load.data, self._bars)
         question = Question(market, request.toggles, request.parameters, leads=False)
         times: list[int] = []
-        samples: list[Sample] = []
+        samples: list[TimedSample] = []
         signals = partial(runner.signals, question, times, checks_history=request.checks_history)
         with _profiled(samples) if request.is_profiled else contextlib.nullcontext():
             result = self._guarded(signals, f"at step {market.step}")
@@ -176,7 +176,7 @@ def _free_memory() -> None:
 
 
 @contextlib.contextmanager
-def _profiled(samples: list[Sample]) -> Iterator[None]:
+def _profiled(samples: list[TimedSample]) -> Iterator[None]:
     running_profiles.append(samples)
     try:
         with sampled_thread():

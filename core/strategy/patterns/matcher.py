@@ -18,6 +18,7 @@ from core.strategy.patterns.library import (
     PatternLibrary,
     forecast_from_neighbours,
 )
+from core.tracing.thread_sampling import sampled
 from core.tracing.tracer import CycleTracer
 from kernels.dtw import library_distances_python_range, library_distances_scalar
 from kernels.dtw_batch import library_distances_batch
@@ -133,7 +134,11 @@ class PatternMatcher:
         if cells > CELLS_AT_ONCE or postponed():
             at_once = max(1, DISTANCES_AT_ONCE // patterns)
             every = [slice(first, first + at_once) for first in range(0, windows, at_once)]
-            return await asyncio.to_thread(lambda: [match(part) for part in every])
+
+            def match_every() -> list[Answer]:
+                return [match(part) for part in every]
+
+            return await asyncio.to_thread(sampled(match_every))
         at_once = CELLS_AT_ONCE // cells
         parts = [match(slice(at_once))]
         for first in range(at_once, windows, at_once):

@@ -70,6 +70,7 @@ class ProcessRecord:
     def __init__(self, name: str, excerpt: Excerpt, shift_ns: int, client: int = 0) -> None:
         """`shift_ns` is added to every time. For the venue, `client` is the id of the gateway."""
         self.name = name
+        self.shift_ns = shift_ns
         self._thread = excerpt.thread
         readings, intervals = excerpt.readings, excerpt.intervals
         if shift_ns:

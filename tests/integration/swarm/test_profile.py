@@ -1,17 +1,69 @@
-"""The leader of a real swarm, sampled under two settings while it trades."""
+"""Profiles of a real swarm's cycle, with planted costs and under two settings."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import shutil
+from collections import Counter
 from pathlib import Path
 
 import pytest
+from pyinstrument.session import Session as ProfileSession
 
+from core.analysis.stages import STAGES, plain_name
 from core.model.toggles import BASELINE, OPTIMISED
 from core.tracing.stacks import flame
+from tests.support.causes import profile_hook
+from tests.support.cycle_profile import times_ms
 from tests.support.processes.swarm import running_swarm
+from tui.view import ViewBuilder
 
 pytestmark = pytest.mark.swarm
+
+
+@pytest.fixture
+def _hooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shutil.copy(profile_hook.__file__, tmp_path)
+    (tmp_path / "sitecustomize.py").write_text(f"import profile_hook as h\nh.install({str(tmp_path)!r})\n", "utf-8")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+
+
+@pytest.mark.usefixtures("_hooks")
+@pytest.mark.parametrize(
+    ("flags", "stage", "process"),
+    [
+        pytest.param(["gateway.guard"], "orders", "gateway", id="gateway"),
+        pytest.param([f"node-{node}.judge" for node in range(4)], "consensus (QUIC)", "node", id="nodes"),
+    ],
+)
+def test_a_planted_cost_is_the_largest_work_of_its_stage_and_the_stages_are_screen_1s(
+    tmp_path: Path, flags: list[str], stage: str, process: str
+) -> None:
+    for flag in flags:
+        (tmp_path / flag).touch()
+
+    async def profile():
+        async with running_swarm(tmp_path, toggles="b,s,m=raft") as swarm:
+            await swarm.cycles(10)
+            before = swarm.snapshot()
+            return ViewBuilder().update(before, before.taken_ns).table, (await swarm.client.profile(1.0))["files"]
+
+    table, files = asyncio.run(profile())
+    stages_ms: Counter[str] = Counter()
+    work_ms: Counter[tuple[str, str, str]] = Counter()
+    for stack, ms in times_ms(files).items():
+        stages_ms[stack[0]] += ms
+        if not stack[-1].startswith("["):
+            work_ms[stack[0], stack[1].partition("-")[0], "planted" if "planted" in stack else stack[-1]] += ms
+    assert work_ms.most_common(1)[0][0] == (stage, process, "planted")
+    shown_ms = {plain_name(row.name): row.inclusive_ms / table.cycles for row in table.rows if row.name in STAGES}
+    assert stages_ms == pytest.approx(shown_ms)
+
+    (tmp_path / "saved").write_bytes(files["profile.pyisession"])
+    assert ProfileSession.load(tmp_path / "saved").root_frame().function == "cycle"
+    own = {line.split(";")[1].partition(" ")[0] for line in files["processes.folded"].decode().splitlines()}
+    assert own == {"node-0", "node-1", "node-2", "node-3", "gateway", "venue"}
 
 
 def test_a_pair_of_profiles_names_functions_and_puts_the_toggles_back(tmp_path: Path) -> None:
@@ -35,11 +87,10 @@ def test_a_pair_of_profiles_names_functions_and_puts_the_toggles_back(tmp_path: 
             }
             assert diff.first_decisions > 0
             assert diff.second_decisions > 0
-            assert any("cycle.py" in each.function for each in diff.functions)
+            assert any("socket.sendto" in each.function and each.change_us < 0 for each in diff.functions)
             sampled = flame((folder / "b" / "profile.folded").read_bytes())
-            assert sampled.total_us >= 900_000
+            assert {stage.name for stage in sampled.below[0].below} >= {"consensus (QUIC)", "patterns (DTW)"}
             await swarm.cycles(3)
             assert swarm.client.cycles[-1].toggles == OPTIMISED
-            print([(f.function, round(f.first_us), round(f.second_us)) for f in diff.functions[:8]])
 
     asyncio.run(sitting())

@@ -3,41 +3,39 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from pyinstrument.session import Session as ProfileSession
 
+from core.client.profile.files import profile_files
+from core.client.profile.gathered import Gathered
 from core.model.toggles import Consensus
-from core.tracing.sampling import profile_loop, render
+from tests.support.tiers import sized
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
 from tui.app import MonitorApp
 
 
 @pytest.fixture
-def profiles_begun(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Replace the sampler and the rendering process, which need real time. Return a list of the profiles' titles."""
-    session = asyncio.run(profile_loop(0.01, "a test"))
-    begun = []
+def profiles_begun(monkeypatch: pytest.MonkeyPatch) -> list[object]:
+    """Replace pyinstrument's sampler and the child process, which need real time. Return the samplers' targets."""
+    begun: list[object] = []
+    stack_sampler = SimpleNamespace(subscribe=lambda target, **_: begun.append(target), unsubscribe=lambda target: None)
 
-    async def sample(seconds: float, description: str) -> ProfileSession:
-        begun.append(description)
-        await asyncio.sleep(2 * seconds)  # A monitor that reconnects finds the node still busy.
-        return session
+    async def analyse_here(gathered: Gathered) -> dict[str, bytes]:
+        return profile_files(gathered)
 
-    async def render_here(packed: bytes) -> dict[str, bytes]:
-        return render(session)
-
-    monkeypatch.setattr("core.node.operators.profile_loop", sample)
-    monkeypatch.setattr("core.client.profile_rendering.render_in_child", render_here)
+    monkeypatch.setattr("core.tracing.profile.sampler.get_stack_sampler", lambda: stack_sampler)
+    monkeypatch.setattr("core.client.profile_rendering.analyse_in_child", analyse_here)
     return begun
 
 
 @pytest.mark.virtual
 @pytest.mark.parametrize("is_sampling", [False, True], ids=["before the request", "while it samples"])
 @pytest.mark.ci_cases("while it samples")
-def test_e_after_m_outlasts_a_silent_leader(tmp_path: Path, profiles_begun: list[str], is_sampling: bool) -> None:
+def test_e_after_m_outlasts_a_silent_leader(tmp_path: Path, profiles_begun: list[object], is_sampling: bool) -> None:
     async def press_keys(swarm: VirtualSwarm, app: MonitorApp) -> None:
         app.simulate_key("m")
         await until(lambda: swarm.snapshot().toggles.consensus is Consensus.RAFT, what="Raft")
@@ -61,3 +59,23 @@ def test_e_after_m_outlasts_a_silent_leader(tmp_path: Path, profiles_begun: list
 
     asyncio.run(watch())
     assert len(list(tmp_path.glob("profiles/*/profile.html"))) == 1
+
+
+@pytest.mark.virtual
+@pytest.mark.usefixtures("profiles_begun")
+def test_a_profile_waits_for_a_distant_cycle_excludes_it_and_names_a_lost_member(tmp_path: Path) -> None:
+    async def profile() -> None:
+        async with virtual_swarm(
+            tmp_path, toggles="b,s,m", pace=sized("0.25/s", full="0.05/s"), pattern_count=50
+        ) as swarm:
+            last = swarm.last_cycle
+            lost = f"node-{(await swarm.leader() + 1) % 4}"
+            with swarm.cut(lost, ["test"]):
+                await until(lambda: not all(node.reachable for node in swarm.snapshot().nodes), what="the lost link")
+                summary = json.loads((await swarm.client.profile(2.0))["files"]["profile.json"])
+            assert summary["cycles"] == 1
+            assert list(summary["not_sampled"]) == [lost]
+            await until(lambda: swarm.last_cycle > last, what="the cycle after the profile")
+            assert last + 1 not in [record.cycle for record in swarm.client.cycles]
+
+    asyncio.run(profile())

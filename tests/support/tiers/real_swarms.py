@@ -18,6 +18,9 @@ REAL_SWARMS = (
     "tests/integration/swarm/test_cold_start.py::test_trading_does_not_wait_for_the_compiler",
     # Computing takes time, and the evidence comes from /proc.
     "tests/integration/swarm/test_slow_cycles.py::test_planted_stalls_get_their_cause_process_and_place[leader-kinds0]",
+    # pyinstrument samples real processes at the same time.
+    "tests/integration/swarm/test_profile.py::"
+    "test_a_planted_cost_is_the_largest_work_of_its_stage_and_the_stages_are_screen_1s[gateway]",
     # Traces have real durations, and other programs read them over HTTP. The file's tests share one swarm.
     "tests/integration/swarm/test_observability.py",
     # Two releases run side by side, and a standby replaces a gateway that is really killed.

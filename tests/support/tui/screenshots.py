@@ -230,6 +230,8 @@ async def take_measurements(album: Album) -> None:
             await pilot.press(KEY_OF_SCREEN["profile"], "e")
             await until_shown(lambda: app.shown().profile is not None, "the profile")
             assert app.screen.has_class("-flame"), "the flame view did not open"
+            assert "Slowest stage" in screen_text(app), "no cycle was sampled"
+            assert "Not sampled" not in screen_text(app), "a member is missing from the profile"
             album.take("flame", app)
         if "compare" in album.wanted:
             app.action_experiment("c")

@@ -1,4 +1,4 @@
-"""A profile names the toggles under which it was sampled, and warns if its process hardly had a CPU."""
+"""A profile names the toggles under which it was sampled, waits for a distant cycle, and finds a folder."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ from core.client.client import SwarmClient
 from core.model.toggles import BASELINE, OPTIMISED
 from core.tracing.cycle_trace import SwarmTrace
 from tests.support.tui.fixtures import FOLDED_A, FakeSession
+from tests.support.tui.pilot import SIZES, drive, settle
 from tui.actions.profile import profile_shown
 
 
 def test_the_export_has_the_leaders_toggles_and_not_those_of_an_older_snapshot(tmp_path):
     client = Mock(read_only=False, snapshot=FakeSession(cycles=3).snapshot, _known_settings=lambda: None)
+    client._news = client
     client.trace = AsyncMock(return_value=SwarmTrace(()))
     client.profile = AsyncMock(return_value={"files": {"profile.folded": FOLDED_A}, "toggles": OPTIMISED.as_dict()})
     folder = asyncio.run(SwarmClient.export_profile(client, tmp_path, "", 0.0))
@@ -24,8 +26,33 @@ def test_the_export_has_the_leaders_toggles_and_not_those_of_an_older_snapshot(t
     assert profile_shown(folder, None, BASELINE).title.endswith("all on")
 
 
-@pytest.mark.parametrize(("cpu_s", "is_warned"), [(0.16, True), (1.5, False), (0.0, False)])
-def test_samples_without_a_cpu_are_not_called_work(tmp_path, cpu_s, is_warned):
-    (tmp_path / "profile.folded").write_bytes(FOLDED_A)
-    (tmp_path / "profile.pyisession").write_text(json.dumps({"cpu_time": cpu_s}))
-    assert bool(profile_shown(tmp_path, None, BASELINE, is_swarm=False).overload_warning) is is_warned
+@pytest.mark.slow
+def test_on_long_bars_the_profile_says_when_it_is_due_and_can_be_cancelled(monkeypatch):
+    monkeypatch.setattr("tui.actions.profile.next_cycle_s", lambda snapshot, now_ns: 1_800.0)
+
+    async def body(app, client, pilot):
+        client.export_gate = asyncio.Event()
+        await pilot.press("e")
+        text = await settle(app, pilot)
+        assert "profile in 30 min" in text
+        assert "waits for the next cycle, due in 30 min" in text
+        await pilot.press("e")
+        assert "the profile was cancelled" in await settle(app, pilot)
+        assert app.unsettled == []
+
+    drive(SIZES[0], body)
+
+
+@pytest.mark.slow
+def test_an_export_that_cannot_be_written_goes_to_the_sessions_folder(tmp_path):
+    (tmp_path / "file").touch()
+
+    async def body(app, client, pilot):
+        app._export_directory = tmp_path / "file" / "profiles"
+        client.session.directory = tmp_path
+        await pilot.press("e")
+        await settle(app, pilot)
+        assert client.exports == [(tmp_path / "profiles", 2.0)]
+        assert any("goes to the session's folder" in each.message for each in app._notifications)
+
+    drive(SIZES[0], body)

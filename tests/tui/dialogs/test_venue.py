@@ -77,7 +77,7 @@ def test_each_change_says_what_will_happen_and_waits_for_the_confirmation(monkey
         ("up home enter", "Switch to batching off?", "set_toggles"),
         ("f g", "Kill the active gateway?", "kill_node"),
         ("C", "Take control?", "take_control"),
-        ("e", "Profile the leader", "export_profile"),
+        ("e", "Profile the swarm", "export_profile"),
         ("R R", "RESUME?", "change_trading"),
         ("F", "Close all positions", "close_positions"),
     )

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from core.client.profile_snapshot import LeaderProfile, difference, write_pair
+from core.client.profile.gathered import Unsampled
+from core.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
 from core.model.toggles import BASELINE, OPTIMISED
-from core.tracing.stacks import flame, fold
+from core.tracing.stacks import flame
+from tests.support.cycle_profile import write_profile
 from tests.support.program import WMA, FakeProgram
 from tests.support.tui.fixtures import FOLDED_A, FOLDED_B, FakeSession
 from tests.support.tui.pilot import monitor, settle
@@ -155,22 +156,52 @@ def styles_by_label(snapshot, profile) -> dict[str, str]:
     return {part.text.strip("│ "): part.style.removesuffix("-pale") for row in rows for part in row}
 
 
-def test_a_leaders_graph_starts_with_stages_that_colour_their_qualified_functions(tmp_path):
-    records = [
-        (["_drain\x00net/consensus/replica/shell.py\x001\x01cReplica"], 0.6),
-        (["_batch\x00kernels/dtw_batch.py\x001"], 0.4),
-        (["run\x00asyncio/runners.py\x001\x01cRunner"], 1.0),
-    ]
-    (tmp_path / "profile.folded").write_bytes(fold(records))
-    (tmp_path / "profile.pyisession").write_text(
-        json.dumps({"frame_records": records, "start_call_stack": []}), "utf-8"
-    )
-    profile = profile_shown(tmp_path, None, BASELINE)
-    styles = styles_by_label(FakeSession(cycles=1).snapshot(), profile)
-    assert next(iter(styles)) == "Busiest stage, without waiting: consensus, 60%."
-    assert styles["consensus 60%"] == styles["Replica._drain 60%"] == "flame-consensus"
-    assert styles["analysis 40%"] == styles["dtw_batch._batch 40%"] == "flame-analysis"
-    assert [each.name for each in profile.functions] == ["Replica._drain shell.py:1", "_batch dtw_batch.py:1"]
+CYCLE = {
+    "orders;gateway;[disk]": 20,
+    "orders;gateway;taking orders;check;tally": 10,
+    "orders;venue;[network]": 5,
+    "consensus (QUIC);node-0 (leader);voting": 15,
+}
+
+
+def test_a_cycles_graph_opens_with_the_answer_and_both_times(tmp_path):
+    write_profile(tmp_path, CYCLE, not_sampled={"node-3": Unsampled.SILENT})
+
+    async def body(app, press, pilot):
+        text = await press()
+        assert "Slowest stage: orders, 70% of the cycle. Its main process: gateway, 60%." in text
+        assert "Largest causes there: disk 40%, taking orders 20%." in text
+        assert "Not sampled: node-3 (down or frozen)." in text
+        assert "Cycle: 50.0 ms unsampled, 100.0 ms sampled" in text
+        assert re.search(r"\[disk\] +20\.00 +20\.00 +40%", text)
+        assert "35.00 ms, 70% of the cycle" in await press("down", "down")
+
+    explore(body, shown=profile_shown(tmp_path, None, BASELINE))
+
+
+def test_a_cycles_boxes_have_the_colours_of_screen_1_and_keep_their_levels(tmp_path):
+    write_profile(tmp_path, CYCLE)
+    styles = styles_by_label(FakeSession(cycles=1).snapshot(), profile_shown(tmp_path, None, BASELINE))
+    assert styles["orders 70%"] == styles["gateway 60%"] == styles["check › tally 20%"] == "flame-orders"
+    assert styles["consensus (QUIC) 30%"] == styles["node-0 (leader) 30%"] == styles["voting 30%"] == "flame-consensus"
+
+
+def test_a_pair_of_cycles_says_what_left_the_path(tmp_path):
+    write_profile(tmp_path / "a", CYCLE)
+    write_profile(tmp_path / "b", CYCLE | {"orders;gateway;[disk]": 2, "orders;gateway;taking orders;check;tally": 0})
+
+    async def body(app, press, pilot):
+        text = await press()
+        assert "B removes from the path: disk 900 µs, tally 500 µs." in text
+        assert "Cycle: 50.0 → 22.0 ms, 100 → 44.0 ms sampled." in text
+
+    explore(body, shown=profile_shown(tmp_path, PairDiff(BASELINE, OPTIMISED, 200, 200, ()), OPTIMISED))
+
+
+def test_a_profile_without_a_cycle_says_so(tmp_path):
+    write_profile(tmp_path, {"[no cycle ran]": 1}, cycles=0)
+    styles = styles_by_label(FakeSession(cycles=1).snapshot(), profile_shown(tmp_path, None, BASELINE))
+    assert next(iter(styles)).startswith("No cycle ran while sampling")
 
 
 def test_a_programs_timed_stage_colours_its_callees():

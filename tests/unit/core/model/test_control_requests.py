@@ -26,6 +26,7 @@ SENT: list[tuple[ControlRequest, Control, dict[str, Any]]] = [
     (requests.RaiseCycleLimit(70_000), Control.CYCLES, {"cycles": 70_000}),
     (requests.TakeProfile(0.5, raw=True), Control.PROFILE, {"seconds": 0.5, "raw": True}),
     (requests.TakeProfile(2), Control.PROFILE, {"seconds": 2}),
+    (requests.SampleRequest(requests.SampleStep.STOP, 7), Control.SAMPLE, {"step": "stop", "profile": 7}),
     (requests.GetEpoch(), Control.EPOCH, {}),
     (requests.GetSession(), Control.SESSION, {}),
     (requests.GetTrace(0), Control.TRACE, {"after_ns": 0}),

@@ -51,7 +51,7 @@ def test_one_in_control_shuts_the_other_out_but_for_what_is_signed() -> None:
     heard = claims()
     heard.claim(200, Claim(NOW_NS, True, "ann@desk"))
     assert heard.refusal(200, Control.SET_TOGGLES) is None
-    for kind in (Control.SET_TOGGLES, Control.TIMERS, Control.FAULT, Control.PROFILE):
+    for kind in (Control.SET_TOGGLES, Control.TIMERS, Control.FAULT, Control.PROFILE, Control.SAMPLE):
         assert heard.refusal(201, kind) == "operator-200 is in control; press C to take control"
     for kind in (Control.TRADING, Control.CHANGE_MEMBERS, Control.CLAIM, Control.EPOCH):
         assert heard.refusal(201, kind) is None

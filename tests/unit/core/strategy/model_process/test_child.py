@@ -80,7 +80,7 @@ def test_fifty_fits_keep_no_model_and_a_stop_in_mid_fit_is_a_normal_exit(
                 await desk.fit_and_consult(0)
             finally:
                 samples = running_profiles.pop()
-            assert any("model.py" in frame for stack, _ in samples for frame in stack)
+            assert any("model.py" in frame for stack, *_ in samples for frame in stack)
             pid, *variables = json.loads(desk.events[-1].removeprefix("model.py prints: "))
             assert variables == ["3", None, None]
             child = psutil.Process(pid)

@@ -136,6 +136,13 @@ def test_a_venue_without_a_replay_refuses_its_methods() -> None:
     assert (status, body["code"]) == (404, -1020)
 
 
+def test_a_paper_venue_reports_its_times_but_cannot_be_advanced() -> None:
+    paper = SpotApi(api().exchange, {"key": (KEYS, 1)}, is_paper=True)
+    server = RestServer(paper, lambda: None, FaultSource(Injection()), lambda: NOW)
+    assert call(server, "GET", "/api/v3/replay/times")[0] != 404
+    assert call(server, "POST", "/api/v3/replay/advance")[0] == 404
+
+
 class Wire(asyncio.Transport):
     """What a connection writes, and whether it was cut."""
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from core.client.slow_cycles import MemberClock
+from core.tracing.causes.clocks import MemberClock
 
 
 def test_a_clock_that_was_read_during_the_request_is_our_own():

@@ -1,0 +1,81 @@
+"""What a monitor gathers from the members for one profile, and the summary that is exported with the result."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+
+from core.tracing.causes.clocks import MemberClock
+from core.tracing.profile.messages import SampledCycle
+
+SUMMARY_FILE: Final = "profile.json"
+
+
+class Unsampled(StrEnum):
+    """Why a process has no samples."""
+
+    SILENT = "down or frozen"
+    OLDER_RELEASE = "older release"
+    REFUSED = "refused"
+    """It is being profiled for another monitor, takes another operator to be in control, or has restarted."""
+    MALFORMED = "malformed samples"
+
+
+class UsualCycle(msgspec.Struct, frozen=True):
+    """The mean of the cycles that screen 1 showed before the profile."""
+
+    cycles: int
+    stages_ms: dict[str, float]
+    """The time of each of `core.analysis.stages.STAGES`."""
+    decisions: float
+
+
+class Gathered(msgspec.Struct, frozen=True, kw_only=True):
+    """The dicts are keyed by peer id. What the members sent is still packed, and is checked only when it is used."""
+
+    leader: int
+    gateway: int
+    names: dict[int, str]
+    toggles: dict[str, bool | str]
+    cycles: list[SampledCycle]
+    usual: UsualCycle | None
+    clocks: dict[int, MemberClock]
+    excerpts: list[dict[int, bytes]]
+    """For each of `cycles`, the packed `Excerpt` of each process."""
+    samples: dict[int, bytes]
+    """The compressed `ProcessSamples` of each process."""
+    unsampled: dict[int, Unsampled]
+    leaders_session: bytes = b""
+    """The packed pyinstrument session of a leader of an older release, whose samples have no times."""
+
+
+class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
+    """The contents of `SUMMARY_FILE`. Times are means for one cycle."""
+
+    cycles: int
+    decisions: int
+    """The number of decisions for which the profile's whole time stands."""
+    sampled_ms: float
+    sampled_stages_ms: dict[str, float]
+    """The time of each stage under the profiler, before scaling."""
+    unsampled_ms: float | None
+    """The time to which the profile is scaled; None if too few cycles had run before it, so that it is not scaled."""
+    not_sampled: dict[str, Unsampled]
+    """The processes without samples, by name."""
+
+    def describe(self) -> str:
+        """Return a sentence on the cycle's time with and without sampling."""
+        if not self.cycles:
+            return "No cycle ran while sampling"
+        count = "1 cycle" if self.cycles == 1 else f"{self.cycles} cycles"
+        if self.unsampled_ms is None:
+            return f"Cycle: {self.sampled_ms:,.1f} ms sampled ({count}). Too few ran before to compare"
+        times = f"{self.unsampled_ms:,.1f} ms unsampled, {self.sampled_ms:,.1f} ms sampled"
+        return f"Cycle: {times} ({count}, scaled back)"
+
+    def describe_missing(self) -> str:
+        """Return a sentence on the processes without samples; empty if there are none."""
+        missing = ", ".join(f"{name} ({reason})" for name, reason in self.not_sampled.items())
+        return missing and f"Not sampled: {missing}"

@@ -1,0 +1,112 @@
+"""Samples a node, gateway or venue with pyinstrument, for as long as a monitor renews its lease."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+from pyinstrument.stack_sampler import get_stack_sampler
+
+from core.model.control_requests import SampleRequest, SampleStep
+from core.tracing.profile.table import SampleTable
+from core.tracing.thread_sampling import TimedSample, running_profiles
+
+INTERVAL_S: Final = 0.0005
+"""A member often works for less than a millisecond between two messages, and such work must get samples too."""
+LEASE_S: Final = 5.0
+"""Sampling ends this long after the last request, so a monitor that vanishes cannot leave a member slow."""
+COLLECT_WITHIN_S: Final = 20.0
+
+
+class ProfilerBusyError(ValueError):
+    """Another profile is being taken, perhaps for a monitor that has lost its link and now repeats the request."""
+
+
+@dataclass(slots=True)
+class _Profile:
+    monitor: int
+    number: int
+    table: SampleTable = field(default_factory=SampleTable)
+    from_workers: list[TimedSample] = field(default_factory=list)
+    is_sampling: bool = True
+
+
+class ProcessSampler:
+    """Holds at most one profile. Call its methods on the event loop, which is the thread that it samples."""
+
+    def __init__(self, on_end: Callable[[], None] = lambda: None) -> None:
+        """`on_end` is called when a profile has been collected or abandoned."""
+        self._on_end = on_end
+        self._profile: _Profile | None = None
+        self._expiry: asyncio.TimerHandle | None = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a profile has begun, and has not been collected yet."""
+        return self._profile is not None
+
+    def has_sampled_since(self, start_ns: int) -> bool:
+        profile = self._profile
+        return profile is not None and profile.is_sampling and profile.table.start_ns <= start_ns
+
+    def execute(self, request: SampleRequest, monitor: int = 0) -> bytes:
+        """Take one step of a monitor's profile, and return the packed samples if the step is `COLLECT`.
+
+        A new profile replaces one of the same `monitor`. Raises ProfilerBusyError for another's, and ValueError if the
+        profile has expired or is too large.
+        """
+        profile = self._profile_for(monitor, request)
+        self._take_workers_samples(profile)
+        if request.step is SampleStep.SAMPLE:
+            self._end_after(LEASE_S)
+            return b""
+        self._stop_sampling(profile)
+        if request.step is SampleStep.STOP:
+            self._end_after(COLLECT_WITHIN_S)
+            return b""
+        try:
+            return profile.table.packed()
+        finally:
+            self.end()
+
+    def end(self) -> None:
+        """Stop sampling, and forget the samples."""
+        if self._expiry is not None:
+            self._expiry.cancel()
+        if self._profile is not None:
+            self._stop_sampling(self._profile)
+            self._profile = None
+            self._on_end()
+
+    def _profile_for(self, monitor: int, request: SampleRequest) -> _Profile:
+        profile = self._profile
+        if profile is not None and profile.monitor != monitor:
+            raise ProfilerBusyError("another monitor is taking a profile; try again in a few seconds")
+        if profile is not None and profile.number == request.profile:
+            return profile
+        if request.step is not SampleStep.SAMPLE:
+            raise ValueError("the samples are gone, because the process has restarted or the profile has expired")
+        self.end()
+        profile = self._profile = _Profile(monitor, request.profile)
+        running_profiles.append(profile.from_workers)
+        # A `Profiler` would keep every sample's frames as new strings, without their time and without a bound.
+        get_stack_sampler().subscribe(profile.table.add_own, desired_interval=INTERVAL_S, use_async_context=False)
+        return profile
+
+    def _stop_sampling(self, profile: _Profile) -> None:
+        if profile.is_sampling:
+            profile.is_sampling = False
+            get_stack_sampler().unsubscribe(profile.table.add_own)
+            running_profiles[:] = [each for each in running_profiles if each is not profile.from_workers]
+
+    def _take_workers_samples(self, profile: _Profile) -> None:
+        count = len(profile.from_workers)  # A worker may append meanwhile.
+        profile.table.add_workers(profile.from_workers[:count])
+        del profile.from_workers[:count]
+
+    def _end_after(self, seconds: float) -> None:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        self._expiry = asyncio.get_running_loop().call_later(seconds, self.end)

@@ -1,0 +1,79 @@
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+
+import pytest
+
+from core.client.profile.samples import SampledProcess
+from core.model.control_requests import SampleRequest, SampleStep
+from core.tracing.profile import sampler, table
+from core.tracing.profile.sampler import ProcessSampler, ProfilerBusyError
+from core.tracing.profile.table import SampleTable
+from core.tracing.thread_sampling import running_profiles, sampled
+
+SAMPLE, STOP, COLLECT = (SampleRequest(step, 1) for step in SampleStep)
+
+
+def work() -> None:
+    time.sleep(0.002)
+
+
+def test_the_loop_and_its_workers_are_sampled_with_their_times_and_only_on_request():
+    async def profile() -> SampledProcess:
+        member = ProcessSampler()
+        member.execute(SAMPLE)
+        work()
+        await asyncio.to_thread(sampled(work))
+        member.execute(STOP)
+        assert sys.getprofile() is None
+        return SampledProcess(member.execute(COLLECT))
+
+    start_ns = time.perf_counter_ns()
+    process = asyncio.run(profile())
+    in_loop, in_thread = (
+        next(each for each in samples if each.stack and each.stack[-1].startswith("sleep\0"))
+        for samples in (process.loop, process.workers)
+    )
+    assert start_ns < in_loop.start_ns < in_loop.end_ns < in_thread.end_ns < time.perf_counter_ns()
+    assert sampled(work) is work
+
+
+def test_sampling_ends_when_its_monitor_vanishes(monkeypatch):
+    monkeypatch.setattr(sampler, "LEASE_S", 0.001)
+
+    async def abandon() -> None:
+        ended = asyncio.Event()
+        member = ProcessSampler(ended.set)
+        member.execute(SAMPLE)
+        await ended.wait()
+        assert (sys.getprofile(), running_profiles) == (None, [])
+        with pytest.raises(ValueError, match="the profile has expired"):
+            member.execute(COLLECT)
+
+    asyncio.run(abandon())
+
+
+def test_a_monitor_may_start_again_but_not_replace_anothers_profile():
+    async def compete() -> None:
+        member = ProcessSampler()
+        member.execute(SAMPLE, monitor=200)
+        member.execute(SampleRequest(SampleStep.SAMPLE, 2), monitor=200)
+        with pytest.raises(ProfilerBusyError):
+            member.execute(SAMPLE, monitor=201)
+        member.end()
+        assert sys.getprofile() is None
+
+    asyncio.run(compete())
+
+
+def test_the_samples_are_bounded(monkeypatch):
+    monkeypatch.setattr(table, "ROWS_MAX", 3)
+    monkeypatch.setattr(table, "STACKS_MAX", 2)
+    samples = SampleTable()
+    samples.add_workers((["main", f"callee{number}"], 0.001, number) for number in range(10))
+    assert [each.stack for each in SampledProcess(samples.packed()).workers] == [("main",)] * 3
+    monkeypatch.setattr(table, "PACKED_BYTES_MAX", 10)
+    with pytest.raises(ValueError, match="the samples exceed"):
+        samples.packed()
