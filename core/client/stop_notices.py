@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from core.client.alerts import fired_stops
+from core.client.positions.outcomes import fired_stops, lost_stops, unheld_positions
 from core.client.positions.protection import protections
-from core.model.protection import ROUTINE_CAUSES, Cover, Protection, StopCause, named
-from core.model.records import SwarmSnapshot
+from core.model.protection import ROUTINE_CAUSES, Cover, Protection, StopCause, left_behind, named
+from core.model.records import StopState, SwarmSnapshot
 from core.runtime.plain_text import plain
 
 
@@ -16,13 +16,25 @@ def are_stops_settled(snapshot: SwarmSnapshot) -> bool:
 
 
 def stops_at_start(snapshot: SwarmSnapshot) -> list[str]:
-    """Return lines that name each stop within the bar, whatever its state, and each firing that was just booked."""
+    """Return lines that name each stop within the bar, each recent firing or lost stop, and what is not held."""
     by_text: dict[str, list[str]] = {}
     for symbol, each in protections(snapshot).items():
         if symbol in snapshot.stop_checks or each.cover is Cover.UNCONFIRMED:
             by_text.setdefault(_state_text(each), []).append(symbol)
-    fired = [f"since the last run, {alert.text}" for alert in fired_stops(snapshot)]
-    return [*fired, *_lines(by_text)]
+    fired = [f"since the last run, {each.text}" for each in fired_stops(snapshot)]
+    others = [each.text for each in (*lost_stops(snapshot), *unheld_positions(snapshot))]
+    return [*fired, *_lines(by_text), *others]
+
+
+def describe_protection(snapshot: SwarmSnapshot) -> list[str]:
+    """Return a line for each open position, which says what protects it while the swarm is in this state."""
+    current = protections(snapshot)
+    lines = left_behind(current)
+    for row in snapshot.positions:
+        if row.quantity and row.stop is not StopState.DUST and row.instrument not in current:
+            state = "is being closed" if row.has_stop else "is still open, with no stop order at the venue"
+            lines.append(f"{row.instrument}: the position of {row.quantity:,.10g} {state}")
+    return list(map(plain, lines))
 
 
 def _state_text(protection: Protection) -> str:

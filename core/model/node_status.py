@@ -334,7 +334,7 @@ class NodeStatus:
     drained: tuple[tuple[str, float], ...] = ()
     """The symbol and the missing amount of each position of which a large part has left the account."""
     fired_stops: tuple[tuple[str, int], ...] = ()
-    """The symbol and the `Reason` of each stop that has recently fired within a live bar."""
+    """The symbol and the `Reason` of each stop that has recently fired on a live market."""
     awaits_fit: bool = False
     """Whether the node leads, and postpones a step until the model is ready."""
     awaits_start: bool = False

@@ -48,6 +48,21 @@ class StopCause(StrEnum):
     NO_QUOTE = "no_quote"
 
 
+class Weakening(StrEnum):
+    """How an open position has lost a stop that it had. Recordings store the values."""
+
+    WITHDRAWN = "withdrawn"
+    ONLY_AT_CLOSE = "only_at_close"
+    NOT_TAKEN_OVER = "not_taken_over"
+
+
+WEAKENINGS: Final = {
+    Weakening.WITHDRAWN: "the strategy no longer returns a stop; a distance of NaN means none",
+    Weakening.ONLY_AT_CLOSE: "the strategy no longer returns within_bar=True, so the stop acts only at a close",
+    Weakening.NOT_TAKEN_OVER: "this session cannot keep the stop of the earlier one",
+}
+
+
 @dataclass(frozen=True, slots=True)
 class StopCheck:
     """The gateway's report on the stop of one position that has `within_bar`."""

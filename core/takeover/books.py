@@ -346,6 +346,11 @@ class FinalBooks:
             unbooked_lots = request.quantity_lots - self._booked_lots[request.client_order_id]
             self._note_filled(request.instrument, request.side, unbooked_lots)
 
+    def unreported_firings(self, symbols: Collection[str]) -> dict[str, int]:
+        """Return the `Reason` of each stop in `symbols` that has fired after the session's last log entry."""
+        fired = {self._symbols[at]: reason for at, reason in self._firings.fired.items()}
+        return {symbol: reason for symbol, reason in fired.items() if symbol in symbols}
+
     def open_stops(self, symbols: Collection[str]) -> list[OpenStop]:
         """Return the stop orders in `symbols` that are not known to have ended."""
         stops = (self._open_stop(each) for each in self.open_orders.values() if each.trigger_ticks)

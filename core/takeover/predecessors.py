@@ -398,6 +398,7 @@ class Predecessors:
             grant=earlier.swarm.name if takeover is None else takeover.grant or takeover.token,
             needs_confirmation=takeover is None,
             stops=tuple(books.open_stops(symbols)),
+            fired=books.unreported_firings(symbols),
         )
         if read_handed_over(earlier.session).positions is not None:
             return replace(legacy, proceeds=sum((each.value - each.fee for each in books.ended_stops), Decimal(0)))

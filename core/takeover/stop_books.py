@@ -43,6 +43,8 @@ class StopFirings:
     def __init__(self, state: SwarmState) -> None:
         self._state = state
         self._reasons = {name: each.reason for name, each in state.stops.orders.items()}
+        self.fired: dict[int, int] = {}
+        """The `Reason` of each firing, by instrument. No node has seen these, so no alert has reported them."""
 
     def reason_of(self, name: str, at: int) -> int:
         """Return a stop order's `Reason`. A journal stores none, so without the log the position's levels decide."""
@@ -53,11 +55,15 @@ class StopFirings:
 
     def filled(self, name: str, *, at: int, side: int, report: int) -> None:
         """Fire the stop of an order with this side. Call this before the fill is booked."""
-        fire(self._state, Firing(at, -side, self.reason_of(name, at), name, report))
+        self._fire(Firing(at, -side, self.reason_of(name, at), name, report))
 
     def touched(self, at: int, report: int) -> None:
         if (firing := firing_of_touch(self._state, at, report)) is not None:
-            fire(self._state, firing)
+            self._fire(firing)
+
+    def _fire(self, firing: Firing) -> None:
+        self.fired[firing.instrument] = firing.reason
+        fire(self._state, firing)
 
     def unfinished_reason(self, at: int) -> int:
         """Return the `Reason` of a fired stop that has not sold the whole position yet, or 0."""

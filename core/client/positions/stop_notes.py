@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from core.client.positions.table import OpenPosition
 from core.formats import format_amount
-from core.model.protection import Cover, named
+from core.model.protection import WEAKENINGS, Cover, named
 from core.model.records import StopState
 from core.runtime.plain_text import plain
 
@@ -39,12 +39,14 @@ def stop_notes(positions: Sequence[OpenPosition], equity: float) -> list[StopNot
         return [StopNote("The stops are unknown: this session's log version does not hold them.")]
     loss = total_at_risk(held)
     if loss is None:
-        return [StopNote(f"No position has a stop; {_worth(held, equity)} is unprotected.")] if held else []
+        unprotected = StopNote(f"No position has a stop; {_worth(held, equity)} is unprotected.")
+        return [unprotected, *_weakenings(held)] if held else []
     amount = format_amount(loss, equity, brief=True)
     share = f" ({loss / equity:.2%} of equity)" if equity > 0.0 else ""
     notes = [StopNote(f"If every stop is hit, {amount}{share} is lost, excluding gaps and fees.")]
     if bare := [each for each in held if not each.row.has_stop]:
         notes.append(StopNote(f"No stop: {_names(bare)}, worth {_worth(bare, equity)}.", is_warning=True))
+    notes += _weakenings(held)
     for cover, opening in _OPENINGS.items():
         for reason in dict.fromkeys(each.reason for each in held if each.cover is cover):
             alike = [each for each in held if each.cover is cover and each.reason == reason]
@@ -57,6 +59,14 @@ def stop_notes(positions: Sequence[OpenPosition], equity: float) -> list[StopNot
         notes.append(StopNote(f"Beyond the stop, which acts only on a close: {_names(passed)}.", is_warning=True))
     if stranded := [each for each in held if each.is_passed and each.off_reason]:
         notes.append(StopNote(f"Already beyond the stop, and not closed: {_names(stranded)}.", is_warning=True))
+    return notes
+
+
+def _weakenings(positions: Sequence[OpenPosition]) -> list[StopNote]:
+    notes = []
+    for weakening, reason in WEAKENINGS.items():
+        if alike := [each for each in positions if each.row.weakening is weakening]:
+            notes.append(StopNote(f"Protection lost for {_names(alike)}: {reason}.", is_warning=True))
     return notes
 
 

@@ -85,6 +85,7 @@ class OpenPosition:
         return {
             "symbol": row.instrument,
             "quantity": row.quantity,
+            "target": row.target,
             "entry_price": row.average_price,
             "price": row.mark_price,
             "is_current": self.is_current,
@@ -92,6 +93,7 @@ class OpenPosition:
             "profit": row.unrealised,
             "stop_state": "off" if self.off_reason else row.stop.value,
             "stop_off_reason": self.off_reason or None,
+            "stop_lost": None if row.weakening is None else row.weakening.value,
             "protection": None if self.cover is None else self.cover.value,
             "protection_reason": self.reason or None,
             "resting_price": None if order is None else order.resting_price,

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import sys
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 from rich.text import Text
@@ -21,6 +22,8 @@ from core.runtime.plain_text import plain
 if TYPE_CHECKING:
     from core.runtime.session import Session
 
+SETTLE_S: Final = 5.0
+"""How long `--local` waits for the other hosts to replace the leader or the gateway that it has stopped."""
 _NO_STOP_LISTED = "any open position stays at the venue, and no stop order is known to protect it"
 
 
@@ -110,9 +113,36 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
             f"`tradetui start` runs no process of session {name} on this host; stop services with `systemctl stop`, "
             "and foreground processes with SIGTERM"
         )
+    if stored_account(session, {}) is not None:
+        lines = await _protection_by_other_hosts(session)
+        if lines is None:
+            lines = read_left_open(session, began_ns)
+        _print_warnings([_NO_STOP_LISTED] if lines is None else lines, console)
     _print_warnings(read_exit_problems(session, began_ns), console)
     console.print(f"{name}: stopped on this host only; the other hosts keep running")
     return True
+
+
+async def _protection_by_other_hosts(session: Session) -> list[str] | None:
+    """Return a line for each open position, as the remaining members report it; None if no node and gateway do."""
+    from core.client.client import linked
+    from core.client.stop_notices import are_stops_settled, describe_protection
+    from core.client.trading_verdict import Activity, trading_verdict
+    from core.runtime.waiting import wait_until
+
+    with contextlib.suppress(SessionError, OSError):  # This host may have no key, or the others may be down too.
+        async with linked(session, read_only=True, past_cycles=False) as client:
+
+            def is_settled() -> bool:
+                now = client.snapshot()
+                is_electing = trading_verdict(now).activity in (Activity.NO_LEADER, Activity.OUT_OF_REACH)
+                return now.gateway_connected and not is_electing and are_stops_settled(now)
+
+            await wait_until(is_settled, SETTLE_S)
+            snapshot = client.snapshot()
+            if snapshot.positions and snapshot.gateway_connected:
+                return describe_protection(snapshot)
+    return None
 
 
 def _print_warnings(lines: list[str], console: Console) -> None:

@@ -22,13 +22,21 @@ class StopChecks:
     def __init__(self, spec: MarketSpec) -> None:
         self._spec = spec
         self._lacking_since_s: dict[int, float] = {}
+        self._once_covered: set[int] = set()
+        """The positions that have had an order. Its loss is reported, whatever the cause."""
 
     def follow(self, verdicts: Mapping[int, Verdict], now_s: float) -> None:
+        self._once_covered = {
+            at for at, verdict in verdicts.items() if verdict.situation.is_covered or at in self._once_covered
+        }
         self._lacking_since_s = {
             at: self._lacking_since_s.get(at, now_s)
             for at, verdict in verdicts.items()
-            if verdict.cause in _SHOULD_REST and not verdict.situation.is_covered
+            if not verdict.situation.is_covered and self._should_rest(at, verdict.cause)
         }
+
+    def _should_rest(self, at: int, cause: StopCause) -> bool:
+        return cause in _SHOULD_REST or (at in self._once_covered and cause not in _BLOCKS_SALES)
 
     def of_order(self, request: OrderRequest) -> StopCheck:
         return StopCheck(

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from core.market.live.quiet_period import QUIET
 from core.model.closed_trades import reason_word
+from core.model.proposals import Reason
 from core.model.records import Severity
 from core.node.followers import LogFollower
 from core.state.entries import Applied
@@ -18,8 +18,6 @@ LIVE_DELAY_S: Final = 0.3
 RECORDED_DELAY_S: Final = 5.0
 """A recording can trigger dozens of stops per second, which would displace all other events."""
 NAMED_MAX: Final = 5
-FIRED_SHOWN_S: Final = 30.0
-"""How long the status lists a firing. A recorder that is still starting must not miss it."""
 
 
 class StopEvents(LogFollower):
@@ -40,34 +38,23 @@ class StopEvents(LogFollower):
         self._stops = state.tracks.latest.stops
         self._triggered: list[tuple[int, int, int | None]] = []
         """The instrument, reason and close of each stop during the delay. The close is None within a bar."""
-        self._fired: dict[int, tuple[int, float]] = {}
-        """By instrument, the reason and the monotonic time of its latest firing."""
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         before = self._stops
         tracks = self._state.tracks.latest
         self._stops = tracks.stops
-        if recovered or (tracks.stops == before and not self._state.stops.fired):
+        if recovered or tracks.stops == before or not self._leads():
             return
         new = {at: reason for at, reason in enumerate(tracks.stops) if reason and not before[at]}
-        fired = {each.instrument: each.reason for _, part in applied.parts for each in part.firings}
+        fired = {each.instrument for _, part in applied.parts for each in part.firings}
         if self._state.spec.is_live:
             # A step finds the touches that nobody watched. Its close may be far from the level by then.
-            fired |= {at: reason for at, reason in new.items() if tracks.distances[at].within_bar}
-            self._fired |= {at: (reason, time.monotonic()) for at, reason in fired.items()}
-        if not self._leads():
-            return
+            fired |= {at for at in new if tracks.distances[at].within_bar and new[at] != Reason.TAKE_PROFIT}
         was_empty = not self._triggered
         for at, reason in new.items():
             self._triggered.append((at, reason, None if at in fired else tracks.closes[at]))
         if was_empty and self._triggered:
             self._spawn(self._report_later())
-
-    def recently_fired(self) -> tuple[tuple[str, int], ...]:
-        """Return `NodeStatus.fired_stops`."""
-        since_s = time.monotonic() - FIRED_SHOWN_S
-        symbols = self._state.spec.symbols
-        return tuple((symbols[at], reason) for at, (reason, fired_s) in self._fired.items() if fired_s > since_s)
 
     def on_restore(self) -> None:
         self._stops = self._state.tracks.latest.stops

@@ -89,6 +89,10 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The equity from which that day's loss is measured."""
     exits: tuple[tuple[int, ...], ...] = ()
     """The rows of `core.state.exits.UnfinishedExits`: the triggered stops, which sell as soon as the swarm runs."""
+    fired: tuple[tuple[int, int], ...] = ()
+    """The instrument and the `Reason` of each stop that has fired unreported, while no swarm ran."""
+    lost_stops: tuple[int, ...] = ()
+    """The instruments whose position had a stop that this session cannot keep."""
     shortfalls: tuple[tuple[int, ...], ...] = ()
     """The rows of `core.state.shortfalls.Shortfalls`."""
     stops: bytes = b""

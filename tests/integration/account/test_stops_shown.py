@@ -42,7 +42,7 @@ def test_a_fill_is_shown_and_stop_waits_for_a_placement(tmp_path: Path, monkeypa
             last = swarm.client.last_gateway_report  # A remote `stop` has only this.
             assert last.venue == "connected"
             assert last.stop_checks["BBBUSDT"].cover == "resting"
-            assert [text for text in rig.alerts if "stop" in text] == ["the stop loss of AAAUSDT fired within the bar"]
+            assert [text for text in rig.alerts if "stop" in text] == ["the stop loss of AAAUSDT has fired"]
 
     asyncio.run(trade())
 

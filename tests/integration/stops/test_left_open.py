@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from rich.console import Console
@@ -14,6 +15,7 @@ from core.commands.hosts.stop import stop
 from core.runtime.left_stops import read_left_open
 from core.runtime.session import Session
 from tests.support.agreement.rig import LONG_ABOVE_98, falling, trading
+from tests.support.stops.situation import Stage
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
@@ -76,5 +78,26 @@ def test_several_hosts_warn_if_no_gateway_has_reported(
             printed = capsys.readouterr().err + output.getvalue()
             assert "no gateway has confirmed it: 100 AAAUSDT" in printed
             assert "any open position stays at the venue" in printed
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("others", [pytest.param("run", marks=pytest.mark.full), "are down"])
+def test_stopping_one_host_says_what_protects_each_position(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], others: str
+) -> None:
+    async def main() -> None:
+        async with Stage(tmp_path, monkeypatch, "raft").situation() as swarm:
+            await swarm.enter()
+            await swarm.check_books()
+            output = io.StringIO()
+            with monkeypatch.context() as patch:
+                patch.setattr(Session, "is_remote", lambda session: True)
+                if others == "run":
+                    patch.setattr("core.runtime.session.stop_session", AsyncMock(return_value=True))
+                await stop(swarm.rig.swarm.session, Console(file=output, width=200), local=True)
+            printed = capsys.readouterr().err + output.getvalue()
+            assert "AAAUSDT: a stop order for 100 at 95 rests at the venue" in printed
+            assert ("no other stop acts" in printed) == (others == "are down")
 
     asyncio.run(main())

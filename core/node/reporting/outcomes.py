@@ -1,0 +1,192 @@
+"""Follows what becomes of each position on a live market: a stop that fires or is lost, and an entry that fails.
+
+These are outcomes, so they are read from the decisions and the books, whichever mechanism has caused them.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from core.model.closed_trades import reason_word
+from core.model.cuts import Cut, cuts_in
+from core.model.proposals import ProposalRow, Reason, Veto
+from core.model.protection import Weakening
+from core.model.records import PositionRow, StopState, Unheld
+from core.model.signals.reasons import why
+from core.model.stops import Distances
+from core.node.followers import LogFollower
+from core.runtime.session.takeover import Opening
+from core.state.entries import Applied, DecisionBatch
+from core.state.machine import SwarmState
+from net.messages import Committed
+
+FIRED_SHOWN_S: Final = 30.0
+"""How long the status lists a firing. A recorder that is still starting must not miss it."""
+UNHELD_BARS: Final = 3
+UNHELD_MS: Final = 60_000
+"""An entry that has failed for `UNHELD_BARS` bars, and at least this long, raises an alert."""
+
+_INTENDED_CUTS: Final = frozenset({Cut.BAND, Cut.SHORT_LIMIT, Cut.WITHDRAWN})
+"""The first two are routine, and a withdrawal has its own alert."""
+_SIZING_CUTS: Final = frozenset({Cut.POSITION_LIMIT, Cut.LEVERAGE, Cut.VALUE_AT_RISK, Cut.LOT_SIZE})
+"""These prevent an entry only if they leave no target."""
+_NOT_FILLED: Final = "its orders are not filled"
+
+
+class _Failures(NamedTuple):
+    """The consecutive bars at which an entry was attempted."""
+
+    bars: int
+    reason: str
+    is_ordered: bool
+    """Whether the latest bar sent an order, which may yet be filled."""
+
+
+class _Strongest(NamedTuple):
+    """The strongest stop that a position has had."""
+
+    side: int
+    strength: int
+
+
+class PositionOutcomes(LogFollower):
+    """Adds to each `PositionRow` what only the course of the log shows."""
+
+    def __init__(self, state: SwarmState, opening: Opening) -> None:
+        """`state` must not have applied any entry yet."""
+        self._state = state
+        self._stops = state.tracks.latest.stops
+        self._distances = list(state.tracks.latest.distances)
+        self._inherited_firings = dict(opening.fired)
+        self._not_taken_over = frozenset(opening.lost_stops)
+        self._fired: dict[int, tuple[int, float]] = {}
+        """By instrument, the reason and the monotonic time of its latest firing."""
+        self._strongest: dict[int, _Strongest] = {}
+        self._failures: dict[int, _Failures] = {}
+        self._unheld_bars = max(UNHELD_BARS, math.ceil(UNHELD_MS / max(state.spec.step_ms, 1)))
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        if not self._state.spec.is_live:
+            return
+        self._follow_firings(applied, recovered)
+        for _, part in applied.parts:
+            if isinstance(part.payload, DecisionBatch) and part.payload.decides_step and part.vetoes:
+                self._follow_decisions(part.payload, part.vetoes)
+
+    def on_restore(self) -> None:
+        self._stops = self._state.tracks.latest.stops
+        self._distances = list(self._state.tracks.latest.distances)
+        self._inherited_firings = {}
+        self._strongest = {}
+        self._failures = {}
+
+    def recently_fired(self) -> tuple[tuple[str, int], ...]:
+        """Return `NodeStatus.fired_stops`."""
+        since_s = time.monotonic() - FIRED_SHOWN_S
+        symbols = self._state.spec.symbols
+        return tuple((symbols[at], reason) for at, (reason, fired_s) in self._fired.items() if fired_s > since_s)
+
+    def added_to(self, rows: tuple[PositionRow, ...]) -> tuple[PositionRow, ...]:
+        """Return the rows, one per instrument, with their `weakening` and `unheld`."""
+        if not self._state.spec.is_live:
+            return rows
+        result = list(rows)
+        stopped = (at for at, reason in enumerate(self._state.tracks.latest.stops) if reason)
+        for at in {*stopped, *self._failures, *self._strongest, *self._not_taken_over}:
+            if self._state.is_flat(at):
+                result[at] = replace(rows[at], unheld=self._unheld(at))
+            elif rows[at].stop is not StopState.TRIGGERED and (weakening := self._weakening(at)):
+                result[at] = replace(rows[at], weakening=weakening)
+        return tuple(result)
+
+    def _follow_firings(self, applied: Applied, recovered: bool) -> None:
+        before = self._stops
+        self._stops = self._state.tracks.latest.stops
+        fired = self._inherited_firings  # They are news only with the session's first entry.
+        self._inherited_firings = {}
+        if recovered:
+            return
+        if self._stops != before:
+            fired |= {at: reason for at, reason in enumerate(self._stops) if reason and not before[at]}
+        fired |= {each.instrument: each.reason for _, part in applied.parts for each in part.firings}
+        for at, reason in fired.items():
+            if reason != Reason.TAKE_PROFIT:
+                self._fired[at] = (reason, time.monotonic())
+
+    def _follow_decisions(self, batch: DecisionBatch, vetoes: tuple[int, ...]) -> None:
+        tracks = self._state.tracks.latest
+        instruments = batch.proposals["instrument"].tolist()
+        masks = batch.cuts or (0,) * len(instruments)
+        for at, row, mask, veto in zip(instruments, batch.proposals.tolist(), masks, vetoes, strict=True):
+            if veto == Veto.DUPLICATE or tracks.steps[at] != batch.step:  # The second means that it had no bar.
+                continue
+            side = tracks.sides[at]
+            earlier = self._strongest.pop(at, None)
+            if side:
+                strength = earlier.strength if earlier is not None and earlier.side == side else 0
+                strength = max(strength, _strength(self._distances[at]))
+                if strength > _strength(tracks.distances[at]):
+                    self._strongest[at] = _Strongest(side, strength)
+                self._failures.pop(at, None)
+            else:
+                self._follow_entry(at, row, cut_mask=mask, veto=veto)
+            self._distances[at] = tracks.distances[at]
+
+    def _follow_entry(self, at: int, row: ProposalRow, *, cut_mask: int, veto: int) -> None:
+        _, _, _, target, _, _, side, reason = row
+        earlier = self._failures.pop(at, None)
+        if side and veto:
+            obstacle = why(Veto(veto)).meaning or f"its orders are denied: {why(Veto(veto)).name}"
+        elif side:
+            obstacle = _NOT_FILLED if target else ""
+        else:
+            obstacle = _preventing_cut(cut_mask, has_no_target=not target and reason >= Reason.OWN)
+        if not obstacle and earlier is not None and reason == Reason.KEPT_WEIGHT:
+            obstacle = earlier.reason  # Only the rebalance itself reports why a weight got no target.
+        if obstacle:
+            bars = 1 if earlier is None else earlier.bars + 1
+            self._failures[at] = _Failures(bars, obstacle, is_ordered=bool(side) and not veto)
+
+    def _unheld(self, at: int) -> Unheld | None:
+        if reason := self._state.tracks.latest.stops[at]:
+            return Unheld(f"its {reason_word(reason)} was reached, and the signal has not changed since")
+        failures = self._failures.get(at)
+        if failures is None:
+            return None
+        bars = failures.bars - 1 if failures.is_ordered else failures.bars
+        return Unheld(failures.reason, is_overdue=bars >= self._unheld_bars) if bars else None
+
+    def _weakening(self, at: int) -> Weakening | None:
+        tracks = self._state.tracks.latest
+        strength = _strength(tracks.distances[at])
+        lots = self._state.portfolio.positions.item(at)
+        if tracks.sides[at] * lots <= 0:
+            return None
+        if at in self._not_taken_over and tracks.entry_steps[at] < 0 and not strength:
+            return Weakening.NOT_TAKEN_OVER
+        strongest = self._strongest.get(at)
+        if strongest is None or strength >= strongest.strength:
+            return None
+        return Weakening.ONLY_AT_CLOSE if strength else Weakening.WITHDRAWN
+
+
+def _strength(distances: Distances) -> int:
+    """Rank a stop: 0 if there is none, 1 if it acts at a close, and 2 if it acts within the bar."""
+    if not (distances.stop_loss or distances.trailing_stop):
+        return 0
+    return 2 if distances.within_bar else 1
+
+
+def _preventing_cut(mask: int, *, has_no_target: bool) -> str:
+    """Return why the planner has ordered nothing for a flat instrument; empty if that is intended."""
+    cuts = set(cuts_in(mask))
+    binding = cuts - _INTENDED_CUTS - _SIZING_CUTS
+    if not binding and has_no_target:
+        binding = cuts & _SIZING_CUTS
+    if not binding or (Cut.SHORT_LIMIT in cuts and has_no_target):
+        return ""
+    known = [cut for cut in Cut if cut in binding]
+    return why(known[-1]).meaning if known else "a rule of a later release has cut the order"

@@ -1,0 +1,130 @@
+"""Alerts and `status` report what becomes of a position, whichever mechanism has caused it."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+import pytest
+
+from core.client.stop_notices import stops_at_start
+from core.commands.hosts.status import read_status
+from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, RESTS, SOLD, Stage, at_100
+
+pytestmark = pytest.mark.virtual
+
+HAS_FIRED = "the stop loss of AAAUSDT has fired"
+ALERT_S = 5
+
+
+@pytest.fixture
+def stage(tmp_path, monkeypatch) -> Stage:
+    return Stage(tmp_path, monkeypatch, "raft")
+
+
+@pytest.mark.parametrize(
+    ("change", "loss", "words"),
+    [({"stop_loss": math.nan}, "withdrawn", "NaN"), ({"within_bar": False}, "only_at_close", "only at a close")],
+    ids=["nan", "at_close"],
+)
+@pytest.mark.ci_cases("nan")
+def test_a_stop_that_the_strategy_gives_up_is_reported_until_it_returns(stage, change, loss, words) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.enter()
+            swarm.exchange.position().allow_cancel()
+            await swarm.trade(**change)
+            await swarm.trade()
+            await swarm.alerted("AAAUSDT has lost protection")
+            assert [words in text for text in swarm.alerts()] == [True]
+            assert "Protection lost for AAAUSDT" in await swarm.command("status")
+            (row,) = (await read_status(swarm.rig.swarm.session))["positions"]
+            assert (row["target"], row["stop_lost"]) == (100, loss)
+            await swarm.trade(stop_loss=0.05, within_bar=True)
+            await swarm.expect(BOUGHT, CANCELLED, RESTS)
+            assert (await swarm.shown_as("resting"))["stop_lost"] is None
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize("stop", ["resting", "watched"])
+@pytest.mark.ci_cases("resting")
+def test_a_new_session_reports_a_stop_that_was_reached_while_no_swarm_ran(stage, stop) -> None:
+    async def play() -> None:
+        exchange = ("--inject=max-stops AAAUSDT 0",) if stop == "watched" else ()
+        async with stage.situation(exchange=exchange) as swarm:
+            await swarm.buy()
+            await swarm.trade()
+            await swarm.account.crash(swarm.rig.swarm)
+            for price in (94, 100):
+                await asyncio.sleep(1)
+                swarm.exchange.move(price)
+            await swarm.rig.close_bar()
+            await asyncio.sleep(5)
+            await swarm.start_new_session()
+            await swarm.alerted(HAS_FIRED)
+            await swarm.expect(BOUGHT, SOLD if stop == "watched" else FIRED)
+            await swarm.check_books()
+            assert stops_at_start(swarm.rig.swarm.snapshot()) == [
+                f"since the last run, {HAS_FIRED}",
+                "the strategy wants AAAUSDT, but nothing is held: its stop loss was reached, and the signal has not "
+                "changed since",
+            ]
+            await swarm.account.crash(swarm.rig.swarm)
+            await swarm.resume_session()
+            assert not any(node.fired_stops for node in swarm.rig.swarm.snapshot().nodes)
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+def test_a_new_session_reports_a_stop_that_it_cannot_keep(stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.buy(within_bar=False)
+            await swarm.account.crash(swarm.rig.swarm)
+            swarm.rig.follow(await swarm.account.start(strategy=""))
+            await swarm.alerted("AAAUSDT has lost protection: this session cannot keep the stop")
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize(
+    ("close", "targets", "expected"),
+    [(110, {"take_profit": 0.08}, []), (94, {"within_bar": False}, [HAS_FIRED])],
+    ids=["take_profit", "stop_loss"],
+)
+@pytest.mark.ci_cases("take_profit")
+def test_at_a_close_only_a_stop_raises_an_alert(stage, close, targets, expected) -> None:
+    async def play() -> None:
+        async with stage.situation({"AAA": lambda bar: close if bar >= 3 else at_100(bar)}) as swarm:
+            await swarm.buy(**targets)
+            await swarm.trade()
+            await asyncio.sleep(2)
+            assert swarm.exchange.owned() == 0
+            assert swarm.alerts() == expected
+            assert not any("within the bar" in text for text in swarm.rig.swarm.events())
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize(
+    ("minimum", "size", "words"),
+    [(20_000, 0.1, "below the venue's minimum"), (5, 1e-7, "whole lots")],
+    ids=["minimum", "lot"],
+)
+@pytest.mark.ci_cases("minimum")
+def test_a_position_that_cannot_be_bought_is_reported_once(stage, minimum, size, words) -> None:
+    async def play() -> None:
+        async with stage.situation(exchange=(f"--inject=min-value AAAUSDT {minimum}",)) as swarm:
+            await swarm.trade(signals=1, sizes=size, stop_loss=None, within_bar=False)
+            assert words in await swarm.command("status")
+            assert not swarm.rig.swarm.snapshot().positions[0].unheld.is_overdue
+            await swarm.rig.trade_bars(2)
+            await swarm.alerted("the strategy wants AAAUSDT, but nothing is held")
+            await swarm.rig.bars(1, wait_s=ALERT_S)
+            assert [words in text for text in swarm.alerts()] == [True]
+            await swarm.trade(signals=0)
+            assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
+
+    asyncio.run(play())
