@@ -41,6 +41,8 @@ class Cut(IntEnum):
     """On a live market, an entry was not proposed because the gateway was more than a bar behind."""
     WITHDRAWN = 14
     """Nothing was bought, because a part of the position has left the account (`core.state.shortfalls`)."""
+    STOP_TOO_SMALL = 15
+    """Nothing was bought, because at its stop the position would be below the venue's minimum order."""
 
 
 class TradeCut(NamedTuple):

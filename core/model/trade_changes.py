@@ -41,6 +41,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (CUT, "lot size"): ("the quantity was rounded down to whole lots", "lot_sizes"),
     (CUT, "limit price"): ("the strategy's limit price was too far from the close", "price_band_bps"),
     (CUT, "venue rule"): ("the order was below the venue's minimum, or the instrument was stopped", ""),
+    (CUT, "stop too small"): ("at its stop, the position would be below the venue's minimum", "Targets(sizes=…)"),
     (CUT, "withdrawn"): ("a part of the position left the account, and was not bought again", ""),
     (CUT, "closing only"): ("the position was closed, but a limit or `reduce` forbade the opposite one", ""),
     (CUT, "backlog"): ("earlier orders waited for the venue, so only exits were sent; try p", "orders_in_flight"),

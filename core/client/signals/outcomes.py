@@ -34,6 +34,7 @@ _ORDER_CUTS: Final = (
     Cut.CLOSING_ONLY,
     Cut.VENUE_RULE,
     Cut.LIMIT_PRICE,
+    Cut.STOP_TOO_SMALL,
     Cut.CASH,
     Cut.ORDER_LIMIT,
     Cut.WITHDRAWN,

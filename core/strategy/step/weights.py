@@ -19,6 +19,7 @@ from core.model.proposals import Reason
 from core.strategy.step.books import Books
 from core.strategy.step.cash import CashRules
 from core.strategy.step.orders import Orders, Plan
+from core.strategy.step.stop_sales import StopSales
 from core.strategy.user.answers import Rebalancing
 
 _CHANGE_MIN_PPM: Final = 0.75
@@ -68,7 +69,7 @@ class Rebalancer:
         self._watched = [at for at in self._traded if not allocation.stops[at] and at not in allocation.flattened]
         self._free_share = self._share_beside_frozen()
 
-    def plan(self) -> Plan:
+    def plan(self, stop_sales: StopSales) -> Plan:
         orders = self._orders
         tracks = self._books.tracks
         weights = self._allocation.weights
@@ -87,6 +88,7 @@ class Rebalancer:
         orders.fit_proceeds(self._costs.cash, spends_rest=True)
         self._drop_unaffordable(unfinished)
         orders.fit_exposure()
+        orders.fit_stops(stop_sales)
         return orders.plan(confidences, reasons)
 
     def _is_due(self) -> bool:

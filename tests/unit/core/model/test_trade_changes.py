@@ -18,7 +18,8 @@ def test_every_cut_and_veto_is_explained_and_names_real_settings() -> None:
     assert len(counts) == len(Cut) + len(set(Veto) - {Veto.NONE, Veto.DUPLICATE}) + 2
     assert all(each.meaning for each in counts)
     named = {name for each in counts for name in each.setting.split(", ")}
-    assert named - set(Settings.model_fields) == {"", "Targets(rebalance=False)", "limit_prices", "tradetui resume"}
+    others = {"", "Targets(rebalance=False)", "Targets(sizes=…)", "limit_prices", "tradetui resume"}
+    assert named - set(Settings.model_fields) == others
 
 
 def test_counts_are_grouped_by_kind_with_the_most_frequent_first() -> None:
