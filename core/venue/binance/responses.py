@@ -24,6 +24,7 @@ from core.venue.liquidity import Level
 from core.venue.order_book import BUY
 from core.venue.settings import Commission, ExchangeSettings
 
+_NO_LIQUIDITY: Final = "INSUFFICIENT_LIQUIDITY"
 _PREVENTION_NONE = "NONE"
 _NO_RATES: Final = dict.fromkeys(("maker", "taker", "buyer", "seller"), "0.00000000")
 _EVERY_PERMISSION: Final = "every permission"
@@ -101,7 +102,12 @@ class Answers:
         }
         if order.trigger_ticks:
             fields["stopPrice"] = self._stop_price(order)
+        if self._has_expired_after_trigger(order):
+            fields["expiryReason"] = _NO_LIQUIDITY
         return fields
+
+    def _has_expired_after_trigger(self, order: VenueOrder) -> bool:
+        return order.trigger_ticks > 0 and order.status is OrderStatus.EXPIRED and self._settings.as_documented
 
     def _stop_price(self, order: VenueOrder) -> str:
         return self.scale.ticks[order.instrument].text(order.trigger_ticks) if order.trigger_ticks else "0"
@@ -358,7 +364,8 @@ class Answers:
         if settings.price_band:
             up, down = f"{settings.price_band:g}", f"{1 / settings.price_band:g}"
             multipliers = {"bidMultiplierUp": up, "bidMultiplierDown": down}
-            multipliers |= {"askMultiplierUp": up, "askMultiplierDown": down}
+            floor = max(settings.price_floor, 1 / settings.price_band)
+            multipliers |= {"askMultiplierUp": up, "askMultiplierDown": f"{floor:g}"}
             filters.append({"filterType": "PERCENT_PRICE_BY_SIDE", **multipliers, "avgPriceMins": 0})
         return filters
 
@@ -422,6 +429,8 @@ class Answers:
             "W": order.working_ms,
             "V": str(self._settings.self_trade_prevention),
         }
+        if self._has_expired_after_trigger(order):
+            report["eR"] = _NO_LIQUIDITY
         if report["W"] is None:
             del report["W"]
         return report

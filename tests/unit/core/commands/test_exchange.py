@@ -50,6 +50,7 @@ def test_names_without_a_common_quote_currency_are_assets_themselves(tmp_path: P
         ("--balance USDT=-1", "expected ASSET=AMOUNT"),
         ("--older-trades -1", "--older-trades"),
         ("--port 70000", "--port"),
+        ("--price-floor 80", "--price-floor"),
         ("--weights 5", "invalid rate limit"),
         ("--reject-rate 2", "reject_rate"),
     ],
