@@ -97,6 +97,8 @@ class VenueUpdate:
     ts_ns: int
     value_quanta: int | None = None
     """Total value of the order's fills, if the venue reports no single trades. Each increase is booked as a fill."""
+    stop_lots: int = 0
+    """A stop order's quantity, which shows a reduction (`KeepsStops`); 0 for other orders, or if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +107,10 @@ class Refusal:
 
     code: int
     message: str
+
+    @property
+    def reason(self) -> str:
+        return f"{self.code} {self.message}" if self.code else self.message
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +175,11 @@ class StopTerms:
     """The minimum value of an order, in quanta."""
     order_limits: tuple[Limit, ...] = ()
     """The account's limits on new orders in all instruments: `most` orders per `length_ms`."""
+    price_floor: float = 0.0
+    """The lowest price of a sale, as a fraction of the venue's reference price. It may apply to a trigger too."""
+
+    def reaches_minimums(self, lots: int, trigger_ticks: int) -> bool:
+        return lots >= self.lots_min and lots * trigger_ticks >= self.value_quanta_min
 
 
 class ConnectorError(RuntimeError):
@@ -346,6 +357,20 @@ class PlacesStops(Protocol):
 
     def refusal(self, request: OrderRequest) -> Refusal | None:
         """Return why `place` would now refuse an order of any kind unsent, or None. No stop makes room for it then."""
+
+
+@runtime_checkable
+class KeepsStops(Protocol):
+    """A connector with which a resting stop order need not be cancelled for a successor that might be refused."""
+
+    async def try_order(self, request: OrderRequest) -> Refusal | None:
+        """Return why the venue would refuse an order, or None. Nothing is placed. Raises ConnectorError."""
+
+    async def reduce_stop(self, request: OrderRequest, lots: int) -> Refusal | None:
+        """Lower the quantity of a resting stop order to `lots`, keeping its ids. Return None once that is done.
+
+        Raises ConnectorError if the outcome is unknown.
+        """
 
 
 def remember_stop_at(connector: object, request: OrderRequest, venue_order_id: int) -> None:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
-from core.model.orders import FINAL, Order
+from core.model.orders import FINAL, Order, OrderRequest
 from core.model.orders.ends import CANCELLED_BY_OWNER, Cause, cause_of
 from core.model.records import OrderState
 
@@ -19,6 +20,9 @@ class OpenStops:
         """By instrument, the sequence number of the latest report of a stop order's trade."""
         self._unlocked: dict[int, tuple[float, int]] = {}
         """By instrument, the monotonic time at which the venue last ended a stop sale, and that order's lots."""
+        self._reduced: dict[int, OrderRequest] = {}
+        """By instrument, the last order that was reduced at the venue, with its new quantity. The journal keeps the
+        decided terms, so every gateway learns this from the venue."""
 
     def __bool__(self) -> bool:
         return bool(self._by_instrument)
@@ -29,6 +33,17 @@ class OpenStops:
     def in_instrument(self, instrument: int) -> list[Order]:
         return list(self._by_instrument.get(instrument, {}).values())
 
+    def reduced(self, stop: OrderRequest, lots: int) -> None:
+        """Record an open order's quantity at the venue. It can only fall, so a report that lags changes nothing."""
+        is_open = stop.client_order_id in self._by_instrument.get(stop.instrument, {})
+        if is_open and 0 < lots < self.as_resting(stop).quantity_lots:
+            self._reduced[stop.instrument] = replace(stop, quantity_lots=lots)
+
+    def as_resting(self, stop: OrderRequest) -> OrderRequest:
+        """Return an order with the quantity that it has at the venue."""
+        reduced = self._reduced.get(stop.instrument, stop)
+        return reduced if reduced.client_order_id == stop.client_order_id else stop
+
     def update(self, order: Order) -> None:
         request = order.request
         if order.state not in FINAL:
@@ -36,7 +51,7 @@ class OpenStops:
             return
         self.discard(order)
         if request.side < 0 and order.venue_order_id:
-            self._unlocked[request.instrument] = (time.monotonic(), request.quantity_lots)
+            self._unlocked[request.instrument] = (time.monotonic(), self.as_resting(request).quantity_lots)
 
     def discard(self, order: Order) -> None:
         orders = self._by_instrument.get(order.request.instrument, {})
@@ -51,7 +66,8 @@ class OpenStops:
 
     def _locked_lots(self, instrument: int) -> int:
         """Return the largest lock of ours that balances may show. Only one stop of an instrument rests at a time."""
-        lots = [each.leaves_quantity for each in self.in_instrument(instrument) if each.request.side < 0]
+        sales = [each for each in self.in_instrument(instrument) if each.request.side < 0]
+        lots = [self.as_resting(each.request).quantity_lots - each.cumulative_quantity for each in sales]
         ended_s, ended_lots = self._unlocked.get(instrument, (0.0, 0))
         if time.monotonic() - ended_s <= HISTORY_LAG_MS_MAX / 1e3:
             lots.append(ended_lots)

@@ -253,6 +253,8 @@ class ExitObstacle(StrEnum):
     LIMIT_PRICE = "limit price"
     LOCKED = "locked"
     DUST = "dust"
+    PRICE_BAND = "price band"
+    RATE_LIMIT = "rate limit"
 
     @property
     def text(self) -> str:
@@ -271,6 +273,8 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.LIMIT_PRICE: "the price has passed the order's limit; `tradetui flatten` closes at the quote",
     ExitObstacle.LOCKED: "no more is free; if an order locks it, cancel that order at the exchange",
     ExitObstacle.DUST: "it is dust: the venue accepts no order this small",
+    ExitObstacle.PRICE_BAND: "the venue's price band has not followed the price yet",
+    ExitObstacle.RATE_LIMIT: "the venue's rate limit allows no order yet",
 }
 
 

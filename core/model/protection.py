@@ -46,6 +46,8 @@ class StopCause(StrEnum):
     HALTED = "halted"
     NO_VENUE = "no_venue"
     NO_QUOTE = "no_quote"
+    PRICE_BAND = "price_band"
+    """The level is too far below the price for the venue to accept an order. An earlier order may still rest."""
 
 
 class Weakening(StrEnum):
@@ -102,6 +104,7 @@ CAUSES: Final = {
     StopCause.HALTED: "trading is halted",
     StopCause.NO_VENUE: "the venue is unreachable",
     StopCause.NO_QUOTE: "the venue has no fresh quote",
+    StopCause.PRICE_BAND: "the level is outside the venue's price band",
 }
 
 

@@ -199,6 +199,9 @@ class StopExchange(Exchange):
         return row
 
     def _answer(self, method: str, params: Json) -> Json:
+        if method == "order.test":
+            is_refused = self._is_troubled("refused trials of stops", 0.15)
+            return error_response(400, -1013, "Filter failure: NOTIONAL") if is_refused else result_response({})
         if method != "depth":
             return super()._answer(method, params)
         price = self.prices[params["symbol"]]

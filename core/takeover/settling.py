@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
@@ -166,6 +167,10 @@ class OrderLookup:
                 if not request.trigger_ticks:
                     connector.cancel(request, lambda answer: None)
                 elif _is_untouched(update):
+                    if 0 < update.stop_lots < request.quantity_lots:  # The gateway has reduced it before a sale.
+                        self._books.open_orders[request.client_order_id] = replace(
+                            request, quantity_lots=update.stop_lots
+                        )
                     return
             elif sum(trade.quantity_lots for trade in update.trades) >= update.cumulative_quantity:
                 self._end(request, update)

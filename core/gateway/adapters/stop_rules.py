@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -11,6 +12,8 @@ from core.gateway.connector import CANNOT_REST, Refusal, StopTerms
 from core.market.live.request_budget import Limit
 from core.market.symbol_rules import SymbolRules
 from core.model.orders import OrderRequest
+from core.model.orders.rules import plain
+from core.model.protection import named
 from core.model.scale import MarketScale
 
 
@@ -44,6 +47,7 @@ class StopRules:
             step_lots=step_lots,
             value_quanta_min=math.ceil(rules.notional.least / self.scale.quantum.step),
             order_limits=tuple(order_limits),
+            price_floor=float(rules.selling.least) if side < 0 else 0.0,
         )
 
     def refusal(self, request: OrderRequest) -> Refusal | None:
@@ -71,12 +75,27 @@ def trigger_price(request: OrderRequest, scale: MarketScale, rules: Sequence[Sym
 
 
 def stops_notice(symbols: Sequence[SymbolRules]) -> str:
-    """Describe for which of an exchange's symbols the stops of `within_bar=True` rest there."""
+    """Describe for which of an exchange's symbols the stops of `within_bar=True` rest there, and how deep."""
     resting = ", ".join(each.symbol for each in symbols if each.has_stop_orders)
     watched = ", ".join(each.symbol for each in symbols if not each.has_stop_orders)
     if not resting:
         return "stops cannot rest at this venue, so they are watched and need a running swarm"
     notice = f"the stops of long positions in {resting} rest at the exchange"
+    if depths := _depths_text([each for each in symbols if each.has_stop_orders]):
+        notice += f" down to {depths}; deeper ones may only be watched"
     if watched:
         notice += f"; those in {watched} are watched, and need a running swarm"
     return notice
+
+
+def _depths_text(symbols: Sequence[SymbolRules]) -> str:
+    """Describe the deepest stops within the symbols' price bands; empty if they have none."""
+    by_floor: defaultdict[Decimal, list[str]] = defaultdict(list)
+    for each in symbols:
+        by_floor[each.selling.least].append(each.symbol)
+    texts = []
+    for floor, names in sorted(by_floor.items()):
+        if 0 < floor < 1:
+            where = f" in {named(names)}" if len(by_floor) > 1 else ""
+            texts.append(f"{plain(100 * (1 - floor))} % below the current price{where}")
+    return ", and ".join(texts)

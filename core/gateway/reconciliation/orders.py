@@ -110,6 +110,9 @@ class OrderReconciler:
         """Return the account's open orders by client order id, and end the doubt about each stop that rests there."""
         in_doubt = [each for each in self._ledger.stops.orders() if each.state is S.UNKNOWN]
         at_venue = {update.client_order_id: update for update in await self._connector.open_orders()}
+        for stop in self._ledger.stops.orders():
+            if (update := at_venue.get(stop.request.client_order_id)) is not None:
+                self._ledger.stops.reduced(stop.request, update.stop_lots)
         for stop in in_doubt:
             update = at_venue.get(stop.request.client_order_id)
             if update is not None and update.state is S.ACCEPTED:

@@ -6,17 +6,21 @@ An order on the side of its instrument's stop, such as a sale or the next stop, 
 - If the stop has traded, in full or in part, the order expires. The log closes any rest as an exit.
 - If the cancel is refused or gets no response, nothing is proved. The order waits for a lookup, or for its deadline.
 
-The stop is cancelled only when it is the order's turn, and nothing else keeps the order from being sent. An order on
-the other side cancels nothing, but it expires too if the stop has traded.
+The stop is cancelled only when it is the order's turn, nothing else keeps the order from being sent, and the exchange
+has not refused it as a test order. An order on the other side cancels nothing, but it expires too if the stop has
+traded.
+
+A stop far below the price could not be placed again, because of the venue's price band. For a sale that leaves a
+position, such a stop is only reduced to that position. It is cancelled if the venue does not confirm the reduction.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from core.gateway.connector import DEADLINE_PASSED
+from core.gateway.connector import DEADLINE_PASSED, StopTerms
 from core.gateway.open_stops import OpenStops
 from core.gateway.rules.watch import RulesWatch
 from core.market.live.listing_watch import ListingWatch
@@ -42,7 +46,17 @@ class Canceller(Protocol):
     def cancel_stop(self, stop: Order, reason: str) -> None:
         """Request the cancellation of a stop order, if it is known to rest and no such request is under way."""
 
-    def is_cancelling(self, name: str) -> bool: ...
+    def try_sale(self, sale: OrderRequest) -> None:
+        """Send a sale as a test order if the venue takes those. A refusal ends the sale."""
+
+    def reducible_terms(self, stop: OrderRequest) -> StopTerms | None:
+        """Return the venue's limits on a stop order, or None if the connector cannot reduce one."""
+
+    def reduce_stop(self, stop: OrderRequest, lots: int) -> None:
+        """Request that a resting stop order be reduced to `lots`, and check the queue again after the response."""
+
+    def is_under_way(self, name: str) -> bool:
+        """Return whether a request to try, cancel or reduce an order awaits its response."""
 
     def check_queue_after(self, delay_s: float) -> None: ...
 
@@ -54,7 +68,11 @@ class _Queued:
     last_report: int
     """The last journalled report when the guard checked the order."""
     objection: Objection | None
+    left_lots: int
+    """What the position can still sell after this sale and those before it; 0 for other orders."""
     has_waited: bool = False
+    was_tried: bool = False
+    has_reduced: bool = False
 
 
 class CancelFirst:
@@ -67,17 +85,25 @@ class CancelFirst:
         self._queued: dict[str, _Queued] = {}
         """The orders in the queue, by client order id. It stays empty in a session without stops within the bar."""
 
-    def add(self, requests: Iterable[OrderRequest], last_report: int, objection: Objection | None) -> None:
-        """Follow orders that are about to be queued, until `remove`."""
+    def add(
+        self,
+        requests: Iterable[OrderRequest],
+        last_report: int,
+        objection: Objection | None,
+        *,
+        left_lots: Mapping[str, int],
+    ) -> None:
+        """Follow orders that are about to be queued, until `remove`. `left_lots` is by client order id."""
         if objection is not None or self._stops or self._stops.traded:
             for request in requests:
-                self._queued[request.client_order_id] = _Queued(request, last_report, objection)
+                name = request.client_order_id
+                self._queued[name] = _Queued(request, last_report, objection, left_lots.get(name, 0))
 
     def remove(self, name: str) -> None:
         self._queued.pop(name, None)
 
     def holds_back(self, request: OrderRequest) -> bool:
-        """Return whether an order whose turn has come must wait for a stop to end, and if so, cancel that stop."""
+        """Return whether an order whose turn has come must wait for a stop, and if so, cancel or reduce that stop."""
         queued = self._queued.get(request.client_order_id)
         if queued is None:
             return False
@@ -89,15 +115,40 @@ class CancelFirst:
         if left_ms >= CANCELLING_MS and not self._canceller.obstacle(queued.request):
             queued.has_waited = True
             for stop in stops:
-                self._canceller.cancel_stop(stop, f"to make room for order {request.client_order_id}")
+                self._make_room(queued, stop)
         if left_ms <= 0 or not queued.has_waited:
             return False
         self._canceller.check_queue_after(left_ms / 1e3)
         return True
 
+    def _make_room(self, queued: _Queued, stop: Order) -> None:
+        request = queued.request
+        if not (queued.was_tried or request.trigger_ticks):  # A stop order is tried before it is signed.
+            queued.was_tried = True
+            self._canceller.try_sale(request)
+        if any(self._canceller.is_under_way(each.client_order_id) for each in (request, stop.request)):
+            return
+        if not queued.has_reduced and (lots := self._lots_to_keep(queued, stop)):
+            queued.has_reduced = True
+            self._canceller.reduce_stop(stop.request, lots)
+        else:
+            self._canceller.cancel_stop(stop, f"to make room for order {request.client_order_id}")
+
+    def _lots_to_keep(self, queued: _Queued, stop: Order) -> int:
+        """Return the largest quantity with which a stop may rest beside a sale; 0 if it should be cancelled."""
+        if queued.left_lots <= 0 or stop.state is not OrderState.ACCEPTED:
+            return 0
+        terms = self._canceller.reducible_terms(stop.request)
+        trigger_ticks = stop.request.trigger_ticks
+        if terms is None or not is_far(trigger_ticks, queued.request.limit_ticks, terms.price_floor):
+            return 0
+        lots = queued.left_lots - queued.left_lots % terms.step_lots
+        return lots if terms.reaches_minimums(lots, trigger_ticks) else 0
+
     def awaits_response(self, request: OrderRequest) -> bool:
-        """Return whether the cancel for which an order waits is in flight."""
-        return any(self._canceller.is_cancelling(each.request.client_order_id) for each in self._in_the_way(request))
+        """Return whether the trial, cancel or reduction for which an order waits is in flight."""
+        awaited = (request, *(each.request for each in self._in_the_way(request)))
+        return any(self._canceller.is_under_way(each.client_order_id) for each in awaited)
 
     def reason_to_withhold(self, request: OrderRequest) -> str:
         """Return why an order that is not held back must expire instead of being sent, or an empty string."""
@@ -128,7 +179,20 @@ class CancelFirst:
         """Return the stop orders that may be at the venue, and that must not be there together with `request`."""
         stops = self._stops.in_instrument(request.instrument)
         sent = [each for each in stops if each.request.client_order_id not in self._queued]
-        return [each for each in sent if request.trigger_ticks or each.request.side == request.side]
+        same_side = [each for each in sent if request.trigger_ticks or each.request.side == request.side]
+        queued = self._queued.get(request.client_order_id)
+        return [each for each in same_side if queued is None or not self._fits_beside(queued, each)]
+
+    def _fits_beside(self, queued: _Queued, stop: Order) -> bool:
+        return self._stops.as_resting(stop.request).quantity_lots <= self._lots_to_keep(queued, stop)
+
+
+def is_far(trigger_ticks: int, price_ticks: int, price_floor: float) -> bool:
+    """Return whether a trigger is beyond the middle of the venue's price band.
+
+    The band follows an average, which may be well above the price, so its edge is not known.
+    """
+    return price_floor > 0 and trigger_ticks < price_ticks * (1 + price_floor) / 2
 
 
 def objecting_to_halts(

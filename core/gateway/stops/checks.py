@@ -13,7 +13,14 @@ from core.model.protection import ROUTINE_CAUSES, Cover, StopCause, StopCheck
 
 OVERDUE_S: Final = 10.0
 _BLOCKS_SALES: Final = frozenset({StopCause.HALTED, StopCause.NO_VENUE, StopCause.NOT_TRADED, StopCause.IN_DOUBT})
-_SHOULD_REST: Final = {*ROUTINE_CAUSES, StopCause.IN_DOUBT, StopCause.ORDER_LIMIT, StopCause.REFUSED, StopCause.LOCKED}
+_SHOULD_REST: Final = {
+    *ROUTINE_CAUSES,
+    StopCause.IN_DOUBT,
+    StopCause.ORDER_LIMIT,
+    StopCause.REFUSED,
+    StopCause.PRICE_BAND,
+    StopCause.LOCKED,
+}
 
 
 class StopChecks:
@@ -49,6 +56,8 @@ class StopChecks:
         """Describe a wanted stop. `has_quotes` is None if its level is not watched, as on a recording."""
         situation = verdict.situation
         cover, cause = _cover(verdict, has_quotes)
+        if refusal and cause is StopCause.PLACING:  # Another attempt does not explain why no order rests.
+            cause = StopCause.REFUSED
         return replace(
             StopCheck(cover) if situation.resting is None else self.of_order(situation.resting),
             cover=cover,

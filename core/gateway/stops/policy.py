@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from core.gateway.connector import StopTerms
@@ -25,6 +25,8 @@ CLOSING_PAUSE_S: Final = 2.0
 """A position that is being closed gets a stop order only once it has not shrunk for this long."""
 REFUSAL_PAUSES_S: Final = (2.0, 8.0, 30.0, 120.0, 300.0)
 """The pauses after the refusals of one series, which ends when the venue accepts an order."""
+TRIAL_PAUSE_S: Final = 2.0
+"""The pause after a failed trial (`core.gateway.stops.trials`). It does not grow, because a trial costs little."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,8 @@ class Situation:
     """Why no order of the instrument may be sent or cancelled now."""
     free_lots: int | None = None
     """What the account can sell, including the lock of `resting`; None if that has not been read."""
+    floor_ticks: int = 0
+    """The lowest trigger within the venue's price band; 0 unless the band is known to apply to triggers."""
 
     @property
     def whole(self) -> WantedStop:
@@ -74,6 +78,8 @@ class Verdict:
     """NONE if the wanted order rests. Otherwise the level must be watched."""
     order: WantedStop | None = None
     """The order that is due now."""
+    needs_trial: bool = False
+    """Whether the venue must first confirm that it would accept `order`."""
 
     @property
     def must_cancel(self) -> bool:
@@ -82,18 +88,47 @@ class Verdict:
 
 
 @dataclass(slots=True)
+class _Refusals:
+    """The refusals of orders and of their trials, until the venue accepts an order."""
+
+    latest: OrderRequest | None = None
+    reason: str = ""
+    orders: int = 0
+    refused_s: float = -math.inf
+    pause_s: float = 0.0
+
+    def add(self, request: OrderRequest, reason: str, now_s: float, *, is_trial: bool) -> None:
+        self.latest = request
+        self.reason = reason
+        self.refused_s = now_s
+        self.pause_s = TRIAL_PAUSE_S
+        if not is_trial:
+            self.orders += 1
+            self.pause_s = REFUSAL_PAUSES_S[: self.orders][-1]
+
+    def holds_back(self, order: WantedStop, now_s: float) -> bool:
+        """Return whether an order must wait. Other terms may have ended the cause, so they are tried soon."""
+        return now_s < self.refused_s + (self.pause_s if _has_terms(self.latest, order) else TRIAL_PAUSE_S)
+
+
+@dataclass(slots=True)
 class _History:
     """What has become of the stop orders of one position."""
 
     placed_s: float = -math.inf
     cancelled_by_owner_s: float = -math.inf
-    refused_s: float = -math.inf
-    refusals: int = 0
-    refused: OrderRequest | None = None
-    refusal: str = ""
+    refusals: _Refusals = field(default_factory=_Refusals)
+    last_accepted: OrderRequest | None = None
+    """The order whose terms return if the wanted order is refused."""
+    fallback: WantedStop | None = None
+    """The latest order that was due with those terms."""
+    fallback_refusals: _Refusals = field(default_factory=_Refusals)
     closing_lots: int = 0
     """The position's size since `closing_since_s`; 0 unless it is being closed."""
     closing_since_s: float = -math.inf
+
+    def is_fallback(self, lots: int, trigger_ticks: int) -> bool:
+        return self.fallback is not None and (self.fallback.lots, self.fallback.trigger_ticks) == (lots, trigger_ticks)
 
     def follow_exit(self, wanted: WantedStop, now_s: float) -> None:
         lots = wanted.lots if wanted.is_closing else 0
@@ -113,26 +148,37 @@ class StopPolicy:
             self._histories[instrument].placed_s = now_s
             self._budget.spend(now_s)
 
-    def refused(self, request: OrderRequest, reason: str, now_s: float) -> bool:
-        """Record a refusal, and return whether it is the first of a series."""
+    def refused(self, request: OrderRequest, reason: str, now_s: float, *, is_trial: bool = False) -> bool:
+        """Record the refusal of an order or of its trial, and return whether it is the first of a series."""
         history = self._histories[request.instrument]
-        history.refusals += 1
-        history.refused_s = now_s
-        history.refused = request
-        history.refusal = reason
-        return history.refusals == 1
+        is_fallback = history.is_fallback(request.quantity_lots, request.trigger_ticks)
+        is_first = history.refusals.latest is None and not is_fallback
+        (history.fallback_refusals if is_fallback else history.refusals).add(request, reason, now_s, is_trial=is_trial)
+        return is_first
 
-    def accepted(self, instrument: int) -> None:
-        self._histories[instrument].refusals = 0
+    def accepted(self, request: OrderRequest) -> None:
+        history = self._histories[request.instrument]
+        if not history.is_fallback(request.quantity_lots, request.trigger_ticks):
+            history.refusals = _Refusals()
+        elif history.refusals.orders and history.fallback_refusals.latest is None:
+            # The venue objects to the wanted terms, which no trial showed. Each attempt would cost this order.
+            history.refusals.pause_s = REFUSAL_PAUSES_S[-1]
+        history.fallback_refusals = _Refusals()
+
+    def trigger_reached(self, instrument: int) -> None:
+        """Record that the price has passed an order's trigger, whose terms therefore cannot return."""
+        self._histories[instrument].last_accepted = None
 
     def cancelled_by_owner(self, instrument: int, now_s: float) -> None:
         self._histories[instrument].cancelled_by_owner_s = now_s
+        self._histories[instrument].last_accepted = None
 
     def position_closed(self, instrument: int) -> None:
         self._histories.pop(instrument, None)
 
     def refusal(self, instrument: int) -> str:
-        return self._histories[instrument].refusal
+        """Return why the wanted order was last refused; empty once the venue has accepted it."""
+        return self._histories[instrument].refusals.reason
 
     def judge(self, situations: Iterable[Situation], now_s: float) -> dict[int, Verdict]:
         """Return a verdict for each instrument. Unprotected positions and oversized orders get the budget first."""
@@ -156,26 +202,55 @@ class StopPolicy:
         return can_wait, can_wait and situation.is_covered, self._histories[at].placed_s, at
 
     def _judge(self, situation: Situation, now_s: float) -> Verdict:
+        history = self._histories[situation.wanted.instrument]
+        history.last_accepted = situation.resting or history.last_accepted
         if _has_terms(situation.resting, situation.whole):
+            history.refusals = _Refusals()
             return Verdict(situation, StopCause.NONE)
         if situation.obstacle in (StopCause.HALTED, StopCause.NO_VENUE):
             return Verdict(situation, situation.obstacle)
         order, shortfall = _fit(situation)
         if order is None or _has_terms(situation.resting, order):
             return Verdict(situation, shortfall)
-        for cause in (self._pause(situation, order, now_s), situation.obstacle):
+        refusals = history.refusals
+        if fallback := self._fallback(situation, order, now_s):
+            order = history.fallback = fallback
+            refusals = history.fallback_refusals
+        elif history.is_fallback(order.lots, order.trigger_ticks):  # These terms are wanted again.
+            history.fallback = None
+        for cause in (self._pause(situation, order, refusals, now_s), situation.obstacle):
             if cause is not StopCause.NONE:
                 return Verdict(situation, cause)
-        return Verdict(situation, StopCause.PLACING, order)
+        # An oversized order must go whatever becomes of its successor.
+        gives_up_order = situation.resting is not None and not situation.is_oversized
+        needs_trial = not self._is_recording and (gives_up_order or refusals.latest is not None)
+        return Verdict(situation, StopCause.PLACING, order, needs_trial)
 
-    def _pause(self, situation: Situation, order: WantedStop, now_s: float) -> StopCause:
+    def _fallback(self, situation: Situation, order: WantedStop, now_s: float) -> WantedStop | None:
+        """Return the last accepted terms if they are due, because no order rests and the venue refuses `order`."""
+        history = self._histories[order.instrument]
+        last = history.last_accepted
+        if self._is_recording or situation.resting is not None or last is None or last.side != order.side:
+            return None
+        if history.refusals.latest is None and order.trigger_ticks >= situation.floor_ticks:
+            return None
+        fallback = order._replace(lots=min(order.lots, last.quantity_lots), trigger_ticks=last.trigger_ticks)
+        is_refused = fallback.trigger_ticks < situation.floor_ticks or history.fallback_refusals.holds_back(
+            fallback, now_s
+        )
+        return None if fallback == order or is_refused else fallback
+
+    def _pause(self, situation: Situation, order: WantedStop, refusals: _Refusals, now_s: float) -> StopCause:
         """Return why `order` must wait, or NONE."""
         history = self._histories[order.instrument]
         if self._is_recording:
-            return StopCause.REFUSED if _has_terms(history.refused, order) else StopCause.NONE
+            return StopCause.REFUSED if _has_terms(refusals.latest, order) else StopCause.NONE
         if now_s < history.cancelled_by_owner_s + OWNER_PAUSE_S:
             return StopCause.OWNER_CANCELLED
-        if history.refusals and now_s < history.refused_s + REFUSAL_PAUSES_S[: history.refusals][-1]:
+        if order.trigger_ticks < situation.floor_ticks:
+            refusals.pause_s = min(refusals.pause_s, TRIAL_PAUSE_S)  # The price alone decides when this cause ends.
+            return StopCause.PRICE_BAND
+        if refusals.holds_back(order, now_s):
             return StopCause.REFUSED
         if order.is_closing and now_s < history.closing_since_s + CLOSING_PAUSE_S:
             return StopCause.ORDER_UNDER_WAY
@@ -207,8 +282,7 @@ def _fit(situation: Situation) -> tuple[WantedStop | None, StopCause]:
             lots = free_lots
             shortfall = StopCause.LOCKED
     lots -= lots % math.lcm(grid.order_lots, terms.step_lots)
-    is_large_enough = lots >= terms.lots_min and lots * whole.trigger_ticks >= terms.value_quanta_min
-    if is_large_enough and grid.reaches_minimums(lots, whole.trigger_ticks):
+    if terms.reaches_minimums(lots, whole.trigger_ticks) and grid.reaches_minimums(lots, whole.trigger_ticks):
         return whole._replace(lots=lots), shortfall
     return None, shortfall
 

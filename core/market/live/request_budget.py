@@ -41,6 +41,7 @@ WEIGHTS: Final = {
     "klines": 2,
     "ticker/bookTicker": 4,
     "userDataStream.subscribe.signature": 2,
+    "order.amend.keepPriority": 4,
     "order.status": 4,
     "openOrders.status": 80,
     "myTrades": 20,

@@ -48,6 +48,16 @@ UNBOOKED_LOTS: Final = "of its lots are trades of another order"
 """Follows a number in the reason for the end of an order with fills whose trade ids the venue had used before."""
 RESTED_BEFORE: Final = "it rested at the venue under an earlier gateway"
 """The reason for the unknown state of an inherited stop order that the venue had acknowledged."""
+EXPIRY_REASONS: Final = {
+    "REJECTED": "rejected by the matching engine",
+    "EXCHANGE_CANCELED": "cancelled by the exchange",
+    "INSUFFICIENT_LIQUIDITY": "the order book had too little liquidity",
+    "EXECUTION_RULE_PRICE_RANGE_EXCEEDED": "would have traded outside the exchange's price range",
+    "EXPIRED_IN_MATCH": "would have traded with another order of this account",
+}
+"""By Binance's `expiryReason` or status, why an order expired, if not because of its time in force."""
+AWAITS_RATE_LIMIT: Final = "not sent: the venue's rate limit allows no orders"
+"""Follows the error code in the reason for an order that a connector refused itself."""
 
 _GATEWAY: Final = {
     BREAKS_RULE: "filter",
@@ -70,6 +80,8 @@ _ABOUT_RULES: Final = re.compile(
     r"|invalid (symbol|quantity|amount|price)|market is closed|not traded now|no fresh quote",
     re.IGNORECASE,
 )
+_ONLY_OF_TRIALS: Final = re.compile(r"MAX_NUM_|insufficient balance|operation is not supported", re.IGNORECASE)
+"""Refusals that the resting stop order itself may cause, or that mean that the venue has no test orders."""
 
 
 class Cause(Enum):
@@ -152,6 +164,25 @@ def state_word(state: OrderState, reason: str) -> str:
 def may_follow_rule_change(reason: str) -> bool:
     """Return whether a change of the venue's status, tick size, lot size or minimums could explain this refusal."""
     return _ABOUT_RULES.search(reason) is not None
+
+
+def is_outside_band(reason: str) -> bool:
+    """Return whether the venue refused an order because its price or trigger is too far from the market."""
+    return "PERCENT_PRICE" in reason
+
+
+def awaited_rate_limit(reason: str) -> bool:
+    return AWAITS_RATE_LIMIT in reason
+
+
+def may_refuse_successor(reason: str) -> bool:
+    """Return whether the refusal of a test order would also meet the real one, once the resting stop is cancelled."""
+    return _ONLY_OF_TRIALS.search(reason) is None
+
+
+def expired_after_trigger(reason: str) -> bool:
+    """Return whether a stop order that has rested expired because it was triggered, and then could not trade."""
+    return reason in EXPIRY_REASONS.values() and reason != EXPIRY_REASONS["EXCHANGE_CANCELED"]
 
 
 def why_not_filled(order: Order) -> tuple[str, str]:

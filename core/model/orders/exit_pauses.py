@@ -19,7 +19,11 @@ _PASSING: Final = frozenset(
         ExitObstacle.LIMIT_PRICE,
     }
 )
+_ENDING_UNANNOUNCED: Final = frozenset({ExitObstacle.PRICE_BAND, ExitObstacle.RATE_LIMIT, ExitObstacle.NOT_TRADED})
+"""The venue's own obstacles. Only another attempt shows that one has ended, which a fired stop must not wait for."""
 
 
-def longest_pause_s(obstacle: ExitObstacle) -> float:
+def longest_pause_s(obstacle: ExitObstacle, *, is_stop: bool = False) -> float:
+    if is_stop and obstacle in _ENDING_UNANNOUNCED:
+        return QUOTE_PAUSE_MAX_S
     return QUOTE_PAUSE_MAX_S if obstacle in _PASSING else PAUSE_MAX_S

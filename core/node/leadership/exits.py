@@ -33,12 +33,12 @@ class _Attempts:
     pause_s: float = FIRST_PAUSE_S
     obstacle: ExitObstacle | None = None
 
-    def postpone(self, obstacle: ExitObstacle) -> None:
+    def postpone(self, obstacle: ExitObstacle, *, is_stop: bool) -> None:
         if obstacle is not self.obstacle:
             self.pause_s = min(self.pause_s, QUOTE_PAUSE_MAX_S / 2)
         self.obstacle = obstacle
         self.next_s = time.monotonic() + self.pause_s
-        self.pause_s = min(2 * self.pause_s, longest_pause_s(obstacle))
+        self.pause_s = min(2 * self.pause_s, longest_pause_s(obstacle, is_stop=is_stop))
 
 
 class ExitSender:
@@ -163,7 +163,7 @@ class ExitSender:
             obstacle = ExitObstacle.NO_RESPONSE
             if response is not None:
                 obstacle = response.obstacles.get(due.instrument, ExitObstacle.UNFILLED)
-            self._attempts[due].postpone(obstacle)
+            self._attempts[due].postpone(obstacle, is_stop=due.reason in STOP_REASONS)
         if response is None or not response.payload:
             return False
         applied = await self._agreement.commit(response.payload)

@@ -43,9 +43,9 @@ def test_after_any_other_refusal_the_position_is_kept_and_watched(stage: Stage, 
                 swarm.requests.before_next("STOP_LOSS", lambda: swarm.exchange.inject("min-value AAAUSDT 9600"))
             elif rule == "MAX_NUM_ALGO_ORDERS":
                 for _ in range(5):
-                    terms = {"side": "SELL", "type": "STOP_LOSS", "quantity": "1", "stopPrice": "50"}
+                    terms = {"side": "SELL", "type": "STOP_LOSS", "quantity": "1", "stopPrice": "85"}
                     await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
-            else:  # The local exchange does not apply this filter to a trigger, but Binance may.
+            else:  # The band may follow another price than the one that the gateway sees.
                 stage.patch.setattr(swarm.account.venue.exchange.stops, "check", refuse)
             await swarm.buy()
             await asyncio.sleep(sized(13, full=100))

@@ -192,7 +192,7 @@ async def trading(
         strategy = folder / "mine.py"
         strategy.write_text(STRATEGY.format(returns), encoding="utf-8")
         flags["strategy"] = str(strategy)
-    arguments = ("--balance", f"USDT={CASH}", "--fees-in", "quote", *exchange)
+    arguments = ("--balance", f"USDT={CASH}", "--fees-in", "quote", "--price-floor", "0.8", *exchange)
     async with virtual_account(folder, prices, *arguments, **flags) as account:
         swarm = await account.start()
         rig = Rig(account=account, swarm=swarm, evidence=evidence, alerts=alerts, folder=folder)

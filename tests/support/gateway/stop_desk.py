@@ -14,6 +14,7 @@ from core.gateway.books import SwarmBooks
 from core.gateway.connector import (
     Answer,
     Balances,
+    ConnectorError,
     EncodedOrder,
     LinkHandler,
     Refusal,
@@ -46,6 +47,9 @@ class StopVenue(FakeConnector):
         super().__init__()
         self.terms: StopTerms | None = StopTerms()
         self.local_refusal: Refusal | None = None
+        self.trial_refusal: Refusal | None = None
+        self.loses_reductions = False
+        """Whether the response to a stop order's reduction is lost."""
         self.record: list[str] = []
         """What the venue has done, such as `rest 100`, `cancel 100` and `sell 40`."""
         self.held = [100, 100, 0, 0, 0]
@@ -65,6 +69,17 @@ class StopVenue(FakeConnector):
 
     def refusal(self, request: OrderRequest) -> Refusal | None:
         return self.local_refusal
+
+    async def try_order(self, request: OrderRequest) -> Refusal | None:
+        return self.trial_refusal
+
+    async def reduce_stop(self, request: OrderRequest, lots: int) -> Refusal | None:
+        await asyncio.sleep(ROUND_TRIP_S)
+        self.record.append(f"reduce to {lots}")
+        self._resting[request.client_order_id] = replace(request, quantity_lots=lots)
+        if self.loses_reductions:
+            raise ConnectorError("timed out")
+        return None
 
     async def venue_time_ms(self) -> int:
         return time.time_ns() // 1_000_000

@@ -17,6 +17,8 @@ from tests.support.stops.judge import Order, Position, StopJudge
 
 PLACE = "order.place"
 CANCEL = "order.cancel"
+TEST = "order.test"
+AMEND = "order.amend.keepPriority"
 
 
 @dataclass
@@ -52,22 +54,30 @@ class Requests:
         """Call `action` just before the exchange acts on the next request of `kind`: an order type, or `CANCEL`."""
         self._actions[kind] = action
 
-    @contextlib.contextmanager
-    def refusing(self, kind: str) -> Iterator[None]:
-        """Refuse every order of this type during the block."""
+    def refuse_next(self, kind: str, then: Callable[[], object] = lambda: None) -> None:
+        """Refuse the next request of `kind`, but not its test order."""
 
         def refuse() -> None:
-            self.before_next(kind, refuse)
+            then()
             raise VenueReject(-1013, "Filter failure: PERCENT_PRICE_BY_SIDE")
 
         self.before_next(kind, refuse)
+
+    @contextlib.contextmanager
+    def refusing(self, kind: str) -> Iterator[None]:
+        """Refuse every request of this kind during the block."""
+
+        def refuse_again() -> None:
+            self.refuse_next(kind, then=refuse_again)
+
+        refuse_again()
         try:
             yield
         finally:
             del self._actions[kind]
 
     def stops(self, asset: str = "AAA") -> list[Request]:
-        """Return the requests that carried a trigger."""
+        """Return the requests that carried a trigger, including test orders."""
         found = [each for each in self.received if "stopPrice" in each.parameters]
         return [each for each in found if each.parameters["symbol"] == f"{asset}USDT"]
 

@@ -18,6 +18,7 @@ from core.gateway.holdings import in_steps, whole_lots
 from core.market.live.responses import decimal_of, integer_of
 from core.market.symbol_rules import SymbolRules
 from core.model.orders import STOP_PREFIX, OrderRequest, TimeInForce
+from core.model.orders.ends import EXPIRY_REASONS
 from core.model.records import OrderState
 from core.model.scale import MarketScale
 
@@ -34,16 +35,9 @@ _STATES: Final = {
 }
 _REASONS: Final = {
     "EXPIRED": "not filled at once",
-    "EXPIRED_IN_MATCH": "would have traded with another order of this account",
+    "EXPIRED_IN_MATCH": EXPIRY_REASONS["EXPIRED_IN_MATCH"],
     "CANCELED": "cancelled",
 }
-EXPIRY_REASONS: Final = {
-    "REJECTED": "rejected by the matching engine",
-    "EXCHANGE_CANCELED": "cancelled by the exchange",
-    "INSUFFICIENT_LIQUIDITY": "the order book had too little liquidity",
-    "EXECUTION_RULE_PRICE_RANGE_EXCEEDED": "would have traded outside the exchange's price range",
-}
-"""By `expiryReason`, why an order expired, if not because of its time in force."""
 REJECT_REASONS: Final = {"STOP_PRICE_WOULD_TRIGGER_IMMEDIATELY": "Order would trigger immediately."}
 """The error message for a stream event's reject reason, in case the event overtakes the response."""
 ARCHIVED: Final = -2026
@@ -119,6 +113,10 @@ class BinanceMessages:
             params["newClientOrderId"] = cancelled_id(request.client_order_id)
         return params
 
+    def reduction_params(self, request: OrderRequest, lots: int) -> dict[str, Any]:
+        quantity = self._scale.lots[request.instrument].text(lots)
+        return self.name_params(request) | {"newClientOrderId": request.client_order_id, "newQty": quantity}
+
     def order_result(self, result: dict[str, Any], request: OrderRequest) -> VenueUpdate:
         """Parse the result of order.place or order.cancel."""
         ts_ns = _ts_ns(result["transactTime"])
@@ -153,6 +151,7 @@ class BinanceMessages:
                 trades,
                 _reason(result["status"], result.get("expiryReason")),
                 _ts_ns(result["updateTime"]),
+                stop_lots=self._stop_lots(result["clientOrderId"], instrument, result.get("origQty")),
             )
         )
 
@@ -182,8 +181,12 @@ class BinanceMessages:
                 trades,
                 REJECT_REASONS.get(str(event.get("r"))) or _reason(event["X"], event.get("eR")),
                 _ts_ns(event["T"]),
+                stop_lots=self._stop_lots(event["c"], instrument, event.get("q")),
             )
         )
+
+    def _stop_lots(self, name: object, instrument: int, quantity: str | None) -> int:
+        return self._filled(instrument, quantity) if quantity and str(name).startswith(STOP_PREFIX) else 0
 
     def _filled(self, instrument: int, text: str) -> int:
         lot = self._scale.lots[instrument]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from inspect import getattr_static
 from typing import Any, Final
 
 from core.gateway.adapters.binance.stop_lookup import cancelled_id, is_same_stop, stop_lookups
@@ -50,3 +51,9 @@ class CcxtStops:
         params = {"origClientOrderId": name, "newClientOrderId": cancelled_id(name)}
         order: Row = await exchange.cancel_order(None, symbol, params)
         return order
+
+    async def reduce(self, exchange: Any, symbol: str, name: str, quantity: str) -> None:
+        """Lower a stop order's quantity. ccxt's `edit_order` would cancel the order and place another."""
+        params = {"symbol": exchange.market_id(symbol), "origClientOrderId": name, "newClientOrderId": name}
+        api = getattr_static(exchange, "private_post_order").api  # text or a list, depending on ccxt's version
+        await exchange.request("order/amend/keepPriority", api, "PUT", params | {"newQty": quantity})

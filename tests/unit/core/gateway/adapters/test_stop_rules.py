@@ -12,6 +12,7 @@ from core.gateway.adapters.ccxt.messages import CcxtMessages
 from core.gateway.adapters.stop_rules import StopRules, stops_notice, trigger_price
 from core.gateway.connector import CANNOT_REST, StopTerms, would_trigger
 from core.market.live.responses import symbol_rules_of
+from core.market.symbol_rules import PriceBand
 from core.model.scale import MarketScale
 from tests.support.gateway.fake_connector import request
 
@@ -78,3 +79,13 @@ def test_a_rejection_in_the_stream_keeps_its_reason():
     assert would_trigger(BinanceMessages(SCALE).execution_report(event).reason)
     unified = {"symbol": "AAA/USD", "id": "1", "status": "rejected", "info": event}
     assert would_trigger(CcxtMessages(SCALE, ["AAA/USD"]).update(unified, "ts-a").reason)
+
+
+def test_the_notice_names_the_deepest_stop_within_each_price_band():
+    wide = replace(LISTED, selling=PriceBand(Decimal("0.80000000")))
+    narrow = replace(LISTED, symbol="BBB", selling=PriceBand(Decimal("0.9")))
+    assert "down to 20 % below the current price; " in stops_notice([wide])
+    assert "20 % below the current price in AAA, and 10 % below the current price in BBB" in stops_notice(
+        [narrow, wide]
+    )
+    assert "below" not in stops_notice([LISTED])

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from core.gateway.connector import NoAnswer, Refusal
+from core.gateway.connector import NoAnswer, Refusal, StopTerms
 from core.gateway.sending.cancel_first import NOT_CONFIRMED
 from core.model.orders.ends import CANCELLED_BY_GATEWAY, why_not_filled
 from core.model.proposals import Side
@@ -190,5 +190,66 @@ def test_a_stop_never_exceeds_the_position_less_other_sales(tmp_path):
         await asyncio.sleep(1)
         assert desk.order(queued).state is OrderState.EXPIRED
         assert desk.venue.record == ["sell 40"]
+
+    run(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    ("terms", "stop_lots", "sold_lots", "record"),
+    [
+        (StopTerms(price_floor=0.95), 100, 40, ["reduce to 60", "sell 40"]),
+        (StopTerms(price_floor=0.95, step_lots=25), 100, 40, ["reduce to 50", "sell 40"]),
+        (StopTerms(price_floor=0.95), 50, 40, ["sell 40"]),
+        (StopTerms(price_floor=0.95), 100, 100, ["cancel 100", "sell 100"]),
+        (StopTerms(price_floor=0.95, lots_min=61), 100, 40, ["cancel 100", "sell 40"]),
+        (StopTerms(price_floor=0.8), 100, 40, ["cancel 100", "sell 40"]),
+    ],
+)
+def test_a_stop_that_might_not_return_is_only_reduced_to_what_the_sale_leaves(
+    tmp_path, terms, stop_lots, sold_lots, record
+):
+    async def work(desk: StopDesk) -> None:
+        desk.venue.terms = terms
+        await desk.protect(stop_lots)
+        desk.execute(desk.decision(Side.SELL, sold_lots))
+        await asyncio.sleep(1)
+        assert desk.venue.record[1:] == record
+
+    run(tmp_path, work)
+
+
+def test_each_sale_reduces_the_stop_further_and_an_unconfirmed_reduction_proves_nothing(tmp_path):
+    async def work(desk: StopDesk) -> None:
+        desk.venue.terms = StopTerms(price_floor=0.95)
+        await desk.protect()
+        desk.execute(desk.decision(Side.SELL, 10))
+        desk.execute(desk.decision(Side.SELL, 20))
+        await asyncio.sleep(1)
+        assert desk.venue.record[1:] == ["reduce to 90", "sell 10", "reduce to 70", "sell 20"]
+        desk.venue.loses_reductions = True
+        desk.execute(desk.decision(Side.SELL, 30))
+        await asyncio.sleep(1)
+        assert desk.venue.record[5:] == ["reduce to 40", "cancel 100", "sell 30"]
+
+    run(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    ("message", "state"),
+    [
+        ("Market is closed.", OrderState.REJECTED),
+        ("Filter failure: PERCENT_PRICE_BY_SIDE", OrderState.REJECTED),
+        ("Filter failure: MAX_NUM_ORDERS", OrderState.FILLED),
+        ("This operation is not supported.", OrderState.FILLED),
+    ],
+)
+def test_a_sale_that_breaks_a_rule_as_a_test_order_cancels_no_stop(tmp_path, message, state):
+    async def work(desk: StopDesk) -> None:
+        await desk.protect()
+        desk.venue.trial_refusal = Refusal(-1013, message)
+        sale = desk.execute(desk.decision(Side.SELL, 100))
+        await asyncio.sleep(1)
+        assert desk.order(sale).state is state
+        assert bool(desk.venue.cancelled) == (state is OrderState.FILLED)
 
     run(tmp_path, work)

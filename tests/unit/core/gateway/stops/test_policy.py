@@ -62,6 +62,57 @@ def test_refusals_cause_growing_pauses_and_one_warning() -> None:
     assert attempts == {0: True, 2: False, 10: False, 40: False, 160: False, 460: False, 760: False}
 
 
+def test_a_failed_trial_is_repeated_every_2_s_and_costs_no_resting_order() -> None:
+    policy = StopPolicy(is_recording=False)
+    loosened = replace(BARE, resting=order(trigger_ticks=9_900))
+    tried_s = []
+    for now_s in range(9):
+        verdict = policy.judge([loosened], now_s)[0]
+        assert not verdict.must_cancel
+        if verdict.order is not None:
+            assert verdict.needs_trial
+            tried_s.append(now_s)
+            policy.refused(order(), "filter", now_s, is_trial=True)
+    assert tried_s == [0, 2, 4, 6, 8]
+
+
+def after_a_refused_successor() -> StopPolicy:
+    policy = StopPolicy(is_recording=False)
+    policy.judge([replace(BARE, resting=order(500, 9_900))], 0.0)
+    policy.refused(order(), "filter", 1.0)
+    return policy
+
+
+def test_the_last_accepted_terms_return_at_once_and_then_stay() -> None:
+    policy = after_a_refused_successor()
+    verdict = policy.judge([BARE], 1.0)[0]
+    assert (verdict.order.lots, verdict.order.trigger_ticks, verdict.needs_trial) == (500, 9_900, False)
+    policy.accepted(order(500, 9_900))
+    restored = replace(BARE, resting=order(500, 9_900))
+    assert policy.judge([restored], 300.0)[0].cause is StopCause.REFUSED
+    assert policy.judge([restored], 301.0)[0].order == STOP
+    assert policy.judge([replace(restored, wanted=STOP._replace(trigger_ticks=9_600))], 3.0)[0].order is not None
+
+
+def test_the_returning_order_never_exceeds_the_position() -> None:
+    smaller = replace(BARE, wanted=STOP._replace(lots=300))
+    assert after_a_refused_successor().judge([smaller], 1.0)[0].order.lots == 300
+
+
+def test_terms_whose_trigger_was_passed_do_not_return() -> None:
+    policy = after_a_refused_successor()
+    policy.trigger_reached(0)
+    assert policy.judge([BARE], 1.0)[0].cause is StopCause.REFUSED
+
+
+def test_an_order_below_the_band_is_due_as_soon_as_the_price_allows_it() -> None:
+    policy = StopPolicy(is_recording=False)
+    for now_s in (0, 2, 10, 40, 160):
+        policy.refused(order(), "filter", now_s)
+    assert policy.judge([replace(BARE, floor_ticks=9_508)], 170.0)[0].cause is StopCause.PRICE_BAND
+    assert policy.judge([replace(BARE, floor_ticks=9_507)], 171.0)[0].order == STOP
+
+
 def test_unprotected_positions_get_half_of_the_order_limit_before_any_move() -> None:
     policy = StopPolicy(is_recording=False)
     terms = StopTerms(order_limits=(Limit(Counted.ORDERS, 10_000, 4),))
