@@ -289,7 +289,8 @@ class Rates:
             }
         )
         self.seconds = tuple(self._seconds)
-        told = next((node.strategies for node in snapshot.nodes if node.node == snapshot.leader), ())
+        leader = snapshot.leader_status
+        told = () if leader is None else leader.strategies
         asked, answered = min((each.steps for each in told), default=0), sum(each.steps - each.silent for each in told)
         if asked != self._asked:
             self.strategies_silent = asked > 0 and answered in (0, self._answered)

@@ -11,7 +11,7 @@ from core.model.node_status import FitState, FitStatus
 from core.model.records import Severity, SwarmSnapshot
 from core.model.verification import Verification
 from core.runtime.masking import mask_text
-from core.runtime.plain_text import age, one_line, plain
+from core.runtime.plain_text import age, counted, one_line, plain
 from net.consensus.membership import byzantine_quorum
 
 NO_MODEL: Final = "no model"
@@ -46,7 +46,7 @@ class NodeFit:
         elif status.state is FitState.FAILED:
             text = f"{self.strategy} has no model"
         elif status.held_steps:
-            text = f"{self.strategy} has had no model for {_counted(status.held_steps, 'bar')}"
+            text = f"{self.strategy} has had no model for {counted(status.held_steps, 'bar')}"
         else:
             text = f"{self.strategy} is being fitted"
         if status.state is FitState.FITTING and status.running_s is not None:
@@ -74,8 +74,8 @@ def node_fits(snapshot: SwarmSnapshot, *, with_unreachable: bool = False) -> lis
 
 def awaited_fit(snapshot: SwarmSnapshot) -> NodeFit | None:
     """Return the running fit for which the leader postpones a step; None if it postpones none."""
-    leaders = (node for node in snapshot.nodes if node.node == snapshot.leader and node.reachable)
-    if not any(leader.awaits_fit for leader in leaders):
+    leader = snapshot.leader_status
+    if leader is None or not leader.reachable or not leader.awaits_fit:
         return None
     return next((fit for fit in node_fits(snapshot) if fit.status.state is FitState.FITTING), None)
 
@@ -115,7 +115,7 @@ def fit_summary(snapshot: SwarmSnapshot, *, with_unreachable: bool = False) -> l
     for fit in node_fits(snapshot, with_unreachable=with_unreachable):
         text = fit.text
         if fit.status.last_duration_s is not None:
-            count = _counted(fit.status.fits, "fit")
+            count = counted(fit.status.fits, "fit")
             text += f"; node {fit.node} has completed {count}, the last in {fit_duration(fit.status.last_duration_s)}"
         sentences.setdefault(fit.strategy, text)
     return list(sentences.values())
@@ -164,7 +164,3 @@ class FitEvents:
         if len(self._reported) > FITS_KEPT:
             del self._reported[next(iter(self._reported))]
         return True
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"1 {noun}" if count == 1 else f"{count:,} {noun}s"

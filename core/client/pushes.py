@@ -15,6 +15,7 @@ from core.client.dates import SwarmDates
 from core.client.fits import FitEvents
 from core.client.gateways import GatewayNews
 from core.client.hangs.swarm import SwarmHangs
+from core.client.trading_verdict import RefusalStreak
 from core.market.live.quiet_period import LONG_STEP_MS, QUIET
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
@@ -115,6 +116,7 @@ class SwarmNews:
         self._since_ns = time.time_ns()
         self.gateways = GatewayNews()
         self._orders: OrderedDict[str, OrderRow] = OrderedDict()
+        self._refusals = RefusalStreak()
         self._events: deque[EventRow] = deque(maxlen=EVENTS_KEPT)
         self._events_by_time: tuple[EventRow, ...] = ()
         self.connected: set[int] = set()
@@ -233,6 +235,7 @@ class SwarmNews:
         for order in gateway.orders if self.gateways.hear(sender, gateway) else ():
             self._orders[order.client_order_id] = order
             self._orders.move_to_end(order.client_order_id)
+            self._refusals.add(order)
             if self._order_changes is not None:
                 self._order_changes.add(order)
         while len(self._orders) > ORDERS_KNOWN:
@@ -299,6 +302,7 @@ class SwarmNews:
             shared_account=linked.shared_account if linked else "",
             orders_to_resolve=linked.orders_to_resolve if linked else 0,
             orders=tuple(islice(reversed(self._orders.values()), ORDERS_KEPT)),
+            are_orders_refused=self._refusals.is_long,
             positions=newest.positions if newest else (),
             cash=newest.cash if newest else 0.0,
             equity=newest.equity if newest else 0.0,

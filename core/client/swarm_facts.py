@@ -38,7 +38,8 @@ def has_failed(snapshot: SwarmSnapshot) -> bool:
 
 
 def waiting_exits(snapshot: SwarmSnapshot) -> tuple[WaitingExit, ...]:
-    return next((node.waiting_exits for node in snapshot.nodes if node.node == snapshot.leader), ())
+    leader = snapshot.leader_status
+    return () if leader is None else leader.waiting_exits
 
 
 def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:

@@ -21,7 +21,9 @@ from net.consensus.membership import byzantine_quorum, majority
 from net.messages import Mode
 
 ALL_REFUSED: Final = "every recent order was either not sent, or rejected by the venue"
+REFUSED: Final = frozenset({OrderState.REJECTED, OrderState.DENIED})
 REFUSED_STEPS: Final = 10
+"""A swarm is not trading once all its orders of this many steps were refused."""
 
 
 class TradingStatus(StrEnum):
@@ -81,24 +83,33 @@ class Observed:
     """Whether cycles are due, but none completes."""
     are_strategies_silent: bool = False
     """Whether all of the user's strategies failed at the latest steps."""
-    are_orders_refused: bool = False
-    """Whether the gateway denied, or the venue rejected, all of the latest orders."""
 
 
-def are_all_refused(orders: Sequence[OrderRow]) -> bool:
-    """Return whether every order was refused in the last `REFUSED_STEPS` steps that had any. The newest comes first.
+class RefusalStreak:
+    """Follows a gateway's orders to find `SwarmSnapshot.are_orders_refused`."""
 
-    This gives `Observed.are_orders_refused` to a client that looks only once.
-    """
-    steps = set()
-    for order in orders:
-        is_intended = cause_of(order.reason) is Cause.KILL_SWITCH or was_overtaken_by_stop(order.reason)
-        if order.trigger_price or is_intended or order.state not in FINAL:
-            continue
-        if order.state not in (OrderState.DENIED, OrderState.REJECTED):
-            break
-        steps.add(order.step)
-    return len(steps) >= REFUSED_STEPS
+    def __init__(self) -> None:
+        self._steps: set[int] = set()
+        """The steps with a refused order since the last order that was not refused; at most `REFUSED_STEPS`."""
+
+    @property
+    def is_long(self) -> bool:
+        return len(self._steps) >= REFUSED_STEPS
+
+    def add(self, order: OrderRow) -> None:
+        """Record a change of `order`. Changes must be added in the order in which they happened."""
+        if not _shows_whether_orders_pass(order):
+            return
+        if order.state not in REFUSED:
+            self._steps.clear()
+        elif not self.is_long:
+            self._steps.add(order.step)
+
+
+def _shows_whether_orders_pass(order: OrderRow) -> bool:
+    """Return False for an open order, for a stop, which has its own alerts, and for an order withheld on purpose."""
+    is_intended = cause_of(order.reason) is Cause.KILL_SWITCH or was_overtaken_by_stop(order.reason)
+    return order.state in FINAL and not order.trigger_price and not is_intended
 
 
 def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -> TradingVerdict:
@@ -182,8 +193,10 @@ def _cycle_trouble(snapshot: SwarmSnapshot, leader: NodeStatus, observed: Observ
         return TradingVerdict(Activity.NO_MODEL, f"positions are held, because {holding[0].text}")
     if observed.are_strategies_silent:
         return TradingVerdict(Activity.STRATEGY_SILENT, "the strategy failed at the latest steps")
-    if observed.are_orders_refused:
-        return TradingVerdict(Activity.ORDERS_BLOCKED, ALL_REFUSED)
+    if snapshot.are_orders_refused:
+        latest = next((order.reason for order in snapshot.orders if _shows_whether_orders_pass(order)), "")
+        reason = f"{ALL_REFUSED}; the latest reason was: {latest}" if latest else ALL_REFUSED
+        return TradingVerdict(Activity.ORDERS_BLOCKED, reason)
     return None
 
 

@@ -45,6 +45,11 @@ def as_cell(value: Cell) -> str:
     return f"'{plain(value)}" if value.lstrip(" ")[:1] in tuple(FORMULA_MARKS) else plain(value)
 
 
+def counted(count: int, noun: str) -> str:
+    """Format a count with a noun whose plural ends in s: `1 order`, `1,200 orders`."""
+    return f"1 {noun}" if count == 1 else f"{count:,} {noun}s"
+
+
 def age(seconds: float) -> str:
     """Format an age: `12 s`, `3 min 20 s`, `3 h 15 min`."""
     whole = max(0, int(seconds))

@@ -2,28 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 import pytest
 
 from core.client.alerts import alerts
+from core.client.pushes import SwarmNews
 from core.client.trading_verdict import (
     REFUSED_STEPS,
     Activity,
     Observed,
     TradingStatus,
-    are_all_refused,
     trading_verdict,
 )
-from core.model.node_status import MarketStatus, PeerLink, StrategyStatus
-from core.model.records import OrderState, SwarmSnapshot, VenueState
-from core.recorder.notify.watch import AlertWatch
+from core.model.messages import GatewayReport, Telemetry, report_message
+from core.model.node_status import Accusation, MarketStatus, PeerLink, StrategyStatus
+from core.model.records import OrderRow, OrderState, SwarmSnapshot, VenueState
+from core.model.verification import Verification
+from core.recorder.notify.watch import STANDS_LOOKS, AlertWatch
+from core.runtime.session import GATEWAY_ID
 from net.messages import Mode
 from tests.support.sessions.node_reports import SESSION
 from tui.view import ViewBuilder
 from tui.widgets.chrome import trading_word
+from tui.widgets.vote.margin import MarginPanel
 
 ALL = (0, 1, 2, 3)
+FILLED = replace(SESSION.snapshot().orders[0], state=OrderState.FILLED)
+PROOF = Accusation(1, "two votes", True, 1)
 
 
 def swarm(seen=ALL, linked=ALL, activity="leading", **changes) -> SwarmSnapshot:
@@ -89,9 +96,33 @@ def with_feeds(*problems: str) -> SwarmSnapshot:
     return replace(snapshot, nodes=tuple(nodes))
 
 
+def refused(steps: Iterable[int], reason: str = "no cash") -> list[OrderRow]:
+    return [replace(FILLED, step=step, state=OrderState.REJECTED, reason=reason) for step in steps]
+
+
+def after_orders(orders: list[OrderRow]) -> SwarmSnapshot:
+    """Return a healthy swarm whose gateway has reported `orders`, oldest first."""
+    named = tuple(replace(order, client_order_id=str(at)) for at, order in enumerate(orders))
+    news = SwarmNews()
+    news.hear(GATEWAY_ID, Telemetry.GATEWAY, report_message(GatewayReport(1, "connected", 0, 0, 0, named)).body)
+    heard = news.snapshot()
+    return swarm(orders=heard.orders, are_orders_refused=heard.are_orders_refused)
+
+
+def notified(snapshot: SwarmSnapshot) -> list[str]:
+    watch = AlertWatch()
+    looks = (watch.look(replace(snapshot, cycles_total=5 + at), (), snapshot.taken_ns) for at in range(STANDS_LOOKS))
+    return [alert.text for look in looks for alert in look]
+
+
 @pytest.mark.parametrize(
     ("snapshot", "word", "is_trading"),
     [
+        (after_orders([FILLED, *refused(range(REFUSED_STEPS))]), "orders blocked", False),
+        (after_orders(refused(at // 30 for at in range(30 * REFUSED_STEPS))), "orders blocked", False),
+        (after_orders([*refused(range(REFUSED_STEPS)), FILLED]), "trading", True),
+        (after_orders(2 * refused(range(REFUSED_STEPS - 1))), "trading", True),
+        (after_orders(refused(range(REFUSED_STEPS), "trading is halted")), "trading", True),
         (swarm(), "trading", True),
         (swarm(trading="reducing"), "reducing", True),
         (swarm(trading="reducing", venue=VenueState.DOWN), "paused", False),
@@ -119,10 +150,32 @@ def test_a_swarm_that_starts_halted_is_shown_as_halted():
     assert any("HALTED" in alert.text for alert in alerts(snapshot, snapshot.taken_ns))
 
 
-def test_one_snapshot_shows_that_the_gateway_keeps_denying_orders() -> None:
-    filled = replace(swarm().orders[0], state=OrderState.FILLED)
-    denied = [replace(filled, step=step, state=OrderState.DENIED, reason="old prices") for step in range(REFUSED_STEPS)]
-    assert are_all_refused([*denied, filled])
-    assert not are_all_refused([filled, *denied])
-    assert not are_all_refused(2 * denied[1:])
-    assert not are_all_refused([replace(order, reason="trading is halted") for order in denied])
+@pytest.mark.parametrize(
+    ("snapshot", "has_spare"),
+    [
+        (swarm(), True),
+        (swarm(seen=(0, 1, 2), linked=(0, 1, 2)), False),
+        (swarm(captions=("fault: node 1 invents a trade when it leads",)), False),
+        (with_leader(swarm(), verification=Verification.OUTVOTED), False),
+        (replace(swarm(), nodes=tuple(replace(node, accusations=(PROOF,)) for node in swarm().nodes)), False),
+        (swarm(seen=(0, 1, 2), linked=(0, 1, 2), captions=("fault: node 1 equivocates",)), False),
+    ],
+    ids=["healthy", "away", "inventing", "outvoted", "proven liar", "away and lying"],
+)
+def test_screen_3_and_the_alerts_agree_on_the_spare_voter(snapshot: SwarmSnapshot, has_spare: bool) -> None:
+    (answer, *_) = MarginPanel().rows(ViewBuilder().update(snapshot, snapshot.taken_ns), 120, 3)
+    assert ("can lose 1 more" in answer[-1].text) == has_spare
+    assert any("can lose no further voter" in text for text in notified(snapshot)) != has_spare
+
+
+def test_the_banner_the_notification_and_status_give_the_latest_reason_for_refusals() -> None:
+    snapshot = after_orders(refused(range(REFUSED_STEPS)))
+    reason = trading_verdict(snapshot).reason
+    assert reason.endswith("the latest reason was: no cash")
+    banner = [alert.text for alert in alerts(snapshot, snapshot.taken_ns)]
+    assert banner == notified(snapshot) == [f"no order can leave: {reason}"]
+
+
+def test_a_halt_explains_more_than_the_refusals_before_it() -> None:
+    snapshot = replace(after_orders(refused(range(REFUSED_STEPS))), trading="halted")
+    assert [alert.kind for alert in alerts(snapshot, snapshot.taken_ns)] == ["halted"]

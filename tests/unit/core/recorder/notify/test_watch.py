@@ -6,16 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from core.client.trading_verdict import REFUSED_STEPS
 from core.model.node_status import LogEnd, MarketStatus, RuleNotice, StrategyStatus, abstaining
 from core.model.records import GatewayRow, OrderState, VenueState
 from core.model.toggles import Consensus
 from core.recorder.notify.watch import (
     IDLE_LOOKS,
-    REFUSED_LOOKS,
     REPEAT_LOOKS,
     RULES_LOOKS,
-    STANDS_LOOKS,
     AlertWatch,
     MemberWatch,
 )
@@ -57,7 +54,7 @@ def test_a_voter_that_stays_behind_is_no_spare():
     replica = HEALTHY.nodes[1].replica
     behind = with_nodes(1, leader_log=LogEnd(replica.commit_index + 5_000, 0))
     (text,) = watched(behind, 9)
-    assert text.startswith("the swarm can lose no further voter: only nodes 0, 2, 3 keep up")
+    assert text == "the swarm can lose no further voter; 3 of 4 are needed; node 1: catching up"
 
 
 def test_a_node_that_does_not_vote_is_an_alert_and_no_spare():
@@ -65,7 +62,7 @@ def test_a_node_that_does_not_vote_is_an_alert_and_no_spare():
     assert watched(snapshot, 2) == []
     abstains, no_spare = watched(snapshot, 9)
     assert abstains.startswith("not voting: node 1 gave up the Byzantine view")
-    assert no_spare.startswith("the swarm can lose no further voter: only nodes 0, 2, 3")
+    assert no_spare.endswith("node 1: not voting in this view")
 
 
 def test_a_lost_standby_gateway_is_an_alert():
@@ -134,31 +131,6 @@ def test_refusals_for_one_cause_are_one_alert_until_they_have_stopped_for_a_whil
     assert alerts_of(3, "KO", "old prices") == ["refused orders"]
     assert alerts_of(2 * REPEAT_LOOKS) == []
     assert alerts_of(3, "KO", "no cash") == ["refused orders"]
-
-
-def test_orders_that_are_all_refused_end_trading_until_one_is_placed():
-    watch, texts, order = AlertWatch(), [], HEALTHY.orders[0]
-    for look in range(REFUSED_LOOKS + STANDS_LOOKS + 1):
-        reason = "no cash" if look < REFUSED_LOOKS else "old prices"
-        refused = replace(order, client_order_id=str(look), state=OrderState.DENIED, reason=reason)
-        texts += [
-            each.text for each in watch.look(replace(HEALTHY, cycles_total=5 + look), [refused], HEALTHY.taken_ns)
-        ]
-    (stalled,) = (text for text in texts if text.startswith("no order can leave"))
-    assert stalled.endswith("; the latest reason was: old prices")
-    assert not watch.is_trading
-    watch.look(replace(HEALTHY, cycles_total=99), [replace(order, state=OrderState.FILLED)], HEALTHY.taken_ns)
-    assert watch.is_trading
-
-
-@pytest.mark.parametrize(("steps", "is_blocked"), [(REFUSED_STEPS, True), (REFUSED_STEPS - 1, False)])
-def test_a_restarted_recorder_knows_that_all_orders_are_refused(steps, is_blocked):
-    refused = replace(HEALTHY.orders[0], state=OrderState.REJECTED, reason="no cash")
-    orders = tuple(replace(refused, client_order_id=str(step), step=step) for step in range(steps, 0, -1))
-    watch = AlertWatch()
-    texts = watched(replace(HEALTHY, orders=orders), STANDS_LOOKS, watch)
-    assert watch.is_trading != is_blocked
-    assert any(text.startswith("no order can leave") for text in texts) == is_blocked
 
 
 @pytest.mark.parametrize(
