@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from core.model.trade_changes import VETO_MEANINGS
+
 
 class Key(NamedTuple):
     key: str
@@ -366,10 +368,10 @@ SCREENS: Final[dict[str, Rows]] = {
          "reason. Nodes veto an order, the swarm's rules or the gateway deny it, and the venue rejects it. An order "
          "that was too late has expired. Press D on any screen for all reasons."),
         ("Orders", "This table lists the latest orders; the price chart and the order book follow the selection. "
-         "Totals cover the whole session. “Unfilled” counts orders that ended before they were filled, including "
-         "those that the venue rejected. “Not sent” counts orders that were vetoed or denied, or that expired "
-         "because their prices were old. “Cut by rules” counts each time that a limit or the lot size reduced a "
-         "trade or dropped it."),
+         "Totals cover the whole session. A sent order is filled, unfilled, rejected by the venue, or still open. "
+         "“Not sent” counts orders that were vetoed or denied, or that expired before they reached the venue. "
+         "“Cut by rules” appears once a limit or the lot size has reduced or dropped a trade; D counts these by "
+         "reason."),
         ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (
@@ -461,27 +463,7 @@ DETAILS: Final[Rows] = (
 )  # fmt: skip
 """The help for the details pages that Enter opens, by kind of row."""
 
-REFUSALS: Final[dict[str, str]] = {
-    "price band": "the limit price is too far from the last price",
-    "position limit": "the position would become too large",
-    "exposure limit": "the total of all positions would become too large",
-    "notional limit": "the order's value is too high",
-    "stale data": "the node has no prices for that step yet",
-    "memory": "after similar price moves, the node's trades on this side lost money",
-    "duplicate": "this step was already decided",
-    "stale state": "the limits were checked against an outdated state",
-    "halted": "the kill switch is on",
-    "reducing": "only orders that reduce a position are allowed",
-    "order rate": "too many orders per second",
-    "var budget": "the value at risk would exceed its budget",
-    "daily loss": "the day's loss exceeds its limit",
-    "clock skew": "the clocks of two nodes are too far apart",
-    "short sale": "the order would sell more than may be sold short",
-    "bar differs": "the node received different prices from the exchange",
-    "replaced gateway": "the gateway was replaced while the order was being decided",
-    "in doubt": "an earlier order of this instrument may or may not have reached the venue",
-}
-"""Why a node vetoes an order or the swarm's rules deny it, keyed by the name of each `core.model.proposals.Veto`."""
+REFUSALS: Final = VETO_MEANINGS
 
 GLOSSARY: Final[Rows] = (
     ("0-RTT", "resuming a connection with data in the first packet, without waiting for a handshake"),

@@ -1,6 +1,7 @@
 """Every way in which a trade can differ from what the strategy asked for, with the setting that controls it.
 
-The summary of `run`, the monitor, the report and the backtest all count with `TradeChanges` and share this wording.
+The summary of `run`, the monitor, the report and the backtest all count with `TradeChanges`. They and the manual share
+this wording.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ VETOED: Final = "vetoed"
 DENIED: Final = "denied"
 """The replicated limits or the gateway denied the order. Stored counts and JSON include `EXPIRED` and `REJECTED`."""
 UNFILLED: Final = "unfilled"
-"""The order was sent, and ended with a remainder."""
+"""The gateway accepted the order, and it ended with a remainder. Stored counts and JSON include `_NEVER_SENT`."""
 KINDS: Final = (CUT, VETOED, DENIED, UNFILLED)
 
 EXPIRED: Final = "expired"
-"""The word shown for an order that reached the gateway too late to be sent."""
+"""The word shown for an order that the gateway could not send in time."""
 REJECTED: Final = "rejected"
 """The word shown for an order that the venue did not accept."""
 NOT_SENT: Final = (VETOED, DENIED, EXPIRED)
@@ -58,6 +59,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (DENIED, "exposure limit"): ("the total of all positions would have become too large", "gross_exposure_max"),
     (DENIED, "notional limit"): ("the order's value was too high", "order_notional_max"),
     (DENIED, "short sale"): ("the order would have sold more than may be sold short", "short_max_bps, account"),
+    (DENIED, "duplicate"): ("the step had already been decided", ""),
     (DENIED, "stale state"): ("the limits were checked against an outdated state", ""),
     (DENIED, "halted"): ("the kill switch was on", "tradetui resume"),
     (DENIED, "reducing"): ("only orders that reduce a position were allowed", "tradetui resume"),
@@ -81,7 +83,8 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (UNFILLED, "stop fired"): ("the position's stop fired while the order waited to be sent", ""),
     (UNFILLED, "reason unknown"): ("the order ended before the gateway's restart or failover", ""),
     (UNFILLED, "cancelled"): ("the order was cancelled before it was filled", ""),
-    (UNFILLED, "not delivered"): ("the order did not reach the venue, or the venue lost it", ""),
+    (UNFILLED, "not delivered"): ("the order ended before it reached the venue", "order_lifetime_s"),
+    (UNFILLED, "lost"): ("the venue accepted the order, but later did not know it", ""),
 }
 """Meaning and controlling settings, by kind and reason."""
 
@@ -90,6 +93,7 @@ BY_GATEWAY: Final = "gateway: "
 BY_VENUE: Final = "venue: "
 """Prefix of the reasons for which the venue rejected an order."""
 TOO_LATE: Final = f"{BY_GATEWAY}old prices"
+_NEVER_SENT: Final = ((UNFILLED, "not delivered"), (UNFILLED, "stop fired"))
 
 INCOMPLETE: Final = (
     "the counts are incomplete: the session ran under rules 1 or 2, or the reporting node missed a part of the log"
@@ -107,8 +111,8 @@ class ChangeCount:
 
     @property
     def word(self) -> str:
-        """What screens and messages call this change. Unlike `kind`, it tells expired and rejected from denied."""
-        if self.reason == TOO_LATE:
+        """What screens and messages call this change. Unlike `kind`, it tells expired and rejected from the rest."""
+        if self.reason == TOO_LATE or (self.kind, self.reason) in _NEVER_SENT:
             return EXPIRED
         if self.reason.startswith(BY_VENUE):
             return REJECTED
@@ -172,6 +176,11 @@ class TradeChanges:
         return tuple(sorted(found, key=lambda each: (rank.get(each.kind, len(rank)), -each.count, each.reason)))
 
 
+def known_changes() -> list[ChangeCount]:
+    """Return every reason that this release can explain, each with a count of 0."""
+    return [ChangeCount(kind, reason, 0) for kind, reason in _EXPLANATIONS]
+
+
 def kind_of_veto(reason: str) -> str:
     """Classify a `Veto` by its name: `VETOED` if it comes from a node's own checks, otherwise `DENIED`."""
     return VETOED if (VETOED, reason) in _EXPLANATIONS else DENIED
@@ -195,3 +204,7 @@ def _in_words(name: str) -> str:
 
 _CUT_REASONS: Final = {cut.value: _in_words(cut.name) for cut in Cut}
 _VETO_REASONS: Final = {veto.value: _in_words(veto.name) for veto in Veto}
+VETO_MEANINGS: Final = {
+    name: _EXPLANATIONS[kind_of_veto(name), name][0] for code, name in _VETO_REASONS.items() if code
+}
+"""Why a node vetoes an order or the swarm's rules deny it, by the name of each `Veto`."""

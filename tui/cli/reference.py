@@ -16,9 +16,10 @@ from core.commands.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP, add_set
 from core.commands.usage.overview import GROUPS
 from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
+from core.model.trade_changes import CUT, NOT_SENT, REJECTED, UNFILLED, known_changes
 from core.runtime.settings import ENVIRONMENT_PREFIX, Settings
 from tui.cli.commands import build_parser
-from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
+from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, SCREENS
 from tui.widgets.toggles import value_word
 
 
@@ -72,14 +73,22 @@ def monitor_page() -> str:
     lines += ["", "## Spans", "", "| span | |", "|---|---|"]
     for name, depth in zip(NAMES, DEPTH, strict=True):
         lines.append(f"| {'&emsp;' * depth}`{name}` | {_sentence(MEANING[name])} |")
-    lines += ["", "## Why an order is not sent", "", "| reason | |", "|---|---|"]
-    lines += [f"| {reason} | {_sentence(text)} |" for reason, text in REFUSALS.items()]
+    lines += ["", "## Why an order is not sent", "", _CHANGES, ""]
+    lines += ["| outcome | reason | meaning | see |", "|---|---|---|---|"]
+    for change in sorted(known_changes(), key=lambda each: _OUTCOMES.index(each.word)):
+        settings = ", ".join(f"`{name}`" for name in change.setting.split(", ") if name)
+        lines.append(f"| {change.word} | {change.reason} | {_sentence(change.meaning)} | {settings} |")
     lines += ["", "## Glossary", "", "| word | |", "|---|---|"]
     lines += [f"| {word} | {_sentence(text)} |" for word, text in GLOSSARY]
     return "\n".join(lines) + "\n"
 
 
 GENERATED = "`make docs` generates this page from the code, and a test checks that it is up to date."
+_OUTCOMES = (CUT, *NOT_SENT, REJECTED, UNFILLED)
+_CHANGES = (
+    "These are all the ways in which a trade can differ from what the strategy asked for. The gateway repeats some of "
+    "the nodes' checks, and then puts `gateway:` before the reason."
+)
 _MONITOR = "This is the help behind the key `?`. [The screens](../guides/screens.md) is a shorter guide, with pictures."
 _METHODS = """\
 [Measurements](measurements.md) gives the methods behind verdicts, experiments, advice and slow cycles.

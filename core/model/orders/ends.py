@@ -74,7 +74,7 @@ _VENUE: Final = {
     "market is closed": "market closed",
     "reject_rate": "injected",
 }
-_UNDELIVERED: Final = (NEVER_REACHED, "does not know it", "no longer knows it")
+_LOST: Final = ("does not know it", "no longer knows it")
 _ABOUT_RULES: Final = re.compile(
     r"filter|lot.?size|notional|precision|decimal|minimum|too small|increment|tick|step|multiple|order value"
     r"|invalid (symbol|quantity|amount|price)|market is closed|not traded now|no fresh quote",
@@ -203,8 +203,10 @@ def classify_end(state: OrderState, reason: str, *, has_fills: bool) -> tuple[st
         return UNFILLED, "kept coins"
     if was_overtaken_by_stop(reason):
         return UNFILLED, "stop fired"
-    if any(words in text for words in _UNDELIVERED):
+    if NEVER_REACHED in text:
         return UNFILLED, "not delivered"
+    if any(words in text for words in _LOST):
+        return UNFILLED, "lost"
     if state is OrderState.CANCELLED:
         return UNFILLED, "cancelled"
     return UNFILLED, "partial fill" if has_fills else "no fill"

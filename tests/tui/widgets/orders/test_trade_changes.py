@@ -13,7 +13,7 @@ from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.orders.life_cycle import LifeCyclePanel, changes_rows
 from tui.widgets.orders.profit import results_rows
-from tui.widgets.orders.trading import PanePanel, order_rows
+from tui.widgets.orders.trading import OrdersPanel, PanePanel, order_rows
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
 
@@ -54,7 +54,7 @@ def test_the_reason_of_a_denied_order_is_not_cut_off(width):
 
 
 @pytest.mark.parametrize(
-    ("width", "end"), [(55, "759 sent  15 not sent"), (80, "759 sent  15 not sent  139 cut by rules")]
+    ("width", "end"), [(55, "759 sent  15 not sent"), (80, "759 sent  15 not sent  some cut by rules")]
 )
 def test_the_pane_says_what_happened_to_orders(width, end):
     changes = (ChangeCount("cut", "lot size", 139), ChangeCount("vetoed", "memory", 15))
@@ -67,6 +67,7 @@ def test_the_pane_says_what_happened_to_orders(width, end):
     [
         (OrderState.DENIED, "no fresh quote", "denied", "not sent"),
         (OrderState.DENIED, "decided on old prices", "expired", "not sent"),
+        (OrderState.EXPIRED, "never reached the venue", "expired", "not sent"),
         (OrderState.REJECTED, "Market is closed.", "rejected", "rejected"),
     ],
 )
@@ -81,10 +82,23 @@ def test_every_panel_has_the_same_word_for_an_order(state, reason, word, total):
     assert lines(LifeCyclePanel().rows(view, 80, 9))[0].startswith(word)
     assert lines(changes_rows(snapshot, 200, 9))[1].startswith(f"1 {word} (")
     assert change.sentence().startswith(f"1 {word} (")
-    assert change.to_dict()["kind"] == "denied", "the value in JSON is released"
+    kind = "unfilled" if state is OrderState.EXPIRED else "denied"
+    assert change.to_dict()["kind"] == kind, "the value in JSON is released"
 
 
 def test_an_order_that_was_vetoed_after_its_commit_is_not_called_denied():
     order = replace(SNAPSHOT.orders[0], state=OrderState.DENIED, reason="vetoed after the commit: memory")
     view = ViewBuilder().build(replace(SNAPSHOT, orders=(order,)), SNAPSHOT.taken_ns)
     assert lines(LifeCyclePanel().rows(view, 80, 9))[0].startswith("vetoed")
+
+
+def test_the_totals_of_orders_add_up():
+    changes = (
+        ChangeCount("denied", "venue: balance", 3),
+        ChangeCount("unfilled", "no fill", 4),
+        ChangeCount("unfilled", "not delivered", 2),
+    )
+    totals = {"orders_sent_total": 39, "orders_filled_total": 30, "orders_rejected_total": 9}
+    snapshot = replace(SNAPSHOT, results=replace(SNAPSHOT.results, changes=changes), **totals)
+    shown = lines(OrdersPanel().rows(ViewBuilder().build(snapshot, snapshot.taken_ns), 80, 6))
+    assert shown[0] == "37 sent  30 filled  4 unfilled  3 rejected  2 not sent"
