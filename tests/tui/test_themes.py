@@ -15,6 +15,7 @@ from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import settle
 from tui.app import MonitorApp
 from tui.cli.commands import main
+from tui.cli.running import new_app
 from tui.themes import CALM, LIGHT, SIXTEEN, THEMES, own_themes, remember, remembered
 
 
@@ -108,3 +109,12 @@ def test_text_can_be_read_in_every_theme_of_our_own_colours(theme: Theme) -> Non
     for name in ("foreground", "accent", "success", "warning", "error", "secondary", "primary"):
         dark, light = sorted(luminance(str(colour)) for colour in (getattr(theme, name), theme.background))
         assert (light + 0.05) / (dark + 0.05) >= 4.5, name
+
+
+@pytest.mark.parametrize(("variable", "colours"), [("STY", "256"), ("TMUX", "truecolor")])
+def test_gnu_screen_gets_no_24_bit_colours(monkeypatch, variable, colours):
+    monkeypatch.delenv("STY", raising=False)
+    monkeypatch.setenv(variable, "4242.pts-1.host")
+    monkeypatch.setenv("TERM", "screen.xterm-256color")
+    monkeypatch.setenv("COLORTERM", "truecolor")
+    assert new_app(FakeClient()).console.color_system == colours

@@ -42,6 +42,9 @@ class MonitorCrashError(RuntimeError):
 
 def new_app(source: CycleSource, **options: Any) -> MonitorApp:
     """Create a monitor with the user's theme. `options` are further arguments of `MonitorApp`."""
+    # GNU screen passes on the outer terminal's COLORTERM, but version 4 reads 24-bit colours as other attributes.
+    if "STY" in os.environ:
+        os.environ.pop("COLORTERM", None)
     return MonitorApp(source, tick_s=FRAME_S, theme_file=sessions_root().parent / "theme", **options)
 
 
