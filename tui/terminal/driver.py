@@ -70,6 +70,13 @@ class TerminalDriver(LinuxDriver):
             self._receipts.note_key()
         super().process_message(message)
 
+    def toggle_mouse(self) -> bool:
+        """Leave the mouse to the terminal, or take it back. Return whether the monitor has it now."""
+        self._disable_mouse_support()
+        self._mouse = not self._mouse
+        self._enable_mouse_support()  # This does nothing without `_mouse`, also after Ctrl+Z.
+        return self._mouse
+
     def is_behind(self) -> bool:
         """Return whether earlier output is unwritten, or written but not yet received."""
         _, writable, _ = select.select([], [_STDERR], [], 0)

@@ -46,3 +46,17 @@ def test_a_console_gets_no_braille_and_its_reports_are_not_keys():
         wait_for(terminal, "##")
         assert not re.search("[\u2800-\u28ff]", terminal.recent_output.decode(errors="replace"))
         assert "keep trading" not in terminal.text()
+
+
+def test_the_palette_releases_the_mouse_and_captures_it_again():
+    with Terminal(DEMO, env=HERE) as terminal:
+        wait_for(terminal, "Slowest: consensus")
+        for note, switch in (("now selects text", b"\x1b[?1000l"), ("has the mouse again", b"\x1b[?1000h")):
+            terminal.send(b"\x10")
+            wait_for(terminal, "Search for commands")
+            terminal.send(b"the mouse")
+            assert terminal.pump(60, lambda text: "select and copy" in text and "Toggle" not in text) is not None
+            terminal.recent_output = b""
+            terminal.send(b"\r")
+            wait_for(terminal, note)
+            assert re.findall(rb"\x1b\[\?1000[hl]", terminal.recent_output)[-1] == switch
