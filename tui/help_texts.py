@@ -259,11 +259,14 @@ SCREENS: Final[dict[str, Rows]] = {
          "cause some. A new leader, a fault, another condition or a pause ends the comparison."),
         ("Consensus", "In a round, the leader proposes a log entry and the nodes commit it. The total counts the "
          "rounds since the nodes started; “+” means that those of a node that restarted before this monitor opened "
-         "would be missing. Concurrent rounds are timed as one. The leader shows its last committed entry, and each "
+         "would be missing. A round's time is a median, and concurrent rounds are timed as one. The next row divides "
+         "the stage's mean time: the wait for the nodes' opinions, the rounds (“voting”), and encoding and sending "
+         "(“other”). The leader shows its last committed entry, and each "
          "follower how far it is behind. “Reply” is the round trip of the leader's last heartbeat, including the "
          "time until both nodes were free to handle it. ● leader, ○ follower, ! no link or not voting, × "
          "unreachable."),
-        ("Throughput", "Each column is the number of cycles in one second. On a live market, each column is instead "
+        ("Throughput", "Each column is the number of cycles in one second; a slow cycle is spread over the seconds "
+         "until the next one. On a live market, each column is instead "
          "the time of one cycle. ↑ marks a toggle change, a fault, a node "
          "that became unreachable, a new leader or a profile. Cycles without records, such as those under the "
          "profiler, are averaged over their seconds. Under a pace, the first row has the rate of the latest steps, "
@@ -362,7 +365,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "is buy-and-hold: equal amounts of all that is listed, bought at the first close without fees, and again "
          "with each pass through recorded prices. If it dwarfs the profit, it gets the upper chart, with its own "
          "scale. The strip below is the drawdown, the fall from an earlier high. ≈ marks an approximate drawdown, as "
-         "from a node that missed steps; `tradetui pnl` gives the exact figure."),
+         "from a node that missed steps; `tradetui pnl` gives the exact figure. If the account's figures do not "
+         "all fit, click the panel or move to it, and press Z."),
         ("Life cycle", "This panel counts the latest orders by state, with reasons. Below, it counts the trades of "
          "the whole session that differed from the strategy's request; → names the setting that controls each "
          "reason. Nodes veto an order, the swarm's rules or the gateway deny it, and the venue rejects it. An order "

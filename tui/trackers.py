@@ -59,6 +59,8 @@ class Second:
 
     cycles: int
     cycle_ms: float | None
+    starts_s: tuple[float, float] = (0.0, 1.0)
+    """When its first and its last cycle began, counted from the start of the second."""
 
 
 _IDLE: Final = Second(0, None)
@@ -150,6 +152,7 @@ class History:
         self._filling = 0
         """Unix time of the second in which the latest cycle began; `_wall_ms` has the times of its cycles."""
         self._wall_ms: list[float] = []
+        self._first_start_s = 0.0
         self._lags_ns: deque[int] = deque([0] * LAGS_KEPT, maxlen=LAGS_KEPT)
 
     @property
@@ -167,7 +170,7 @@ class History:
         if fresh:
             self._lags_ns.append(now_ns - _end_ns(fresh[-1]))
         for second, records in groupby(fresh, lambda record: record.started_ns // 1_000_000_000):
-            self._count(second + self.behind_s, [record.wall_ms for record in records])
+            self._count(second + self.behind_s, list(records))
         self._advance(now)
         return self._finished(gaps)
 
@@ -180,23 +183,30 @@ class History:
             for second in range(first, last + 1):
                 recorded = seconds[second - oldest]
                 missing = gap.cycles_between(second * 1_000_000_000, (second + 1) * 1_000_000_000)
-                seconds[second - oldest] = Second(recorded.cycles + missing, recorded.cycle_ms)
+                if missing:
+                    seconds[second - oldest] = Second(recorded.cycles + missing, recorded.cycle_ms)
         return tuple(seconds)
 
-    def _count(self, second: int, wall_ms: list[float]) -> None:
+    def _count(self, second: int, records: list[CycleRecord]) -> None:
         self._advance(second)
         if second > self._filling:  # after a small clock reset, cycles count for the latest cycle's second
             self._filling = second
             self._wall_ms = []
-        self._wall_ms += wall_ms
+            self._first_start_s = _start_in_second_s(records[0])
+        self._wall_ms += [record.wall_ms for record in records]
+        starts_s = (self._first_start_s, max(self._first_start_s, _start_in_second_s(records[-1])))
         age_s = self._running - self._filling
         if age_s < len(self._seconds):
-            self._seconds[-1 - age_s] = Second(len(self._wall_ms), median(self._wall_ms))
+            self._seconds[-1 - age_s] = Second(len(self._wall_ms), median(self._wall_ms), starts_s)
 
     def _advance(self, second: int) -> None:
         if self._running:
             self._seconds.extend([_IDLE] * min(second - self._running, HISTORY_S + 1))
         self._running = max(second, self._running)
+
+
+def _start_in_second_s(record: CycleRecord) -> float:
+    return record.started_ns % 1_000_000_000 / 1e9
 
 
 class RecentCycles:

@@ -2,12 +2,14 @@
 
 from dataclasses import replace
 
+import pytest
+
 from core.analysis.captions import profiled_cycles_text
 from core.model.node_status import MarketStatus
 from tests.support.tui.fixtures import FakeSession
-from tui.trackers import _missing_cycles
+from tui.trackers import History, _missing_cycles
 from tui.view import ViewBuilder
-from tui.widgets.throughput import ThroughputPanel
+from tui.widgets.throughput import ThroughputPanel, cycle_rates
 
 
 def test_a_key_just_before_a_profile_is_not_marked_after_it():
@@ -33,3 +35,22 @@ def test_long_after_a_live_cycle_its_time_and_orders_are_still_shown():
     lines = ["".join(part.text for part in row) for row in ThroughputPanel().rows(view, 60, 8)]
     assert lines[0].split() == ["25.0", "ms", "▇"]
     assert lines[-1] == "1 cycle so far; 20.0 decisions and 3.0 orders per cycle"
+
+
+def rates(period_s, *, until_s, is_running):
+    """Return the chart's values for 20 s of cycles that begin every `period_s`."""
+    (record,) = FakeSession(cycles=1).snapshot().cycles
+    start_ns = 1_700_000_000 * 10**9
+    cycles = [replace(record, started_ns=start_ns + round(at * period_s * 1e9)) for at in range(int(20 / period_s))]
+    return cycle_rates(History().update(cycles, start_ns + until_s * 10**9), is_running=is_running)
+
+
+@pytest.mark.parametrize("period_s", [0.02, 0.7, 1.3, 2.5])
+def test_a_steady_rate_is_a_flat_line_however_slow(period_s):
+    known = [each for each in rates(period_s, until_s=20, is_running=True) if each is not None]
+    assert len(known) >= 17
+    assert known == pytest.approx([1 / period_s] * len(known))
+
+
+def test_a_halt_shows_as_no_cycles():
+    assert rates(0.02, until_s=30, is_running=False) == [50] * 20 + [0] * 10

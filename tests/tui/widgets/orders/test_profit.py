@@ -58,6 +58,15 @@ def test_a_near_benchmark_shares_the_scale():
     assert "".join(lines(profit_lines(np.full(40, -0.05), np.linspace(0.0, 0.15, 20), 9))).count("•") == 20
 
 
+def test_a_low_panel_gives_its_lines_to_the_chart_and_points_to_the_other_figures():
+    results = results_with([[0, 0, 0], [-0.05, 0.4, 0.05], [-0.11, 1.4, 0.11]], 1.4)
+    account = {"positions": (PositionRow("A", 0, 1.0, 1.0, -11.0, 0.0),), "equity": 89.0, "results": results}
+    shown = drawn(ProfitPanel(), 56, 10, **account)
+    assert [line[48:] for line in shown[1:8]] == ["+140%", "+1%", "0", "", "", "-12%", "drawdown"]
+    assert shown[9].endswith("… Z ")
+    assert "turnover" in "".join(drawn(ProfitPanel(), 116, 34, **account))
+
+
 def test_the_screen_leads_with_the_result():
     positions = (PositionRow("A", 0, 1.0, 1.0, 250.0, 250.0), PositionRow("B", 5, 1.0, 1.0, -1e3, -1.5e3))
     results = replace(results_with([[0, 0, 0]], 0.2), fees=640.0)
