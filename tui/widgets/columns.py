@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Generic, NamedTuple
 
+from rich.cells import cell_len
+
 from tui.widgets.panel import Part, Row
 from tui.widgets.table import Column, Item, Table, Value
 
@@ -32,14 +34,36 @@ def figures(
 ) -> DrawnColumn[Item]:
     """Return a right-aligned column of `format(value(item))`, hidden if `width` is 0. `title` defaults to `name`."""
 
-    def cell(item: Item) -> Row:
-        return (Part(format(value(item)).rjust(width), style if isinstance(style, str) else style(item)),)
+    return aligned(name, width, lambda item: format(value(item)), style, title=title or name)._replace(value=value)
 
-    return DrawnColumn(name, value, (title or name).rjust(width) if width else "", cell)
+
+def drawn_as(name: str, heading: str, cell: Callable[[Item], Iterable[Part]]) -> DrawnColumn[Item]:
+    """Return a way to draw the column `name` of a table that already has its values.
+
+    That suits a table with several layouts, and one whose widths depend on the rows that sorting makes visible.
+    """
+    return DrawnColumn(name, lambda item: None, heading, cell)
+
+
+def aligned(
+    name: str,
+    width: int,
+    text: Callable[[Item], str],
+    style: str | Callable[[Item], str] = "plain",
+    *,
+    title: str | None = None,
+    align: Callable[[str, int], str] = str.rjust,
+) -> DrawnColumn[Item]:
+    """Return a column like `drawn_as`, with title and texts aligned to `width`. It is hidden if `width` is 0."""
+
+    def cell(item: Item) -> Row:
+        return (Part(align(text(item), width), style if isinstance(style, str) else style(item)),)
+
+    return drawn_as(name, align(name if title is None else title, width) if width else "", cell)
 
 
 def drawn_only(heading: str, cell: Callable[[Item], Iterable[Part]]) -> DrawnColumn[Item]:
-    return DrawnColumn("", lambda item: None, heading, cell)
+    return drawn_as("", heading, cell)
 
 
 def saved_only(name: str, value: Callable[[Item], Value]) -> DrawnColumn[Item]:
@@ -66,12 +90,29 @@ def set_columns(table: Table[Item], columns: Sequence[DrawnColumn[Item]]) -> Non
 
 
 def header_row(table: Table[Item], columns: Sequence[DrawnColumn[Item]]) -> Row:
+    """Return the headings of the columns that are drawn. A click on that of a named column sorts `table`."""
     drawn = (each for each in columns if each.heading)
     return tuple(table.head(each.name, each.heading) if each.name else Part(each.heading, "muted") for each in drawn)
 
 
 def item_row(columns: Sequence[DrawnColumn[Item]], item: Item) -> Row:
     return tuple(part for each in columns if each.heading for part in each.cell(item))
+
+
+def cells_of(columns: Iterable[DrawnColumn[Item]]) -> int:
+    """Return the width of `columns`, side by side."""
+    return sum(cell_len(each.heading) for each in columns)
+
+
+def fitted_columns(
+    widths: Mapping[str, int], texts: Callable[[Item], Mapping[str, str]], style: Callable[[Item, str], str]
+) -> list[DrawnColumn[Item]]:
+    """Return a column for each of the `fitting_widths`. `texts` and `style` give an item's cells by column name."""
+
+    def column(name: str) -> DrawnColumn[Item]:
+        return aligned(name, widths[name], lambda item: texts(item)[name], lambda item: style(item, name))
+
+    return [column(name) for name in widths]
 
 
 def fitting_widths(rows: Sequence[Mapping[str, str]], width: int, dropped_first: Sequence[str]) -> dict[str, int]:
