@@ -106,6 +106,11 @@ class RefusalStreak:
             self._steps.add(order.step)
 
 
+def latest_refusal(snapshot: SwarmSnapshot) -> str:
+    """Return the reason for which the latest order was refused, while `snapshot.are_orders_refused`."""
+    return next((order.reason for order in snapshot.orders if _shows_whether_orders_pass(order)), "")
+
+
 def _shows_whether_orders_pass(order: OrderRow) -> bool:
     """Return False for an open order, for a stop, which has its own alerts, and for an order withheld on purpose."""
     is_intended = cause_of(order.reason) is Cause.KILL_SWITCH or was_overtaken_by_stop(order.reason)
@@ -194,7 +199,7 @@ def _cycle_trouble(snapshot: SwarmSnapshot, leader: NodeStatus, observed: Observ
     if observed.are_strategies_silent:
         return TradingVerdict(Activity.STRATEGY_SILENT, "the strategy failed at the latest steps")
     if snapshot.are_orders_refused:
-        latest = next((order.reason for order in snapshot.orders if _shows_whether_orders_pass(order)), "")
+        latest = latest_refusal(snapshot)
         reason = f"{ALL_REFUSED}; the latest reason was: {latest}" if latest else ALL_REFUSED
         return TradingVerdict(Activity.ORDERS_BLOCKED, reason)
     return None

@@ -54,3 +54,13 @@ def test_a_steady_rate_is_a_flat_line_however_slow(period_s):
 
 def test_a_halt_shows_as_no_cycles():
     assert rates(0.02, until_s=30, is_running=False) == [50] * 20 + [0] * 10
+
+
+def test_the_title_has_the_slow_rate_that_the_chart_shows():
+    snapshot = FakeSession(cycles=20).snapshot()
+    cycles = tuple(
+        replace(record, started_ns=snapshot.taken_ns - round((20 - at) / 0.7 * 1e9))
+        for at, record in enumerate(snapshot.cycles)
+    )
+    view = ViewBuilder().build(replace(snapshot, cycles=cycles), snapshot.taken_ns)
+    assert ThroughputPanel().heading(view) == "Throughput: 0.70 cycles/s"
