@@ -374,7 +374,7 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Orders", "This table lists the latest orders; the price chart and the order book follow the selection. "
          "Totals cover the whole session. A sent order is filled, unfilled, rejected by the venue, or still open. "
          "“Not sent” counts orders that were vetoed or denied, or that expired before they reached the venue. "
-         "“Cut by rules” appears once a limit or the lot size has reduced or dropped a trade; D counts these by "
+         "“Cuts” appears once a limit or the lot size has reduced or dropped a trade; D counts these by "
          "reason."),
         ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),

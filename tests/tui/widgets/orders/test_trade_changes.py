@@ -53,9 +53,7 @@ def test_the_reason_of_a_denied_order_is_not_cut_off(width):
     assert (max(map(len, shown)) <= width, len(shown) <= 7) == (True, True)
 
 
-@pytest.mark.parametrize(
-    ("width", "end"), [(55, "759 sent  15 not sent"), (80, "759 sent  15 not sent  some cut by rules")]
-)
+@pytest.mark.parametrize(("width", "end"), [(55, "759 sent  15 not sent"), (80, "759 sent  15 not sent  · cuts  D ")])
 def test_the_pane_says_what_happened_to_orders(width, end):
     changes = (ChangeCount("cut", "lot size", 139), ChangeCount("vetoed", "memory", 15))
     snapshot = replace(SNAPSHOT, orders_sent_total=759, results=replace(SNAPSHOT.results, changes=changes))
