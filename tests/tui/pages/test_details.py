@@ -109,7 +109,7 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
             "proposed by node 2, because of momentum; confidence 0.71",
             "node 0 agreed, confidence 0.65",
             "node 1 did not veto, though its own agents say hold",
-            "node 3 vetoed it, price band: the limit price is too far from the last price",
+            "node 3 vetoed it, price band: the limit price was too far from the last price",
             "entry 8,412 of the log, epoch 1",
             "IOC; the venue responded after 0.90 ms",
             "partially filled 15 at 125.67, fee 1.89",
@@ -146,7 +146,7 @@ def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
         ]
         await pilot.press("D")
         text = " ".join((await settle(app, pilot)).split())
-        assert "step 3,447 buy 40 AAPL at 125.67 price band: the limit price is too far from the last price" in text
+        assert "step 3,447 buy 40 AAPL at 125.67 price band: the limit price was too far from the last price" in text
         assert "vetoed by node 3, not by node 0 and node 1" in text
         assert "buy 1,000,000 PEPE[b] at 0.00001234 exposure limit" in text
         assert "denied by the rules of the swarm; node 0" in text
