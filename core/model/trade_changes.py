@@ -93,7 +93,7 @@ BY_GATEWAY: Final = "gateway: "
 BY_VENUE: Final = "venue: "
 """Prefix of the reasons for which the venue rejected an order."""
 TOO_LATE: Final = f"{BY_GATEWAY}old prices"
-_NEVER_SENT: Final = ((UNFILLED, "not delivered"), (UNFILLED, "stop fired"))
+_NEVER_SENT: Final = ((UNFILLED, "not delivered"), (UNFILLED, "stop fired"), (UNFILLED, "kept coins"))
 
 INCOMPLETE: Final = (
     "the counts are incomplete: the session ran under rules 1 or 2, or the reporting node missed a part of the log"
