@@ -32,6 +32,7 @@ from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, is_as_stored, settle
 from tui.app import MonitorApp
 from tui.results import Past, ResultTracker
+from tui.widgets.compare import ResultsPanel
 
 pytestmark = pytest.mark.slow
 RUNS = {"0": 40, "b": 1_000, "s": 60, "m": 30, "c": 50}
@@ -198,6 +199,8 @@ def test_a_row_under_another_condition_stays_in_view_and_is_not_settled_here():
         await pilot.press("up", "A")
         assert "that row was measured with a slow exchange" in await settle(app, pilot)
         assert app._experiments.running is None
+        low = ResultsPanel().rows(app.shown(), 76, 10)
+        assert sum("→" in "".join(part.text for part in line) for line in low) >= 2, "sentences give way to rows"
 
     drive(SIZES[0], body)
 

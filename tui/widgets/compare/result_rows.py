@@ -25,7 +25,7 @@ _MARK_CELLS: Final = 4
 _TIMES_CELLS_MIN: Final = 15
 _GAIN_CELLS_MIN: Final = 24
 _BASIS_CELLS: Final = 21
-_LABEL_CELLS_MIN: Final = 15
+_SWARM_LABEL_CELLS: Final = 17
 _LABEL_CELLS_MAX: Final = 36
 _BAR_CELLS_MIN: Final = 8
 _FIGURES: Final = {"to fill": ("fill_ms", 8), "bytes": ("bytes", 7), "rounds": ("rounds", 7)}
@@ -55,7 +55,9 @@ class ResultRows:
         self._warning_cells = 3 if any(map(_has_warning, rows)) else 2
         room = width - _MARK_CELLS - times_cells - self._warning_cells - gain_cells
         longest = max(cell_len(words.label(row)) + 2 * row.is_continuation for row in rows)
-        label_cells = max(1, min(room, longest, _LABEL_CELLS_MAX, max(_LABEL_CELLS_MIN + 2, width // 5)))
+        # A swarm's rows have short labels to fall back on, and more columns that need the room.
+        label_cells_max = max(_SWARM_LABEL_CELLS, width // 7) if words.loop.is_swarm else _LABEL_CELLS_MAX
+        label_cells = max(1, min(room, longest, label_cells_max))
         room -= label_cells
         has_basis = lines == 1 and room >= _BASIS_CELLS + _FIGURES["to fill"][1]
         if has_basis:

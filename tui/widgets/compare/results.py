@@ -19,7 +19,7 @@ from tui.widgets.toggles import instead_of_settling
 from tui.widgets.waiting import blames_overload
 
 _ROWS_MIN = 5
-"""Warnings give way to this many rows. A row with a warning keeps its mark."""
+"""Warnings and further sentences give way to this many rows. A row with a warning keeps its mark."""
 
 
 class ResultsPanel(TablePanel):
@@ -44,17 +44,20 @@ class ResultsPanel(TablePanel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         results = view.key_results
-        top = [line for sentence in self._answer(view) for line in fold((sentence,), width, 0)]
+        sentences = [fold((each,), width, 0) for each in self._answer(view)]
         rows = results.rows
         if not rows:
-            return top
+            return [line for each in sentences for line in each]
         notes = [*_warnings(view), *results.omissions]
         warnings = fold((Part(" ".join(notes), "warning"),), width) if notes else []
 
         headings = len(results.tables) if _has_headings(results) else 0
         key_lines = 0 if self.is_read_only else 1
+        row_lines_min = min(len(rows) + headings, _ROWS_MIN)
+        top = _fitting(sentences, height - 1 - key_lines - row_lines_min)
         room = height - len(top) - 1 - key_lines
-        kept_warnings = warnings[: max(0, room - min(len(rows) + headings, _ROWS_MIN))]
+        kept_warnings = warnings[: max(0, room - row_lines_min)]
+        has_all_text = kept_warnings == warnings and len(top) == sum(map(len, sentences))
         room -= len(kept_warnings)
         lines = _lines_per_row(len(rows), room - headings)
         if lines == 3:
@@ -64,7 +67,7 @@ class ResultsPanel(TablePanel):
         set_columns(self.table, layout.columns)
         shown, body = self._body(results, layout, first_line=len(top) + 1, room=max(1, room), lines=lines)
         page = [*top, header_row(self.table, layout.columns), *body]
-        self._note_hidden(len(self.table.rows) - shown, layout.is_complete and kept_warnings == warnings)
+        self._note_hidden(len(self.table.rows) - shown, layout.is_complete and has_all_text)
 
         room = height - key_lines - len(kept_warnings)
         for detail in (layout.legend(), _factorial_note(rows), self._advice(view) if len(rows) > 1 else EMPTY):
@@ -206,6 +209,15 @@ def _warnings(view: View) -> Iterator[str]:
     for table in results.tables:
         if warnings := " ".join(_words(view, table).warnings(with_overload=not is_overload_shown)):
             yield f"! {_in_context(results, table, warnings)}"
+
+
+def _fitting(sentences: list[list[Row]], room: int) -> list[Row]:
+    """Return the lines of the first sentence, and of each further one that fits in `room` lines."""
+    lines = list(sentences[0])
+    for each in sentences[1:]:
+        if len(lines) + len(each) <= room:
+            lines += each
+    return lines
 
 
 def _factorial_note(rows: Sequence[ResultRow]) -> Row:
