@@ -39,6 +39,13 @@ class Distances(NamedTuple):
             return False
         return 0.0 <= self.stop_loss < 1.0 and 0.0 <= self.take_profit < math.inf and 0.0 <= self.trailing_stop < 1.0
 
+    @property
+    def strength(self) -> int:
+        """The rank of the stop: 0 if there is none, 1 if it acts at a close, and 2 if it acts within the bar."""
+        if not (self.stop_loss or self.trailing_stop):
+            return 0
+        return 2 if self.within_bar else 1
+
 
 NO_DISTANCES: Final = Distances()
 

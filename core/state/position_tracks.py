@@ -235,6 +235,10 @@ class PositionTracks:
         decided = [at for at, last in enumerate(self._latest.steps) if last >= step]
         return self._latest.replaced(decided, self._previous.of(decided))
 
+    def former_strength(self, at: int) -> int:
+        """Return the `Distances.strength` of a held position's stop before its latest decision; 0 without one."""
+        return self._previous.distances[at].strength if self._latest.sides[at] else 0
+
     def decided(
         self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int], rules: int = NEWEST_RULES
     ) -> None:

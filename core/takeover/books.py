@@ -432,6 +432,7 @@ class FinalBooks:
             changed_ms=self._changed_ms.get(at, first_close_ms),
             adopted=max(Decimal(0), min(adopted_lots * self.scale.lots[at].step, position.amount)),
             distances=position.distances if state.logs_stops else None,
+            former_strength=state.tracks.former_strength(at),
         )
 
     def instrument_of(self, symbol: str) -> int:

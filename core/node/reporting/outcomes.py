@@ -16,7 +16,6 @@ from core.model.proposals import ProposalRow, Reason, Veto
 from core.model.protection import Weakening
 from core.model.records import PositionRow, StopState, Unheld
 from core.model.signals.reasons import why
-from core.model.stops import Distances
 from core.node.followers import LogFollower
 from core.runtime.session.takeover import Opening
 from core.state.entries import Applied, DecisionBatch
@@ -59,12 +58,11 @@ class PositionOutcomes(LogFollower):
         """`state` must not have applied any entry yet."""
         self._state = state
         self._stops = state.tracks.latest.stops
-        self._distances = list(state.tracks.latest.distances)
         self._inherited_firings = dict(opening.fired)
         self._not_taken_over = frozenset(opening.lost_stops)
         self._fired: dict[int, tuple[int, float]] = {}
         """By instrument, the reason and the monotonic time of its latest firing."""
-        self._strongest: dict[int, _Strongest] = {}
+        self._strongest = {at: _Strongest(1, strength) for at, strength in opening.former_stops}
         self._failures: dict[int, _Failures] = {}
         self._unheld_bars = max(UNHELD_BARS, math.ceil(UNHELD_MS / max(state.spec.step_ms, 1)))
 
@@ -78,9 +76,10 @@ class PositionOutcomes(LogFollower):
 
     def on_restore(self) -> None:
         self._stops = self._state.tracks.latest.stops
-        self._distances = list(self._state.tracks.latest.distances)
         self._inherited_firings = {}
-        self._strongest = {}
+        tracks = self._state.tracks
+        sides = enumerate(tracks.latest.sides)
+        self._strongest = {at: _Strongest(side, tracks.former_strength(at)) for at, side in sides if side}
         self._failures = {}
 
     def recently_fired(self) -> tuple[tuple[str, int], ...]:
@@ -127,13 +126,12 @@ class PositionOutcomes(LogFollower):
             earlier = self._strongest.pop(at, None)
             if side:
                 strength = earlier.strength if earlier is not None and earlier.side == side else 0
-                strength = max(strength, _strength(self._distances[at]))
-                if strength > _strength(tracks.distances[at]):
+                strength = max(strength, self._state.tracks.former_strength(at))
+                if strength > tracks.distances[at].strength:
                     self._strongest[at] = _Strongest(side, strength)
                 self._failures.pop(at, None)
             else:
                 self._follow_entry(at, row, cut_mask=mask, veto=veto)
-            self._distances[at] = tracks.distances[at]
 
     def _follow_entry(self, at: int, row: ProposalRow, *, cut_mask: int, veto: int) -> None:
         _, _, _, target, _, _, side, reason = row
@@ -161,7 +159,7 @@ class PositionOutcomes(LogFollower):
 
     def _weakening(self, at: int) -> Weakening | None:
         tracks = self._state.tracks.latest
-        strength = _strength(tracks.distances[at])
+        strength = tracks.distances[at].strength
         lots = self._state.portfolio.positions.item(at)
         if tracks.sides[at] * lots <= 0:
             return None
@@ -171,13 +169,6 @@ class PositionOutcomes(LogFollower):
         if strongest is None or strength >= strongest.strength:
             return None
         return Weakening.ONLY_AT_CLOSE if strength else Weakening.WITHDRAWN
-
-
-def _strength(distances: Distances) -> int:
-    """Rank a stop: 0 if there is none, 1 if it acts at a close, and 2 if it acts within the bar."""
-    if not (distances.stop_loss or distances.trailing_stop):
-        return 0
-    return 2 if distances.within_bar else 1
 
 
 def _preventing_cut(mask: int, *, has_no_target: bool) -> str:

@@ -69,6 +69,8 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     is_drained: bool = False
     changed_ms: int = 0
     """A time after which no fill or transfer has moved the entry price; 0 if unknown."""
+    former_strength: int = 0
+    """The `Distances.strength` before the last decision. No alert may have reported yet that it has fallen."""
 
     @property
     def stays_flat(self) -> bool:
@@ -91,6 +93,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The rows of `core.state.exits.UnfinishedExits`: the triggered stops, which sell as soon as the swarm runs."""
     fired: tuple[tuple[int, int], ...] = ()
     """The instrument and the `Reason` of each stop that has fired unreported, while no swarm ran."""
+    former_stops: tuple[tuple[int, int], ...] = ()
+    """Each held instrument with its `Position.former_strength`."""
     lost_stops: tuple[int, ...] = ()
     """The instruments whose position had a stop that this session cannot keep."""
     shortfalls: tuple[tuple[int, ...], ...] = ()

@@ -77,6 +77,21 @@ def test_a_new_session_reports_a_stop_that_was_reached_while_no_swarm_ran(stage,
     asyncio.run(play())
 
 
+@pytest.mark.parametrize("session", ["new", "resumed"])
+@pytest.mark.ci_cases("new")
+def test_a_stop_that_was_lost_just_before_the_swarm_stopped_is_reported_afterwards(stage, session) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.buy(within_bar=False)
+            await swarm.trade(stop_loss=math.nan)
+            await swarm.account.stop(swarm.rig.swarm)
+            assert swarm.alerts() == []
+            await (swarm.start_new_session() if session == "new" else swarm.resume_session())
+            await swarm.alerted("AAAUSDT has lost protection: the strategy no longer returns a stop")
+
+    asyncio.run(play())
+
+
 @pytest.mark.full
 def test_a_new_session_reports_a_stop_that_it_cannot_keep(stage) -> None:
     async def play() -> None:
