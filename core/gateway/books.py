@@ -13,6 +13,7 @@ from typing import Final
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
 from core.gateway.kept_coins import KeptCoins, KeptRecord
 from core.gateway.ledger import OrderLedger
+from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.gateway.settings import GatewaySettings
 from core.model.books import BooksCheck, BooksState
 from core.model.scale import MarketScale
@@ -51,11 +52,11 @@ class SwarmBooks:
         portfolio = self._portfolio()
         return Balances(portfolio.cash, tuple(portfolio.positions.tolist()))
 
-    def kept_coins(self, ledger: OrderLedger) -> KeptCoins | None:
+    def kept_coins(self, ledger: OrderLedger, by_hand: TransferPrices | None = None) -> KeptCoins | None:
         """Return a new tracker of the owner's coins; None if the session keeps none aside."""
         if not self._settings.keeps_holdings:
             return None
-        return KeptCoins(self._kept, ledger, self._portfolio, self._settings.now_ms)
+        return KeptCoins(self._kept, ledger, portfolio=self._portfolio, by_hand=by_hand, clock_ms=self._settings.now_ms)
 
     def correction(self, account: Balances, journal: Balances) -> Balances:
         """Return what the books must gain to match `account`. A surplus that the user keeps aside is left out.

@@ -8,10 +8,11 @@ from typing import TypeVar
 _Amount = TypeVar("_Amount", int, Decimal)
 
 
-def position_left(position: _Amount, *, account: _Amount, kept: _Amount, locked: _Amount) -> _Amount:
+def position_left(position: _Amount, *, account: _Amount, kept: _Amount, sold: _Amount, locked: _Amount) -> _Amount:
     """Return how much of a long position is still the swarm's, if the account now holds `account`.
 
     The position goes before any of the owner's `kept` coins, except for the part that a resting stop order has `locked`
-    all along. No amount may be negative.
+    all along. What the owner is known to have `sold` counts even if a deposit hides it. No amount may be negative.
     """
-    return min(position, account, max(account - kept, locked))
+    unsold = min(account - kept, position - sold)
+    return min(position, account, max(unsold, locked))

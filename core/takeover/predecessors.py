@@ -402,7 +402,7 @@ class Predecessors:
         )
         if read_handed_over(earlier.session).positions is not None:
             return replace(legacy, proceeds=sum((each.value - each.fee for each in books.ended_stops), Decimal(0)))
-        legacy = replace(legacy, cash=books.cash)
+        legacy = replace(legacy, cash=books.cash, sold_by_hand=self._sold_by_hand(earlier, legacy))
         if books.day is None:
             return legacy
         if (result := books.day_result()) is None:
@@ -417,6 +417,23 @@ class Predecessors:
                 loss += self._lost_on_round_trips(earlier, symbols)
             result = replace(result, equity=result.equity - loss)
         return replace(legacy, day_results={books.day: result})
+
+    def _sold_by_hand(self, earlier: _Earlier, legacy: Legacy) -> dict[str, Decimal]:
+        """Look up the sales that may have reached a position beside kept coins. A deposit hides them in a balance."""
+        locked = amounts_of(legacy.stops)
+        exposed = [symbol for symbol, each in legacy.positions.items() if each.amount > locked.get(symbol, 0)]
+        # A later session's trades in a symbol would look like the owner's.
+        symbols = sorted(set(exposed).difference(self._owners))
+        if not symbols or not legacy.keeps_holdings:
+            return {}
+        try:
+            return asyncio.run(self._lookup(earlier).sold_by_hand(symbols))
+        except (ConnectorError, OSError):
+            self.warnings.append(
+                f"the venue did not list the trades since session {legacy.name}, so only the balances show whether you "
+                "have sold its positions"
+            )
+            return {}
 
     def _may_have_lost_cash(self, booked: Decimal, capital: Decimal) -> bool:
         """Return whether trades by hand may have cost the swarm cash. A deposit can hide that, unless it is kept."""

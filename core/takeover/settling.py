@@ -124,6 +124,17 @@ class OrderLookup:
                 loss_quanta += max(0, -prices.result_quanta(at))
         return loss_quanta * self._books.scale.quantum.step
 
+    async def sold_by_hand(self, symbols: Sequence[str]) -> dict[str, Decimal]:
+        """Return, by symbol, how much more the owner has sold than bought since the session's last known trades."""
+        sold = {}
+        async with asyncio.timeout(PRICING_S_MAX) as timeout, self._connected(()):
+            for symbol in symbols:
+                timeout.reschedule(asyncio.get_running_loop().time() + PRICING_S_MAX)
+                at = self._books.instrument_of(symbol)
+                prices = await self._read_trades_by_hand(at, book=((), ()))
+                sold[symbol] = prices.sold_lots(at) * self._books.scale.lots[at].step
+        return sold
+
     async def _read_trades_by_hand(self, at: int, book: Book) -> TransferPrices:
         prices = TransferPrices(lambda _: book, lambda price: band_ticks(price, self._band_bps))
         if (last_id := self._books.last_trade_id(at)) is not None:

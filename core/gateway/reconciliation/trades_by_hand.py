@@ -129,6 +129,17 @@ class TradesByHand:
         self._commit()  # write the venue ids of orders acknowledged meanwhile to the journal
         return [trade for trades in found for trade in trades]
 
+    async def unlisted_sales(self, at: int) -> int:
+        """Return the owner's net sales in lots that were noticed, but that no reconciliation has listed yet.
+
+        A queued order keeps a reconciliation from listing them. No order of the instrument may await its response.
+        """
+        if not self.awaits_booking:
+            return 0
+        known = await self.known_trades()
+        listed = await self._connector.trades_after(at, known[at])
+        return max(-sum(each.side * each.trade.quantity_lots for each in listed if self._is_foreign(each, known)), 0)
+
     def note_foreign(self, listed: Sequence[AccountTrade], known: Sequence[int]) -> None:
         """Report the `listed` trades that are not ours. No order from before the listing may await its response."""
         if not listed:

@@ -32,6 +32,10 @@ class TransferPrices:
         self._value_quanta[found.instrument, found.side] += trade.quantity_lots * trade.price_ticks
         self._fee_quanta[found.instrument] += trade.fee_quanta
 
+    def sold_lots(self, instrument: int) -> int:
+        """Return how many more lots the owner has sold than bought since `forget_trades`; 0 if none."""
+        return max(self._lots[instrument, -1] - self._lots[instrument, 1], 0)
+
     def last_trade_ids(self) -> dict[int, int]:
         """Return the newest trade's id for each instrument that the owner has traded since `forget_trades`."""
         return {at: self._last_trade_ids[at] for at in self._fee_quanta}

@@ -19,12 +19,13 @@ from core.model.orders.ends import KEPT_COINS
 from core.runtime.process_care import essential
 from net.tasks import cancel_all
 
-READING_TIMEOUT_S: Final = 2.0
 NOT_READ: Final = "the balances, which must show that it sells no kept coins, could not be read"
 
 
 class SaleQueue(Protocol):
     """The part of the gateway that queues orders (`Placement`)."""
+
+    async def unlisted_sales(self, instrument: int) -> int: ...
 
     def check_queue_after(self, delay_s: float) -> None: ...
 
@@ -64,20 +65,32 @@ class KeptFirst:
 
     def _may_go(self, request: OrderRequest) -> bool:
         at = request.instrument
-        return request.side > 0 or request.quantity_lots <= self._kept.certain_lots(at) or not self._kept.lots(at)
+        if request.side > 0 or request.quantity_lots <= self._kept.certain_lots(at):
+            return True
+        return not self._kept.is_at_stake(at)
 
     async def _serve(self) -> None:
         while self._waiting:
-            account = None
-            with contextlib.suppress(ConnectorError, TimeoutError):
-                async with asyncio.timeout(READING_TIMEOUT_S):
-                    account = await self._connector.balances()
+            reason = KEPT_COINS
+            try:
+                await self._read()
+            except ConnectorError:
+                reason = NOT_READ
             instruments = {at for at in self._waiting if not self._kept.lag_ms(at)}
             self._waiting = set()
-            if account is not None:
-                for at in instruments:
-                    self._kept.confirm(at, account)
-            self._release(instruments, NOT_READ if account is None else KEPT_COINS)
+            self._release(instruments, reason)
+
+    async def _read(self) -> None:
+        """Confirm what each waiting instrument may sell, including those that begin to wait meanwhile."""
+        account = await self._connector.balances()
+        if account is None:
+            raise ConnectorError("the venue reports no balances")
+        confirmed: set[int] = set()
+        while instruments := list(self._waiting - confirmed):
+            sales = await asyncio.gather(*map(self._queue.unlisted_sales, instruments))
+            for at, lots in zip(instruments, sales, strict=True):
+                self._kept.confirm(at, account, unlisted_sales=lots)
+            confirmed.update(instruments)
 
     def _release(self, instruments: set[int], reason: str) -> None:
         """Send the sales in these instruments that may go, and let the others expire."""

@@ -35,9 +35,11 @@ async def books_hold(swarm: Situation, *, position: float, kept: float) -> None:
     await until(lambda: amounts() == pytest.approx((position, kept)), BOOKING_S, swarm.rig.summary, every_s=0.5)
 
 
-@pytest.mark.ci_cases("raft-new session")
+@pytest.mark.ci_cases("raft-new session-0", "raft-lost disk-150")
+@pytest.mark.events_max(55_000, "a gateway with a new journal confirms the balances for several seconds")
+@pytest.mark.parametrize("deposit", [0, 150])
 @pytest.mark.parametrize("then", ["running", "resumed", "lost disk", "new session"])
-def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: str) -> None:
+def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: str, deposit: int) -> None:
     async def play() -> None:
         async with stage.situation(has_transfers=then != "new session") as swarm:
             await swarm.enter()
@@ -46,6 +48,8 @@ def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: 
                 await swarm.account.crash(swarm.rig.swarm)
             await cancel_stop(swarm)
             await swarm.account.trade_by_hand("AAAUSDT", -100)
+            if deposit:
+                swarm.exchange.inject(f"deposit AAA {deposit}")
             swarm.exchange.move(93)
             if then == "lost disk":
                 for folder in swarm.rig.swarm.session.directory.glob("gateway*/"):
@@ -55,8 +59,9 @@ def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: 
                 assert "It is unknown whose coins left, so 100 count against the position" in swarm.account.printed
             elif then != "running":
                 await swarm.resume_session()
-            await books_hold(swarm, position=0, kept=KEPT)
-            await swarm.stays_flat(BOUGHT, CANCELLED)
+            await books_hold(swarm, position=0, kept=KEPT + deposit)
+            await swarm.trade()
+            await swarm.expect(BOUGHT, CANCELLED)
 
     asyncio.run(play())
 
