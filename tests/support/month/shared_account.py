@@ -22,6 +22,7 @@ import pytest
 from core.client.alerts import Alert
 from core.gateway.connector import ConnectorError
 from core.recorder.notify.sender import Alerter
+from core.runtime.waiting import wait_until
 from core.state.signed_changes import TradingState
 from core.venue.process import journal_path
 from tests.support.agreement.rig import BYZANTINE, HEALTHY_BARS, RAFT, Rig, steady, trading
@@ -49,7 +50,7 @@ def write_closes(chance: random.Random, rounds: int) -> list[float]:
         price = chance.uniform(95, 105)
         risen = price * chance.choice([1.05, 1.1, 1.22])
         closes += [price, price, risen, risen * chance.uniform(0.99, 1.01)]
-    return closes
+    return closes + closes[HEALTHY_BARS:]  # A round may have to be repeated.
 
 
 class SharedAccount:
@@ -79,7 +80,10 @@ class SharedAccount:
         patch.setattr(Alerter, "tell", lambda alerter, found: self._hear(alerter, found))
 
     async def play_round(self) -> None:
-        await self._enter()
+        if not await self._enter():
+            # Days pass here in a second, so the swarm may not have learnt yet that a halt or a pause has ended.
+            await self._rig.trade_bars()
+            assert await self._enter(), "no entry with a stop order in two rounds"
         for event in self._draw_events():
             self._note(event.__name__.strip("_").replace("_", " "))
             await event()
@@ -114,8 +118,8 @@ class SharedAccount:
 
     # The strategy
 
-    async def _enter(self) -> None:
-        """End the last signal, and begin another. The exchange may refuse the entry until the price has risen."""
+    async def _enter(self) -> bool:
+        """Begin a new signal, and return whether a stop order rests. The entry may be refused until the price rises."""
         self._want(signals=0)
         await self._rig.trade_bars()
         self._judged().signal_ended()
@@ -125,9 +129,10 @@ class SharedAccount:
         with self._requests.refusing("LIMIT") if is_delayed else contextlib.nullcontext():
             await self._rig.trade_bars()
         await self._rig.trade_bars()
-        await until(lambda: self._judged().stop, what="an entry with its stop order", every_s=0.1)
+        has_entered = await wait_until(lambda: self._judged().stop is not None, BOOKING_S, 0.1)
         self.judge.settle()
         self._heard.clear()
+        return has_entered
 
     async def _close_a_bar(self) -> None:
         """Close the round's last bar. The strategy loses its stop, tightens it, or moves it beyond the price band."""
