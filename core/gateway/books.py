@@ -13,8 +13,8 @@ from typing import Final
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
 from core.gateway.kept_coins import KeptCoins, KeptRecord
 from core.gateway.ledger import OrderLedger
-from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.gateway.settings import GatewaySettings
+from core.gateway.transfer_prices import TransferPrices
 from core.model.books import BooksCheck, BooksState
 from core.model.scale import MarketScale
 from core.state.portfolio import Portfolio

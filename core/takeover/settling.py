@@ -26,8 +26,8 @@ from core.gateway.connector import (
 )
 from core.gateway.doubts import SETTLE_MS
 from core.gateway.exits.pricing import band_ticks
-from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.gateway.settings import GatewaySettings
+from core.gateway.transfer_prices import TransferPrices
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.source import Book
 from core.model.orders import FINAL, OrderRequest

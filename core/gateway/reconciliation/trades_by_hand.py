@@ -19,9 +19,9 @@ from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconciliation.differences import Difference
 from core.gateway.reconciliation.inherited_trades import InheritedTrades
-from core.gateway.reconciliation.transfer_prices import TransferPrices
 from core.gateway.sending.entry_pause import EntryPause
 from core.gateway.storage.rows import BALANCED_AT
+from core.gateway.transfer_prices import TransferPrices
 from core.model.orders import Order
 
 _AT_ONCE: Final = 256

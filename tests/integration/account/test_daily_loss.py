@@ -10,7 +10,7 @@ import pytest
 from core.accounting.trading_record import performance_of
 from core.accounting.verify import verify
 from core.gateway.journal import set_aside
-from core.gateway.reconciliation.transfer_prices import TransferPrices
+from core.gateway.transfer_prices import TransferPrices
 from core.runtime.session.market import market_data
 from core.takeover.settling import OrderLookup
 from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, LONG_ABOVE_98, steady, trading

@@ -3,7 +3,7 @@
 import pytest
 
 from core.gateway.connector import AccountTrade, VenueTrade
-from core.gateway.reconciliation.transfer_prices import TransferPrices
+from core.gateway.transfer_prices import TransferPrices
 
 QUOTE = ([(999, 1)], [(1_001, 1)])
 EMPTIED = ([(10, 1)], [(1_001, 1)])
