@@ -54,7 +54,7 @@ def test_fates_follow_the_model_and_the_seed() -> None:
     assert LinkModel().fate(random) == 0.0
 
 
-@pytest.mark.parametrize("text", ["rate=800kbit", "rate=0.8Mbit", "rate=0.8 mbit/s"])
+@pytest.mark.parametrize("text", ["rate=800kbit", "rate=0.8Mbit", "rate=0.8 mbit/s", "rate=800kbps"])
 def test_a_rate_is_read_as_people_write_it_and_the_lower_of_two_applies(text: str) -> None:
     link = parse_links(text).default
     assert link == link.plus(LinkModel(rate_bits_per_s=1e6)) == LinkModel(rate_bits_per_s=800e3)
