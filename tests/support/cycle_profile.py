@@ -50,14 +50,14 @@ def times_ms(files: dict[str, bytes]) -> Counter[tuple[str, ...]]:
     return found
 
 
-def write_profile(folder: Path, stacks_ms: dict[str, float], **summary: object) -> None:
+def write_profile(folder: Path, stacks_ms: dict[str, float], cycles: int = 10, **summary: object) -> None:
     """Write the files that screen 5 reads. Each stack of one cycle is `STAGE;PROCESS;NAME…`."""
     records = [
-        ([Level.CYCLE.frame("cycle"), *map(Level.GROUP.frame, stack.split(";"))], 10 * ms / 1e3)
+        ([Level.CYCLE.frame("cycle"), *map(Level.GROUP.frame, stack.split(";"))], max(1, cycles) * ms / 1e3)
         for stack, ms in stacks_ms.items()
     ]
     whole_ms = sum(stacks_ms.values())
-    values = {"cycles": 10, "decisions": 200, "sampled_ms": 2 * whole_ms, "unsampled_ms": whole_ms}
+    values = {"cycles": cycles, "decisions": 200, "sampled_ms": 2 * whole_ms, "unsampled_ms": whole_ms}
     values |= {"sampled_stages_ms": {}, "not_sampled": {}} | summary
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "profile.pyisession").write_text(json.dumps({"frame_records": records}), encoding="utf-8")

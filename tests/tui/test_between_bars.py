@@ -13,12 +13,14 @@ from core.model.node_status import ExitObstacle, MarketStatus, WaitingExit
 from core.model.records import SwarmSnapshot, VenueState
 from core.recorder.notify.watch import AlertWatch
 from core.state.signed_changes import FOLDER_LOST
-from tests.support.tui.fixtures import FakeClient, FakeSession
+from core.tracing.stacks import flame
+from tests.support.tui.fixtures import FOLDED_A, FakeClient, FakeSession
 from tests.support.tui.pilot import settle
 from tui.app import MonitorApp
 from tui.screens import KEY_OF_SCREEN
-from tui.view import ViewBuilder
+from tui.view import ProfileShown, ViewBuilder
 from tui.widgets.chrome import trading_word
+from tui.widgets.overview.between_bars import next_bar_line
 
 
 def waiting(cycles: int, *, is_overdue: bool = False) -> SwarmSnapshot:
@@ -39,6 +41,13 @@ def monitor_of(snapshot: SwarmSnapshot) -> MonitorApp:
 
 def word(snapshot: SwarmSnapshot) -> str:
     return trading_word(ViewBuilder().update(snapshot, snapshot.taken_ns))
+
+
+def test_a_profiled_cycle_does_not_read_as_a_fault() -> None:
+    snapshot = replace(waiting(1), cycles=())
+    view = ViewBuilder().update(snapshot, snapshot.taken_ns)
+    line = next_bar_line(replace(view, profile=ProfileShown("x", flame(FOLDED_A))), 80)
+    assert line[-1].text == " Cycle 1 has no times: profiled cycles are left out."
 
 
 @pytest.mark.slow

@@ -269,7 +269,7 @@ class ExperimentActions(MonitorBase):
     async def settle(self) -> list[str]:
         """Cancel the remaining workers after the UI has closed, and wait up to `SETTLE_S` for the toggles' restoration.
 
-        Return the warnings to show if the toggles were not restored.
+        Return the warnings to show if the toggles were not restored, or a profile was discarded.
         """
         works = self.unsettled
         for each in works:
@@ -280,6 +280,8 @@ class ExperimentActions(MonitorBase):
         _, pending = await asyncio.wait(ends, timeout=SETTLE_S) if ends else ((), ())
         warnings = self._pending_warnings
         self._pending_warnings = []
+        if self._profiling and self._export_work is not None and self._export_work.is_cancelled:
+            warnings.append("the unfinished profile was discarded")
         if pending:
             warnings.append(f"the previous toggles were not restored within {SETTLE_S:g} s: check them")
         return warnings

@@ -18,7 +18,7 @@ from core.client.profile.gathered import SUMMARY_FILE, Gathered, ProfileSummary,
 from core.client.profile.join import Member, PathTimes, Place, not_sampled
 from core.client.profile.samples import UNPACKED_BYTES_MAX, SampledProcess
 from core.client.profile.scaling import scaled
-from core.model.toggles import from_dict
+from core.model.toggles import from_dict, in_words
 from core.model.traced_cycles import CycleCause, Segment
 from core.tracing.causes.clocks import on_leaders_clock
 from core.tracing.causes.critical_path import CriticalPath
@@ -57,8 +57,8 @@ def profile_files(gathered: Gathered) -> dict[str, bytes]:
         seconds[ROOT, stage, _process_frame(place.process, leader), *place.stack] += cycle_ms[place] * len(cycles) / 1e3
     if not cycles:
         seconds[ROOT, Level.LEAF.frame("[no cycle ran]")] = INTERVAL_S
-    toggles = from_dict(gathered.toggles).label()
-    about = ". ".join(filter(None, (f"Critical path, {toggles}", summary.describe(), summary.describe_missing())))
+    toggles = in_words(from_dict(gathered.toggles))
+    about = ". ".join((f"Critical path, {toggles}", summary.describe(), *summary.warnings()))
     files = render(_session(seconds, about, processes))
 
     own = render(_session(_own_seconds(gathered, processes), f"Each process while sampled, {toggles}", processes))
@@ -115,6 +115,7 @@ def _summary(gathered: Gathered, cycles: list[SampledCycle], sampled_ms: Mapping
         sampled_stages_ms=stages_ms,
         unsampled_ms=sum(usual.stages_ms.values()) if usual else None,
         not_sampled={gathered.names[process]: reason for process, reason in sorted(gathered.unsampled.items())},
+        former_leader=gathered.former_leader,
     )
 
 

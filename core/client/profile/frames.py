@@ -22,6 +22,8 @@ GROUPS: Final = {
     "core/venue/": "executing orders",
 }
 """A stack that starts in one of these files is put below a plain name, which joins the several ways into that work."""
+SYNC_FILE: Final = "net/storage/files.py"
+"""A call that blocks below this file waits for the disk."""
 _LOOP_FILE: Final = "asyncio/runners.py"
 _PASSERS: Final = ("<thread>", "core/node/faults.py")
 """Files whose functions only pass a call on, wherever in a stack they are."""

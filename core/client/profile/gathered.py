@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from core.runtime.plain_text import counted, duration
 from core.tracing.causes.clocks import MemberClock
 from core.tracing.profile.messages import SampledCycle
 
@@ -49,6 +50,8 @@ class Gathered(msgspec.Struct, frozen=True, kw_only=True):
     unsampled: dict[int, Unsampled]
     leaders_session: bytes = b""
     """The packed pyinstrument session of a leader of an older release, whose samples have no times."""
+    former_leader: str = ""
+    """The name of the leader under which the profile began, if it had to restart under another."""
 
 
 class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,18 +67,23 @@ class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The time to which the profile is scaled; None if too few cycles had run before it, so that it is not scaled."""
     not_sampled: dict[str, Unsampled]
     """The processes without samples, by name."""
+    former_leader: str = ""
+    """The name of the leader under which the profile began, if it had to restart under another."""
 
     def describe(self) -> str:
         """Return a sentence on the cycle's time with and without sampling."""
         if not self.cycles:
             return "No cycle ran while sampling"
-        count = "1 cycle" if self.cycles == 1 else f"{self.cycles} cycles"
+        sampled = f"Cycle: {duration(self.sampled_ms)} sampled ({counted(self.cycles, 'cycle')})"
         if self.unsampled_ms is None:
-            return f"Cycle: {self.sampled_ms:,.1f} ms sampled ({count}). Too few ran before to compare"
-        times = f"{self.unsampled_ms:,.1f} ms unsampled, {self.sampled_ms:,.1f} ms sampled"
-        return f"Cycle: {times} ({count}, scaled back)"
+            return f"{sampled}. Too few ran before to compare"
+        return f"{sampled}, scaled by stage to {duration(self.unsampled_ms)} unsampled"
 
-    def describe_missing(self) -> str:
-        """Return a sentence on the processes without samples; empty if there are none."""
-        missing = ", ".join(f"{name} ({reason})" for name, reason in self.not_sampled.items())
-        return missing and f"Not sampled: {missing}"
+    def warnings(self) -> list[str]:
+        """Return a sentence on a restart, and one on the processes without samples, where they apply."""
+        sentences = []
+        if self.former_leader:
+            sentences.append(f"The profile restarted under a new leader, because {self.former_leader} no longer led")
+        if missing := ", ".join(f"{name} ({reason})" for name, reason in self.not_sampled.items()):
+            sentences.append(f"Not sampled: {missing}")
+        return sentences

@@ -59,9 +59,13 @@ async def gather(news: SwarmNews, questions: Questions, evidence: MemberEvidence
 
 async def _gather_now(news: SwarmNews, questions: Questions, evidence: MemberEvidence, seconds: float) -> Gathered:
     deadline_s = time.monotonic() + RETRY_S + seconds
+    first_leader = news.snapshot().leader
     while True:
         try:
-            return await _Attempt(news, questions, evidence).run(seconds)
+            gathered = await _Attempt(news, questions, evidence).run(seconds)
+            if first_leader is None or first_leader == gathered.leader:
+                return gathered
+            return msgspec.structs.replace(gathered, former_leader=gathered.names.get(first_leader, "the first"))
         except _LeaderLostError:
             if time.monotonic() > deadline_s:
                 raise

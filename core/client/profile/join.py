@@ -15,14 +15,14 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from core.analysis.stages import STAGES, Group
-from core.client.profile.frames import Stack
+from core.client.profile.frames import SYNC_FILE, Stack
 from core.client.profile.gathered import Unsampled
 from core.client.profile.samples import SampledProcess, StackSample, overlapping
 from core.model.loop import UNTIMED
 from core.model.traced_cycles import CycleCause, Segment
 from core.tracing.profile.messages import SampledCycle
 from core.tracing.profile.sampler import INTERVAL_S
-from core.tracing.stacks import Level
+from core.tracing.stacks import Level, frame_file
 
 BLOCKED_MIN_NS: Final = 1_000_000
 UNEXPLAINED: Final = Level.LEAF.frame("[unexplained]")
@@ -116,7 +116,7 @@ class PathTimes:
                 self._computing_ns[stage, process] += length_ns
                 continue
             blocker = _blocker(loop) if cause in _IDLE else ()
-            stack = (*blocker, BLOCKED) if blocker else (_leaf(cause, samples),)
+            stack = (*blocker, _leaf_below(blocker)) if blocker else (_leaf(cause, samples),)
             self._placed_ns[Place(stage, process, stack, is_slowed=cause not in _NOT_SLOWED)] += length_ns
 
 
@@ -154,6 +154,11 @@ def _leaf(cause: CycleCause, samples: SampledProcess | Unsampled | None) -> str:
     if cause in _WAITS:
         return Level.LEAF.frame(_WAITS[cause])
     return not_sampled(samples) if isinstance(samples, Unsampled) else UNEXPLAINED
+
+
+def _leaf_below(blocker: Stack) -> str:
+    is_syncing = SYNC_FILE in map(frame_file, blocker)
+    return Level.LEAF.frame(_WAITS[CycleCause.DISK]) if is_syncing else BLOCKED
 
 
 def _running_ns(

@@ -8,6 +8,8 @@ import pytest
 
 from core.gateway.doubts import SETTLE_MS
 from core.market.live.quiet_period import AWAKE_S
+from core.model.control_requests import SampleRequest, SampleStep
+from core.runtime.session import GATEWAY_ID
 from core.venue.rejects import filter_failure
 from tests.support.stops.exchange import CANCEL, PLACE
 from tests.support.stops.situation import BOUGHT, CANCELLED, PROMPT_S, RESTS, SOLD, Situation, Stage
@@ -56,6 +58,34 @@ def test_after_any_other_refusal_the_position_is_kept_and_watched(stage: Stage, 
             # Below the minimum, the level is watched too, but the exchange refuses a sale until the price recovers.
             await swarm.shown_as("off" if rule == "NOTIONAL" else "watched")
             await sells_after_a_short_dip(swarm)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft")
+def test_a_stop_sells_promptly_while_the_members_are_sampled(stage: Stage) -> None:
+    """Computing takes no virtual time, so this shows only that a sale waits for no step of a profile."""
+
+    async def play() -> None:
+        async with stage.situation() as swarm:
+
+            async def take(step: SampleStep) -> None:
+                client = swarm.rig.swarm.client
+                request = SampleRequest(step, 1)
+                for member in (*(node.node for node in client.snapshot().nodes), GATEWAY_ID):
+                    assert "cycle_count" in await client._questions.ask(member, request.kind, request.to_values(), 2.0)
+
+            def refuse(*_: object) -> None:
+                raise filter_failure("PERCENT_PRICE_BY_SIDE")
+
+            stage.patch.setattr(swarm.account.venue.exchange.stops, "check", refuse)
+            await swarm.buy()
+            await swarm.shown_as("watched")
+            await take(SampleStep.SAMPLE)
+            swarm.exchange.position().level_touched()
+            swarm.exchange.move(94)
+            await swarm.expect(BOUGHT, SOLD, within_s=PROMPT_S)
+            await take(SampleStep.COLLECT)  # This fails if a member's sampling has ended meanwhile.
 
     asyncio.run(play())
 

@@ -102,7 +102,7 @@ def test_who_leaves_waits_until_the_toggles_are_back(keys):
         assert client.session.toggles != BASELINE
         assert app.unsettled
         asyncio.get_running_loop().call_later(0.1, client.may_obey.set)
-        assert await app.settle() == []
+        assert await app.settle() == (["the unfinished profile was discarded"] if keys == PAIR else [])
         assert client.session.toggles == BASELINE
         assert not app.unsettled
 
@@ -118,7 +118,8 @@ def test_who_leaves_is_told_where_the_toggles_are_not_back(keys, impatient):
             await start(app, client, pilot, keys)
             client.answer = "no node leads at present"
             app.exit(False)
-        (sentence,) = await app.settle()
+        sentence, *others = await app.settle()
+        assert others == (["the unfinished profile was discarded"] if keys == PAIR else [])
         assert f"did not confirm that it restored {BASELINE.label()}" in sentence
         assert "no node leads at present" in sentence
 

@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from core.client.profile_snapshot import PairDiff
+from core.runtime.plain_text import counted
 from tui.figures import milliseconds
 from tui.flame_graph import Box, FlameGraph, qualified_name
 from tui.widgets.panel import Part, Row, first_fitting
 
 LISTED_MAX: Final = 4
+SAVING_MIN_MS: Final = 0.01
 
 
 def answer_rows(graph: FlameGraph, width: int) -> list[Row]:
@@ -20,14 +23,14 @@ def answer_rows(graph: FlameGraph, width: int) -> list[Row]:
     elif not graph.folded.total_us:
         rows = [_strong("No work was sampled: the loop was waiting all the time.")]
     elif graph.pair is not None:
-        rows = _difference(graph, graph.pair.first_decisions, graph.pair.second_decisions, width)
+        rows = _difference(graph, graph.pair, width)
     elif summary is not None:
         rows = _slowest(graph, width)
     else:
         hottest = graph.functions[0]
         rows = [_strong(f"Hottest function: {qualified_name(hottest.name)}, {graph.share(hottest.self_us)}.")]
-    if summary is not None and summary.not_sampled:
-        rows.append((Part(f"{summary.describe_missing()}.", "warning"),))
+    warnings = [text for each in (graph.first_summary, summary) if each is not None for text in each.warnings()]
+    rows += [(Part(f"{text}.", "warning"),) for text in dict.fromkeys(warnings)]
     return rows
 
 
@@ -35,14 +38,15 @@ def _slowest(graph: FlameGraph, width: int) -> list[Row]:
     stage = graph.folded.below[0]
     process = stage.below[0]
     of_stage = f"{stage.names[0]}, {graph.share(stage.total_us)}"
-    of_process = f"{process.names[0]}, {graph.share(process.total_us)}."
+    of_process = f"{process.names[0]}, {graph.share(process.total_us)} of the cycle."
     first = first_fitting(
         width,
-        _strong(f"Slowest stage: {of_stage} of the cycle. Its main process: {of_process}"),
-        _strong(f"Slowest stage: {of_stage}. Main process: {of_process}"),
-        _strong(f"Slowest: {of_stage}. Main process: {of_process}"),
+        _strong(f"Slowest stage: {of_stage}. Its main process: {of_process}"),
+        _strong(f"Slowest stage: {of_stage}. Mainly {of_process}"),
+        _strong(f"Slowest: {of_stage}. Mainly {of_process}"),
     )
     causes = [f"{_name(box)} {graph.share(box.total_us)}" for box in process.below]
+    causes[0] += " of the cycle"
     if (core := _core(process.below[0])) is not process.below[0]:
         causes[0] += f" ({_name(core)} {graph.share(core.total_us)})"
     return [first, _listing("Largest causes there:", causes, width)]
@@ -60,19 +64,27 @@ def _core(top: Box) -> Box:
     return box
 
 
-def _difference(graph: FlameGraph, first_decisions: int, second_decisions: int, width: int) -> list[Row]:
-    first_us = graph.folded.first_us / first_decisions
-    second_us = graph.folded.total_us / second_decisions
-    whole = f"Per decision, the cycle takes {first_us:,.0f} µs in A and {second_us:,.0f} µs in B."
-    savings_us = {
-        each.name: each.first_self_us / first_decisions - each.self_us / second_decisions for each in graph.functions
+def _difference(graph: FlameGraph, pair: PairDiff, width: int) -> list[Row]:
+    first = graph.first_summary
+    second = graph.summary
+    if first is None or second is None:
+        first_us, second_us = pair.total_us
+        return [_strong(f"A decision takes {first_us:,.0f} µs in A and {second_us:,.0f} µs in B.")]
+    first_ms = milliseconds(graph.folded.first_us / first.cycles / 1e3)
+    second_ms = milliseconds(graph.folded.total_us / second.cycles / 1e3)
+    whole = _strong(f"A cycle takes {first_ms} ms in A and {second_ms} ms in B (other cycles than on screen 2).")
+    if graph.has_too_few_cycles:
+        counts = f"{counted(first.cycles, 'cycle')} of A and {second.cycles} of B"
+        return [whole, (Part(f"Sampled {counts}: too few to compare below the stages.", "warning"),)]
+    savings_ms = {
+        each.name: (each.first_self_us / first.cycles - each.self_us / second.cycles) / 1e3 for each in graph.functions
     }
     removed = [
-        f"{qualified_name(name).strip('[]')} {savings_us[name]:,.0f} µs"
-        for name in sorted(savings_us, key=lambda name: -savings_us[name])[:LISTED_MAX]
-        if savings_us[name] >= 1
+        f"{qualified_name(name).strip('[]')} {milliseconds(savings_ms[name])} ms"
+        for name in sorted(savings_ms, key=lambda name: -savings_ms[name])[:LISTED_MAX]
+        if savings_ms[name] >= SAVING_MIN_MS
     ]
-    return [_strong(whole), _listing("B removes from the path:", removed or ["nothing"], width)]
+    return [whole, _listing("B removes from the path:", removed or ["nothing"], width)]
 
 
 def times_text(graph: FlameGraph) -> str:

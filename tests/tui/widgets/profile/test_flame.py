@@ -165,14 +165,15 @@ CYCLE = {
 
 
 def test_a_cycles_graph_opens_with_the_answer_and_both_times(tmp_path):
-    write_profile(tmp_path, CYCLE, not_sampled={"node-3": Unsampled.SILENT})
+    write_profile(tmp_path, CYCLE, not_sampled={"node-3": Unsampled.SILENT}, former_leader="node-3")
 
     async def body(app, press, pilot):
         text = await press()
-        assert "Slowest stage: orders, 70% of the cycle. Its main process: gateway, 60%." in text
-        assert "Largest causes there: disk 40%, taking orders 20%." in text
+        assert "Slowest stage: orders, 70%. Its main process: gateway, 60% of the cycle." in text
+        assert "Largest causes there: disk 40% of the cycle, taking orders 20%." in text
+        assert "The profile restarted under a new leader, because node-3 no longer led." in text
         assert "Not sampled: node-3 (down or frozen)." in text
-        assert "Cycle: 50.0 ms unsampled, 100.0 ms sampled" in text
+        assert "Cycle: 100 ms sampled (10 cycles), scaled by stage to 50.0 ms unsampled." in text
         assert re.search(r"\[disk\] +20\.00 +20\.00 +40%", text)
         assert "35.00 ms, 70% of the cycle" in await press("down", "down")
 
@@ -192,10 +193,25 @@ def test_a_pair_of_cycles_says_what_left_the_path(tmp_path):
 
     async def body(app, press, pilot):
         text = await press()
-        assert "B removes from the path: disk 900 µs, tally 500 µs." in text
+        assert "A cycle takes 50.0 ms in A and 22.0 ms in B (other cycles than on screen 2)." in text
+        assert "B removes from the path: disk 18.0 ms, tally 10.0 ms." in text
+        assert "▼gate" in text
         assert "Cycle: 50.0 → 22.0 ms, 100 → 44.0 ms sampled." in text
 
     explore(body, shown=profile_shown(tmp_path, PairDiff(BASELINE, OPTIMISED, 200, 200, ()), OPTIMISED))
+
+
+def test_one_sampled_cycle_marks_only_the_stages(tmp_path):
+    write_profile(tmp_path / "a", CYCLE, cycles=1)
+    write_profile(tmp_path / "b", CYCLE | {"orders;gateway;[disk]": 2})
+
+    async def body(app, press, pilot):
+        text = await press()
+        assert "Sampled 1 cycle of A and 10 of B: too few to compare below the stages." in text
+        assert "▼orders" in text
+        assert "│gateway ~" in text
+
+    explore(body, shown=profile_shown(tmp_path, PairDiff(BASELINE, OPTIMISED, 20, 200, ()), OPTIMISED))
 
 
 def test_a_profile_without_a_cycle_says_so(tmp_path):

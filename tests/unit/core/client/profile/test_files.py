@@ -26,7 +26,7 @@ def test_without_a_cycle_the_export_has_each_process_and_says_who_is_missing():
         "node-1": "malformed samples",
         "gateway": "down or frozen",
     }
-    assert b"No cycle ran while sampling" in files["profile.txt"]
+    assert b"Critical path, all off. No cycle ran while sampling" in files["profile.txt"]
     assert [line.rpartition(" ")[0] for line in files["processes.folded"].decode().splitlines()] == [
         "processes;gateway;[not sampled, down or frozen]",
         "processes;node-0 (leader);apply machine.py:7",

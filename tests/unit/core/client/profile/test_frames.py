@@ -38,7 +38,7 @@ def test_a_timer_is_shown_only_where_it_is_the_work():
 
 
 @pytest.mark.parametrize(
-    "paths", [frames.GROUPS, frames._PASSERS[1:], frames._TIMERS, frames._NETWORK, frames._CALLERS]
+    "paths", [frames.GROUPS, frames._PASSERS[1:], frames._TIMERS, frames._NETWORK, frames._CALLERS, [frames.SYNC_FILE]]
 )
 def test_every_named_file_exists(paths):
     assert [path for path in paths if not (REPOSITORY / path).exists()] == []

@@ -71,6 +71,12 @@ def test_a_function_that_blocks_the_loop_is_named():
     assert found == {"strategy_execution node-0 signals [blocked]": 4}
 
 
+def test_a_sync_that_the_path_has_missed_is_the_disk():
+    members = {"node-0": sampled([(0, 4, 0, ["net/storage/files.py:sync_file", "<built-in>:fdatasync"])])}
+    found = joined([(ORDERS, 0, 4)], [(0, 4, CycleCause.UNKNOWN, "node-0")], members)
+    assert found == {"order_execution node-0 sync_file fdatasync [disk]": 4}
+
+
 def test_a_member_without_samples_says_why_and_keeps_its_known_waits():
     path = [(0, 4, COMPUTING, "gateway"), (4, 10, CycleCause.DISK, "gateway")]
     assert joined([(ORDERS, 0, 10)], path, {"gateway": Member(Unsampled.OLDER_RELEASE, 0)}) == {
