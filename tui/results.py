@@ -60,7 +60,7 @@ class ResultTracker:
         self._take_experiments(_as_of(snapshot, experiments))
         self._notice_missed_cycles(snapshot)
         # A fault that has just ended may still have slowed the new cycles.
-        self._add(snapshot, _disturbances(snapshot) or _disturbances(earlier))
+        self._add(snapshot, max(_disturbances(snapshot), _disturbances(earlier), key=len))
         # A key's first cycle and an experiment's end are shown without delay.
         last_toggles = self._log.last and self._log.last.toggles
         events = (last_toggles, snapshot.toggles, snapshot.condition, [each.ended_ns for each in self._experiments])

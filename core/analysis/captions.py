@@ -16,6 +16,8 @@ class CaptionKind(Enum):
     """A fault that was injected into a node."""
     CONDITION = CAPTION_PREFIX
     """The condition that an operator injected into the whole swarm."""
+    LINK = "links "
+    """The setting `link`, which delays or limits the links between the members."""
     OVERLOAD = "overloaded machine"
     NUMPY_KERNELS = "numpy kernels"
     """Some kernels were not compiled yet."""

@@ -46,7 +46,8 @@ class _Disturbances:
                 state = decoder.decode(packed)
                 found = disturbances_of(state.captions, state.trading)
                 if found != self._values[-1]:
-                    self.changes_ns.append(previous_ns if found else taken_ns)
+                    has_ended = len(found) < len(self._values[-1])
+                    self.changes_ns.append(taken_ns if has_ended else previous_ns)
                     self._values.append(found)
                 previous_ns = taken_ns
 

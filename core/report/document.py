@@ -8,6 +8,7 @@ import numpy as np
 
 from core.accounting.profit import EquityCurve
 from core.analysis.promptness import Fills
+from core.analysis.results.table import Results
 from core.analysis.stages import STAGES
 from core.client.fits import fit_summary
 from core.client.hangs.description import hang_summary
@@ -24,6 +25,7 @@ from core.report.profile import summary_of_all
 from core.report.promptness import promptness_text
 from core.report.report import Report, earned_figures, under_what
 from core.report.results.document import results_sections
+from core.report.results.row_text import TITLE
 from core.runtime.endpoints import peer_name
 from core.runtime.plain_text import duration, plain
 from core.tracing.coordination import PARTS
@@ -283,7 +285,7 @@ def _ratio(value: float | None) -> str:
 
 
 def _projections(report: Report) -> Section:
-    rows = tuple(_projection_row(each) for each in report.optimisations)
+    rows = tuple(_projection_row(each, report.evidence.results) for each in report.optimisations)
     reasons = tuple(f"{each.name}: {each.why_different}." for each in report.optimisations if each.why_different)
     missing = [each.key for each in report.optimisations if each.measured is None]
     columns = (
@@ -347,15 +349,16 @@ def _experiments(report: Report) -> ReportTable:
     )
 
 
-def _projection_row(each: Optimisation) -> tuple[str, ...]:
+def _projection_row(each: Optimisation, results: Results) -> tuple[str, ...]:
     m = each.measured
+    missing = f"see “{TITLE}”" if results.conditions_tried(each.key) else NOT_MEASURED
     differ = f"{(each.projected / m.ratio - 1):+.0%}" if m is not None and each.projected is not None else ""
     return (
         each.key if len(each.key) == 1 else "all",
         f"{each.name} {each.change}" if len(each.key) == 1 else f"{each.change} together",
         f"{each.share:.1%}",
         _ratio(each.projected),
-        gain_words(m) if m else NOT_MEASURED,
+        gain_words(m) if m else missing,
         f"{m.first_ms:.2f} → {m.second_ms:.2f}" if m else "",
         f"{m.cycles:,}" if m else "",
         differ,

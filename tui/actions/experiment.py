@@ -98,7 +98,7 @@ class ExperimentActions(MonitorBase):
         elif row is not None and row.reference is not None:
             self._settle_pair(row.reference, row.toggles)
         elif row is not None and len(results.present.rows) > 1:
-            self._say("nothing to settle in the first row: select a later one on screen 2")
+            self._say("nothing to settle in this row: select one with a key on screen 2")
         elif change is None:
             self._say("nothing to settle: press a toggle's key first, or a to choose an experiment")
         elif change.after != self._live.snapshot.toggles and not change.is_experiment:

@@ -49,7 +49,7 @@ def gain_text(row: ResultRow) -> str:
     if row.gain is not None:
         return speed_text(row.gain)
     if row.is_measured_elsewhere:
-        return "see the other condition"
+        return "see another condition"
     return "" if row.reference is None else "not compared"
 
 
@@ -63,7 +63,12 @@ def times_text(row: ResultRow) -> str:
 
 
 def basis_text(row: ResultRow) -> str:
-    return "" if row.gain is None else f"vs {row.reference_number}, {row.gain.basis}"
+    """Say how the gain was measured. Name the reference's row only if that row shows the gain's first time."""
+    if row.gain is None:
+        return ""
+    if row.reference_row_ms is None or duration(row.reference_row_ms) != duration(row.gain.before.cycle_ms):
+        return row.gain.basis.value
+    return f"vs {row.reference_number}, {row.gain.basis}"
 
 
 def harm_of(row: ResultRow) -> str:
@@ -123,7 +128,7 @@ class ResultWords:
         lacking = changed_keys(OPTIMISED, row.toggles)
         if not switched_on or not lacking or not self.loop.is_swarm:
             return label
-        return f"all on but {''.join(lacking)}" if len(lacking) < len(switched_on) else " + ".join(switched_on)
+        return f"all on but {', '.join(lacking)}" if len(lacking) < len(switched_on) else " + ".join(switched_on)
 
     def figures(self, row: ResultRow) -> dict[str, str]:
         """Return a swarm's figures other than the cycle time, by heading."""
@@ -140,7 +145,8 @@ class ResultWords:
 
     def headline(self) -> str:
         """Say which key helped most, and name the keys that could not be ranked. Empty if there is nothing to say."""
-        rows = [row.as_turned_on() for row in self.table.rows[1:] if not row.is_measured_elsewhere]
+        rows = [row for row in self.table.rows if row.reference is not None and not row.is_measured_elsewhere]
+        rows = [row.as_turned_on() for row in rows]
         rows = [row for row in rows if not row.is_continuation or len(row.keys) == 1]
         known = {self.label(row) for row in rows if row.gain and row.gain.interval}
         unknown = [f"“{label}”" for label in dict.fromkeys(map(self.label, rows)) if label not in known]
@@ -162,9 +168,14 @@ class ResultWords:
             worst, loss = clear[-1]
             return f"No key has clearly helped. “{self.label(worst)}” made cycles {ratio_text(loss)}."
         assert best.gain is not None
-        sentence = f"“{self.label(best)}” helped most: cycles are {gain_clause(best.gain)}"
+        sentence = f"{self._quoted(best)} helped most: cycles are {gain_clause(best.gain)}"
         rival = next((row for row, other in measured if row.keys != best.keys and _may_equal(other, interval)), None)
-        return f"{sentence}." if rival is None else f"{sentence}. “{self.label(rival)}” may have helped as much."
+        return f"{sentence}." if rival is None else f"{sentence}. {self._quoted(rival)} may have helped as much."
+
+    def _quoted(self, row: ResultRow) -> str:
+        """Name a row in the headline, and point to the table's row if that states the opposite change."""
+        name = f"“{self.label(row)}”"
+        return name if row in self.table.rows else f"{name} (row {row.number} in reverse)"
 
     def unsettled(self, rows: Sequence[ResultRow]) -> str:
         """Name those of `rows` that an experiment could settle, without a full stop; empty if there are none."""

@@ -45,7 +45,7 @@ def verdict(key, after=None, *, read_only=False, **snapshot_changes):
         (25.0, FILLED, "Cycles are 4.0× faster."),
         (25.0, OrderTimes((200.0,)), "Cycles are 4.0× faster, and fills come 3.0× sooner."),
         (25.0, OrderTimes((7200.0,)), "Cycles are 4.0× faster, but fills come 12.0× later."),
-        (25.0, OrderTimes((780.0,)), "Cycles are 4.0× faster, but fills may come later."),
+        (25.0, OrderTimes((780.0,)), "Cycles are 4.0× faster."),
         (25.0, OrderTimes((9.0,), expired_ms=(9.0,)), "Cycles are 4.0× faster, but 40 of 80 orders expired."),
         (25.0, OrderTimes(waiting_ms=(600.0,)), "Cycles are 4.0× faster, but 40 of 40 orders expired or are overdue."),
         (25.0, OrderTimes(unfilled_ms=(9.0,)), "Cycles are 4.0× faster, but 40 of 40 orders did not fill."),
@@ -72,7 +72,13 @@ def test_the_time_to_the_fill_has_a_row(after, row):
 
 def test_a_faster_stage_does_not_hide_later_fills():
     assert verdict("c").startswith("Orders got ")
-    assert verdict("c", {"order_times": OrderTimes((780.0,))}).startswith("Fills may come later. A settles it.")
+    assert verdict("c", {"order_times": OrderTimes((1800.0,))}).startswith("Fills come 3.0× later.")
+
+
+def test_fills_whose_interval_contains_one_get_no_warning():
+    text = verdict("c", {"order_times": OrderTimes((780.0,))})
+    assert "600 → 780 ms unclear" in text
+    assert "later" not in text
 
 
 def test_an_unclear_verdict_offers_only_keys_that_work():
@@ -89,8 +95,46 @@ def test_neither_screen_offers_an_experiment_on_an_encoding_that_is_too_small_to
         record.exclusive_ms[INDEX["quic_message_serialization"]] = 0.01
     view = ViewBuilder().build(session.snapshot(), session.now_ns)
     for rows in (EffectPanel().rows(view, 51, 6), ResultsPanel().rows(view, 76, 20)[:4]):
-        assert "s can gain at most 1 %. Try it with a narrow link" in text_of(rows)
+        assert "s can gain at most 1 %; any more is noise. Try it with a narrow link" in text_of(rows)
         assert "settle" not in text_of(rows)
+    assert "of the cycle" not in text_of(EffectPanel().rows(view, 51, 20))
+
+
+def test_a_win_under_a_condition_stays_in_view_and_ends_the_advice_to_try_it():
+    session = FakeSession(toggles=parse_toggles("b"))
+    cycles = []
+    narrow = Condition.NARROW_LINK
+    none = Condition.NONE
+    for toggles, condition, wall_ms in (
+        ("b", narrow, 300.0),
+        ("b,s", narrow, 100.0),
+        ("b", none, 50.0),
+        ("b,s", none, 50.0),
+    ):
+        session.toggles = parse_toggles(toggles)
+        session.advance(20)
+        cycles += [replace(each, condition=condition, wall_ms=wall_ms) for each in list(session.cycles)[-20:]]
+    for record in cycles:
+        record.exclusive_ms[INDEX["quic_message_serialization"]] = 0.01
+    view = ViewBuilder().build(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
+    table = text_of(ResultsPanel().rows(view, 116, 20))
+    assert "With a narrow link: “s Cap'n Proto” helped most" in table
+    for text in (table, text_of(EffectPanel().rows(view, 51, 6))):
+        assert "s can gain at most" in text
+        assert "Try it" not in text
+
+
+def test_a_low_table_shows_the_present_rows_once_a_condition_has_ended():
+    session = FakeSession()
+    cycles = []
+    slow = Condition.SLOW_EXCHANGE
+    steps = [(each, Condition.NONE) for each in ("baseline", "b", "b,o", "b,o,x")]
+    for toggles, condition in (*steps, ("b,o,x", slow), ("b,o,x,p", slow), ("b,o,x,p", Condition.NONE)):
+        session.toggles = parse_toggles(toggles)
+        session.advance(10)
+        cycles += [replace(each, condition=condition) for each in list(session.cycles)[-10:]]
+    view = ViewBuilder().build(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
+    assert "2 b batching" in text_of(ResultsPanel().rows(view, 116, 11))
 
 
 def test_only_a_toggle_without_gain_names_a_condition():

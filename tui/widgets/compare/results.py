@@ -90,8 +90,10 @@ class ResultsPanel(TablePanel):
         def lines_of(row: ResultRow) -> int:
             return lines + opens_context(row)
 
-        newest = results.newest_row
-        self.table.home = None if newest is None else _key_of(newest)
+        home = results.newest_row
+        if home is not None and home.context != results.context and len(results.present.rows) > 1:
+            home = results.present_row  # the first headline is about the present table
+        self.table.home = None if home is None else _key_of(home)
         shown = self.table.show(results.rows, first_line, room, lines_of)
         body: list[Row] = []
         if has_headings and shown and not opens_context(shown[0]):  # its heading has scrolled out of view
@@ -141,7 +143,10 @@ class ResultsPanel(TablePanel):
         for row in table.rows:
             if row.reference is None or not (row.is_unclear or row.is_uncompared):
                 continue
-            if limit := instead_of_settling(row.reference, row.toggles, view.snapshot, may_press=not self.is_read_only):
+            limit = instead_of_settling(
+                row.reference, row.toggles, view.snapshot, view.key_results, may_press=not self.is_read_only
+            )
+            if limit:
                 limits.append(limit)
             elif row.gain is None or not row.gain.is_final:  # repeating a whole experiment would settle nothing
                 rows.append(row)
@@ -195,9 +200,11 @@ def _in_context(results: Results, table: ResultTable, sentence: str) -> str:
 
 
 def _headlines(view: View) -> list[str]:
-    """Return the headline of the present table, and that of the newest result's if it is another one."""
+    """Return the headline of the present table, of the newest result's, and of each other one in which a key won."""
     results = view.key_results
-    contexts = (results.context, results.context if results.change is None else results.change.context)
+    newest = results.context if results.change is None else results.change.context
+    with_gain = (row.context for row in reversed(results.rows) if row.as_turned_on().clear_ratio > 1.0)
+    contexts = (results.context, newest, *with_gain)
     tables = [results.table_of(context) for context in dict.fromkeys(contexts)]
     found = ((table, _words(view, table).headline()) for table in tables)
     return [_in_context(results, table, headline) for table, headline in found if headline]

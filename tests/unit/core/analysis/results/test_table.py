@@ -10,14 +10,15 @@ import pytest
 from core.analysis.designs import pair_design, toggle_design
 from core.analysis.interleaved import InterleavedExperiment
 from core.analysis.results.change import Context
-from core.analysis.results.log import REDUCING, ResultLog
+from core.analysis.results.log import REDUCING, ResultLog, disturbances_of
 from core.analysis.results.measures import Basis
 from core.analysis.results.table import build_results
 from core.model.conditions import Condition
 from core.model.loop import swarm_loop
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, OwnSwitch, parse_toggles, pressed
-from core.report.results.row_text import ResultWords, gain_text, times_text
+from core.report.results.document import row_values
+from core.report.results.row_text import ResultWords, basis_text, gain_text, times_text
 from tests.support.recorded import loads
 from tests.support.sessions.interleaved import BATCHED, ended, record
 from tests.support.tiers import sized
@@ -89,6 +90,7 @@ def test_a_gain_is_against_the_neighbouring_cycles_and_not_against_the_older_row
     assert (batched.figures.cycle_ms, batched.clear_ratio) == (20.0, 5.0)
     assert times_text(compact) == "60.0 → 60.0 ms"
     assert compact.is_unclear
+    assert (basis_text(batched), basis_text(compact)) == ("vs 1, before/after", "before/after")
 
 
 @pytest.mark.parametrize("between", [{"leader": 0}, {"idle_s": 60}, {"numpy_kernels": 1}])
@@ -174,6 +176,32 @@ def test_a_key_helped_if_turning_it_off_made_cycles_slower():
     sitting = Sitting("c", order_times=OrderTimes((900.0,))).run("baseline", 900.0, order_times=OrderTimes((100.0,)))
     assert sitting.words().headline().endswith("but fills come 9.0× later.")
     assert Sitting().run("b", 900.0).words().headline().startswith("No key has clearly helped.")
+
+
+@pytest.mark.parametrize("design", [pair_design(BATCHED, BASELINE), toggle_design(BATCHED, "b")])
+def test_the_row_of_an_experiment_runs_from_off_to_on(design):
+    words = Sitting("b").experiment(design).words()
+    rows = [(words.label(row), times_text(row), basis_text(row)) for row in words.table.rows]
+    assert rows == [("all off", "100 ms", ""), ("b batching", "100 → 80.0 ms", "vs 1, experiment")]
+
+
+def test_an_experiment_on_a_key_that_was_turned_off_leaves_one_gain_and_no_open_question():
+    words = Sitting("b").run("baseline", 110.0).experiment(pair_design(BATCHED, BASELINE)).words()
+    assert [times_text(row) for row in words.table.rows] == ["100 → 80.0 ms", "100 ms"]
+    assert words.headline().startswith("“b batching” helped most")
+    assert not words.unsettled(words.table.rows)
+
+
+def test_a_headline_points_to_the_row_that_it_reverses():
+    assert Sitting("b").run("baseline", 900.0).words().headline().startswith("“b batching” (row 2 in reverse) helped")
+
+
+def test_a_limited_link_is_named_in_the_heading_and_in_each_exported_row():
+    link = "links rate=800kbit (injected)"
+    named = disturbances_of(("modelled liquidity", link), "active")
+    words = Sitting(faults=named).run("b", 20.0, faults=named).words()
+    assert words.title == f"What each key did, with {link}"
+    assert [row_values(words, row)["disturbances"] for row in words.table.rows] == [link, link]
 
 
 def test_an_unclear_key_whose_interval_ends_below_the_best_gain_is_no_rival():
