@@ -196,7 +196,7 @@ def test_a_row_under_another_condition_stays_in_view_and_is_not_settled_here():
         session.advance(80)  # so many that the quick presses no longer look like an experiment
         await pilot.press("2")
         assert re.search(r"With a slow exchange +│\n.* 1 .*\n.* 2 p parallel orders .* → ", await settle(app, pilot))
-        await pilot.press("up", "A")
+        await pilot.press("up", "down", "down", "A")  # the selection begins at the running row
         assert "that row was measured with a slow exchange" in await settle(app, pilot)
         assert app._experiments.running is None
         low = ResultsPanel().rows(app.shown(), 76, 10)
