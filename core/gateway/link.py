@@ -54,6 +54,8 @@ class VenueLink:
         self._reconciler = reconciler
         self._on_state = on_state
         self._on_error = on_error
+        self._attempts = 0
+        """How many connections have been begun."""
         self._is_lost = False
         self._reconnect_reason: str | None = None
         self._wake = asyncio.Event()
@@ -97,14 +99,19 @@ class VenueLink:
 
     async def give_up(self, reason: str) -> None:
         """Close an unusable connection and reconnect."""
-        if self.is_connected:
-            await self._close()
+        if not self.is_connected:
+            return
+        attempt = self._attempts
+        await self._close()
+        # Closing can take so long that another failure has already led to the next connection.
+        if attempt == self._attempts:
             self.lost(reason)
 
     async def _stay_connected(self) -> None:
         settings = self._settings
         backoff_ms = settings.backoff_min_ms
         while True:
+            self._attempts += 1
             self._is_lost = False
             self._reconnect_reason = None
             self._wake.clear()

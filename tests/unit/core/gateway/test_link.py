@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -154,5 +156,22 @@ def test_an_unknown_order_with_our_prefix_is_attributed_to_another_gateway(
         trader.gateway._placement.updated(VenueUpdate(name, 7, 0, S.ACCEPTED, 0, (), "", 1))
         (difference,) = trader.differences
         assert ("another gateway" in difference.resolution) is is_of_a_gateway
+
+    run(tmp_path, work)
+
+
+def test_a_connection_that_closes_slowly_does_not_end_its_successor(tmp_path: Path) -> None:
+    async def work(trader: FakeTrader) -> None:
+        link = trader.gateway._link
+        await trader.gateway.start()
+        has_closed = asyncio.Event()
+        with mock.patch.object(trader.connector, "close", has_closed.wait):
+            giving_up = asyncio.create_task(link.give_up("a lookup failed"))
+            await asyncio.sleep(0)
+        link.lost("no link to the venue")
+        await trader.gateway.connected()
+        has_closed.set()
+        await giving_up
+        assert [reason for state, reason in trader.states if state is VenueState.DOWN] == ["no link to the venue"]
 
     run(tmp_path, work)
