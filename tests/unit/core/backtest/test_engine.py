@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import weakref
 from pathlib import Path
 from typing import Any
 
@@ -198,3 +200,20 @@ def test_an_untraded_instrument_with_more_days_changes_no_fill(tmp_path: Path, f
         fills.append(orders_of(run(strategy_of(signals), file, fill, day(63)), *FILL[1:]))
     assert fills[0] == fills[1]
     assert sum(row[-1] == "stop loss" for row in fills[0]) > 3
+
+
+def test_a_finished_run_frees_its_strategy_without_the_garbage_collector(gap: Path) -> None:
+    """The collector finalises objects in any order, and so can lose what the strategy has written to an open file."""
+    alive = weakref.WeakSet()
+
+    class Watched(Strategy):
+        def signals(self, market: Market) -> list[float]:
+            alive.add(self)
+            return [1.0]
+
+    gc.disable()
+    try:
+        assert orders_of(run(Watched, gap), "side")
+        assert not alive
+    finally:
+        gc.enable()
