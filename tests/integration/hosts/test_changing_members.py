@@ -73,7 +73,8 @@ async def replace_everybody(folder: Path, toggles: str) -> None:
 
         processes.start("gateway-1", standby, "gateway")
         async with attached(sleeper, PATIENCE_S, read_only=True) as client:
-            assert [entry.id for entry in client.roster.of_role("node")] == [4, 5, 6, 7]
+            # The observer can hear of a leader before it has fetched the last of the changes that it missed.
+            await until(lambda: [entry.id for entry in client.roster.of_role("node")] == [4, 5, 6, 7], 5, "the roster")
             states = ["active", "standby"]
             await until(lambda: [each.state for each in client.snapshot().gateways] == states, PATIENCE_S, "a standby")
         await revoke(third, "gateway")

@@ -16,7 +16,7 @@ from textual.notifications import Notification
 
 from tests.support.virtual.machine import VirtualMachine
 
-_PACKAGES = ("core.", "net.", "tui.", "textual.")
+_PACKAGES = ("core.", "net.", "tui.", "textual.", "ccxt.async_support.base.throttler")
 
 _machine: VirtualMachine | None = None
 
