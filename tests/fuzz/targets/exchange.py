@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from random import Random
-from types import SimpleNamespace
+from types import MappingProxyType, SimpleNamespace
 from typing import Any
 from unittest import mock
 
@@ -157,6 +157,7 @@ async def _binance_market(start: Callable[[Any, Any], Any], lines: list[bytes], 
 
 class _StubExchange(dict[str, Any]):
     id = "stub"
+    options = MappingProxyType({})
 
 
 class _Library:
