@@ -80,6 +80,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (UNFILLED, "partial fill"): ("too little was offered within the limit price", "limit_prices, venue_depth_notional"),
     (UNFILLED, "cash"): ("the step's sales brought in less cash than planned", ""),
     (UNFILLED, "kept coins"): ("the sale would have taken the account below the coins that you keep", ""),
+    (UNFILLED, "far stop"): ("the sale could not fill, and would have cost a stop far below the price", "limit_prices"),
     (UNFILLED, "stop fired"): ("the position's stop fired while the order waited to be sent", ""),
     (UNFILLED, "reason unknown"): ("the order ended before the gateway's restart or failover", ""),
     (UNFILLED, "cancelled"): ("the order was cancelled before it was filled", ""),
@@ -93,7 +94,7 @@ BY_GATEWAY: Final = "gateway: "
 BY_VENUE: Final = "venue: "
 """Prefix of the reasons for which the venue rejected an order."""
 TOO_LATE: Final = f"{BY_GATEWAY}old prices"
-_NEVER_SENT: Final = ((UNFILLED, "not delivered"), (UNFILLED, "stop fired"), (UNFILLED, "kept coins"))
+_NEVER_SENT: Final = tuple((UNFILLED, reason) for reason in ("not delivered", "stop fired", "kept coins", "far stop"))
 
 INCOMPLETE: Final = (
     "the counts are incomplete: the session ran under rules 1 or 2, or the reporting node missed a part of the log"

@@ -10,13 +10,14 @@ The stop is cancelled only when it is the order's turn, nothing else keeps the o
 has not refused it as a test order. An order on the other side cancels nothing, but it expires too if the stop has
 traded.
 
-A stop far below the price could not be placed again, because of the venue's price band. For a sale that leaves a
-position, such a stop is only reduced to that position. It is cancelled if the venue does not confirm the reduction.
+A stop far below the price could not be placed again, because of the venue's price band. A sale that the
+quote cannot fill leaves such a stop as it is, and expires. For a sale that leaves a position, the stop is only reduced
+to that position. It is cancelled if the venue does not confirm the reduction.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -24,14 +25,18 @@ from core.gateway.connector import DEADLINE_PASSED, StopTerms
 from core.gateway.open_stops import OpenStops
 from core.gateway.rules.watch import RulesWatch
 from core.market.live.listing_watch import ListingWatch
+from core.market.live.source import Book
 from core.model.orders import Order, OrderRequest
-from core.model.orders.ends import STOP_FIRED
+from core.model.orders.ends import FAR_STOP, STOP_FIRED
+from core.model.proposals import STOP_REASONS, Reason
 from core.model.records import OrderState
+from core.state.entries import DecisionBatch
 
 CANCELLING_MS: Final = 1_000
 """No stop is cancelled for an order with less time than this until its deadline: the order might not follow."""
 NOT_CONFIRMED: Final = "the venue did not confirm in time that the position's stop was cancelled"
 NOT_TRADED: Final = "the symbol is not traded now"
+_URGENT_REASONS: Final = STOP_REASONS | {Reason.FLATTEN}
 
 Objection = Callable[[OrderRequest], str]
 """Returns why a queued order must no longer be sent, or an empty string."""
@@ -61,6 +66,16 @@ class Canceller(Protocol):
     def check_queue_after(self, delay_s: float) -> None: ...
 
 
+@dataclass(frozen=True, slots=True)
+class SaleOutlook:
+    """What decides the fate of a stop order that is in the way of a sale."""
+
+    left_lots: Callable[[OrderRequest], int]
+    """Returns what a stop order may still offer beside the sale and the others under way."""
+    awaiting_price: Container[str]
+    """The result of `sales_awaiting_price`. The queue reads no book itself, because a new quote may withdraw orders."""
+
+
 @dataclass(slots=True)
 class _Queued:
     request: OrderRequest
@@ -68,8 +83,11 @@ class _Queued:
     last_report: int
     """The last journalled report when the guard checked the order."""
     objection: Objection | None
-    left_lots: int
-    """What the position can still sell after this sale and those before it; 0 for other orders."""
+    outlook: SaleOutlook | None
+    """None unless the order is a sale."""
+    left_lots: int | None = None
+    """What a stop may offer beside this sale. It is fixed when the sale's turn comes: after any reading of the balances
+    that the sale needs, and before the stop is reduced."""
     has_waited: bool = False
     was_tried: bool = False
     has_reduced: bool = False
@@ -91,13 +109,14 @@ class CancelFirst:
         last_report: int,
         objection: Objection | None,
         *,
-        left_lots: Mapping[str, int],
+        outlook: SaleOutlook | None,
     ) -> None:
-        """Follow orders that are about to be queued, until `remove`. `left_lots` is by client order id."""
+        """Follow orders that are about to be queued, until `remove`."""
         if objection is not None or self._stops or self._stops.traded:
             for request in requests:
                 name = request.client_order_id
-                self._queued[name] = _Queued(request, last_report, objection, left_lots.get(name, 0))
+                is_sale = request.side < 0 and not request.trigger_ticks
+                self._queued[name] = _Queued(request, last_report, objection, outlook if is_sale else None)
 
     def remove(self, name: str) -> None:
         self._queued.pop(name, None)
@@ -107,8 +126,10 @@ class CancelFirst:
         queued = self._queued.get(request.client_order_id)
         if queued is None:
             return False
+        if queued.left_lots is None and queued.outlook is not None:
+            queued.left_lots = max(queued.outlook.left_lots(request), 0)
         stops = self._in_the_way(request)
-        if not stops or self._objection(queued):
+        if not stops or self._objection(queued) or self._would_waste(queued, stops):
             return False
         deadline_ms = queued.request.deadline_ms
         left_ms = deadline_ms - self._clock_ms() if deadline_ms else CANCELLING_MS
@@ -136,14 +157,23 @@ class CancelFirst:
 
     def _lots_to_keep(self, queued: _Queued, stop: Order) -> int:
         """Return the largest quantity with which a stop may rest beside a sale; 0 if it should be cancelled."""
-        if queued.left_lots <= 0 or stop.state is not OrderState.ACCEPTED:
-            return 0
-        terms = self._canceller.reducible_terms(stop.request)
-        trigger_ticks = stop.request.trigger_ticks
-        if terms is None or not is_far(trigger_ticks, queued.request.limit_ticks, terms.price_floor):
+        if not queued.left_lots or (terms := self._terms_if_far(queued, stop)) is None:
             return 0
         lots = queued.left_lots - queued.left_lots % terms.step_lots
-        return lots if terms.reaches_minimums(lots, trigger_ticks) else 0
+        return lots if terms.reaches_minimums(lots, stop.request.trigger_ticks) else 0
+
+    def _terms_if_far(self, queued: _Queued, stop: Order) -> StopTerms | None:
+        """Return the venue's limits on a stop that rests far below a sale's price, or None for any other stop."""
+        terms = self._canceller.reducible_terms(stop.request)
+        if terms is None or stop.state is not OrderState.ACCEPTED:
+            return None
+        return terms if is_far(stop.request.trigger_ticks, queued.request.limit_ticks, terms.price_floor) else None
+
+    def _would_waste(self, queued: _Queued, stops: list[Order]) -> bool:
+        """Return whether a far stop would make room for a sale that cannot fill."""
+        if queued.outlook is None or queued.request.client_order_id not in queued.outlook.awaiting_price:
+            return False
+        return any(self._terms_if_far(queued, stop) is not None for stop in stops)
 
     def awaits_response(self, request: OrderRequest) -> bool:
         """Return whether the trial, cancel or reduction for which an order waits is in flight."""
@@ -157,8 +187,11 @@ class CancelFirst:
             return ""
         if reason := self._objection(queued):
             return reason
-        if not self._in_the_way(request):
+        stops = self._in_the_way(request)
+        if not stops:
             return ""
+        if self._would_waste(queued, stops):
+            return FAR_STOP
         if queued.has_waited:
             return NOT_CONFIRMED
         return self._canceller.obstacle(queued.request) or DEADLINE_PASSED
@@ -193,6 +226,25 @@ def is_far(trigger_ticks: int, price_ticks: int, price_floor: float) -> bool:
     The band follows an average, which may be well above the price, so its edge is not known.
     """
     return price_floor > 0 and trigger_ticks < price_ticks * (1 + price_floor) / 2
+
+
+def sales_awaiting_price(
+    requests: Iterable[OrderRequest], batch: DecisionBatch, book: Callable[[int], Book]
+) -> set[str]:
+    """Return the ids of the strategy's sales that are priced above the best bid.
+
+    The sale of a fired stop, `flatten`, and an exit between two bars never wait for a price.
+    """
+    if not batch.decides_step:
+        return set()
+    awaiting = set()
+    for request in requests:
+        if request.side > 0 or batch.proposals["reason"].item(request.position) in _URGENT_REASONS:
+            continue
+        bids, _ = book(request.instrument)
+        if bids and bids[0][0] < request.limit_ticks:
+            awaiting.add(request.client_order_id)
+    return awaiting
 
 
 def objecting_to_halts(

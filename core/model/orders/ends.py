@@ -36,6 +36,8 @@ LACKS_CASH: Final = "too little cash"
 """Follows `NEVER_REACHED` in the reason for a purchase that was not sent for lack of cash. See also `cash_cut`."""
 KEPT_COINS: Final = "it would have sold coins that you keep"
 """Follows `NEVER_REACHED` in the reason for a sale that `core.gateway.sending.kept_first` withheld."""
+FAR_STOP: Final = "its limit price is above the bid, and the stop order in its way might not be accepted again"
+"""Follows `NEVER_REACHED` in the reason for a sale that `core.gateway.sending.cancel_first` withheld."""
 STOP_FIRED: Final = "the position's stop fired after this order was decided"
 """The reason for a denial. It follows `NEVER_REACHED` if the order was already in the gateway's queue."""
 UNBOOKED_TRADE: Final = "a trade by hand was not booked yet, so the day's loss was unknown"
@@ -201,6 +203,8 @@ def classify_end(state: OrderState, reason: str, *, has_fills: bool) -> tuple[st
         return UNFILLED, "cash"
     if reason.endswith(KEPT_COINS):
         return UNFILLED, "kept coins"
+    if reason.endswith(FAR_STOP):
+        return UNFILLED, "far stop"
     if was_overtaken_by_stop(reason):
         return UNFILLED, "stop fired"
     if NEVER_REACHED in text:

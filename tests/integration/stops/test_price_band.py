@@ -27,11 +27,15 @@ def rises_to_130(bar: int) -> float:
     return 130 if bar >= 4 else at_100(bar)
 
 
+async def sell_down_to(swarm: Situation, coins: float, **changes: object) -> None:
+    await swarm.trade(sizes=(coins + 0.02) * 130 / 1.15 / swarm.exchange.equity_at(130), rebalance=True, **changes)
+    swarm.want(rebalance=False)
+
+
 async def sell_40_after_the_rise(swarm: Situation) -> None:
     await swarm.enter()
     await swarm.trade()
-    await swarm.trade(sizes=60.02 * 130 / 1.15 / swarm.exchange.equity_at(130), rebalance=True)
-    swarm.want(rebalance=False)
+    await sell_down_to(swarm, 60)
 
 
 async def has_cause(swarm: Situation, cause: StopCause) -> None:
@@ -56,6 +60,41 @@ def test_a_winning_position_keeps_its_stop_order_through_a_sale_and_a_crash(stag
             swarm.exchange.move(94)
             await swarm.expect(BOUGHT, "stop 60 at 95: filled", SOLD_PART)
             assert await swarm.rig.held() == KEPT
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft-whole", "ccxt-part")
+@pytest.mark.parametrize("sale", ["whole", "part"])
+def test_a_far_stop_stays_whole_until_the_sale_can_fill(stage: Stage, sale: str) -> None:
+    async def play() -> None:
+        async with stage.situation({"AAA": rises_to_130}) as swarm:
+            await swarm.enter()
+            await swarm.trade()
+            await sell_down_to(swarm, 60, signals=int(sale == "part"), limit_prices=131)
+            await asyncio.sleep(2)
+            await swarm.expect(BOUGHT, RESTS)
+            changes = swarm.rig.swarm.snapshot().changes
+            assert [(each.word, each.count) for each in changes if each.reason == "far stop"] == [("expired", 1)]
+
+            await sell_down_to(swarm, 60, limit_prices=129.5)
+            await swarm.expect(BOUGHT, *((REDUCED, SOLD_PART) if sale == "part" else (CANCELLED, SOLD)))
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("bft")
+def test_a_far_stop_that_covers_only_a_part_is_reduced_for_a_larger_sale(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation({"AAA": rises_to_130}) as swarm:
+            await swarm.enter()
+            await swarm.trade()
+            with swarm.requests.refusing("LIMIT"):
+                await sell_down_to(swarm, 30)
+                await asyncio.sleep(10)
+                await swarm.expect(BOUGHT, "stop 30 at 95: rests")
+            await sell_down_to(swarm, 20)
+            await swarm.expect(BOUGHT, "stop 20 at 95: rests", "sell 80: filled")
 
     asyncio.run(play())
 

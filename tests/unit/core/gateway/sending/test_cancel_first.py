@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
 from core.gateway.connector import NoAnswer, Refusal, StopTerms
-from core.gateway.sending.cancel_first import NOT_CONFIRMED
+from core.gateway.sending.cancel_first import NOT_CONFIRMED, sales_awaiting_price
 from core.model.orders.ends import CANCELLED_BY_GATEWAY, why_not_filled
-from core.model.proposals import Side
+from core.model.proposals import Reason, Side
 from core.model.records import OrderState
 from tests.support.gateway.stop_desk import StopDesk, run
 
@@ -253,3 +255,22 @@ def test_a_sale_that_breaks_a_rule_as_a_test_order_cancels_no_stop(tmp_path, mes
         assert bool(desk.venue.cancelled) == (state is OrderState.FILLED)
 
     run(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    ("reason", "decides_step", "bids", "waits"),
+    [
+        (Reason.REDUCE_RISK, True, [(99, 1)], True),
+        (Reason.REDUCE_RISK, True, [(100, 1)], False),
+        (Reason.REDUCE_RISK, True, [], False),
+        (Reason.REDUCE_RISK, False, [(99, 1)], False),
+        (Reason.FLATTEN, True, [(99, 1)], False),
+        (Reason.STOP_LOSS, True, [(99, 1)], False),
+        (Reason.TRAILING_STOP, True, [(99, 1)], False),
+        (Reason.TAKE_PROFIT, True, [(99, 1)], False),
+    ],
+)
+def test_only_an_ordinary_sale_above_the_bid_awaits_its_price(reason, decides_step, bids, waits):
+    sale = SimpleNamespace(client_order_id="sale", instrument=0, side=Side.SELL, limit_ticks=100, position=0)
+    batch = SimpleNamespace(decides_step=decides_step, proposals={"reason": np.array([reason])})
+    assert ("sale" in sales_awaiting_price([sale], batch, lambda at: (bids, []))) == waits
