@@ -38,12 +38,14 @@ def stop_notes(positions: Sequence[OpenPosition], equity: float) -> list[StopNot
     if any(each.row.stop is StopState.UNKNOWN for each in held):
         return [StopNote("The stops are unknown: this session's log version does not hold them.")]
     loss = total_at_risk(held)
-    if loss is None:
+    if loss is None and not any(each.off_reason for each in held):
         unprotected = StopNote(f"No position has a stop; {_worth(held, equity)} is unprotected.")
         return [unprotected, *_weakenings(held)] if held else []
-    amount = format_amount(loss, equity, brief=True)
-    share = f" ({loss / equity:.2%} of equity)" if equity > 0.0 else ""
-    notes = [StopNote(f"If every stop is hit, {amount}{share} is lost, excluding gaps and fees.")]
+    notes = []
+    if loss is not None:
+        amount = format_amount(loss, equity, brief=True)
+        share = f" ({loss / equity:.2%} of equity)" if equity > 0.0 else ""
+        notes.append(StopNote(f"If every stop is hit, {amount}{share} is lost, excluding gaps and fees."))
     if bare := [each for each in held if not each.row.has_stop]:
         notes.append(StopNote(f"No stop: {_names(bare)}, worth {_worth(bare, equity)}.", is_warning=True))
     notes += _weakenings(held)

@@ -66,17 +66,29 @@ class OpenPosition:
 
     @property
     def at_risk(self) -> float | None:
-        """The loss from the row's price to the stop: 0 once the stop is passed, and None without a stop."""
-        if self.row.stop is StopState.TRIGGERED:
-            return 0.0
-        if self.exits.stop is None:
-            return None
-        return max(0.0, self.row.quantity * (self.row.mark_price - self.exits.stop))
+        """The loss from the row's price to `shown_level`, or 0 once the stop is passed.
+
+        It is None without a stop, and beyond a stop that is off, because nothing then limits the loss.
+        """
+        if self.row.stop is StopState.TRIGGERED or self.is_passed:
+            return None if self.off_reason else 0.0
+        level = self.shown_level
+        return None if level is None else max(0.0, self._loss_to(level))
+
+    @property
+    def shown_level(self) -> float | None:
+        """The trigger of the order if the stop is shown as resting, and otherwise the stop's level."""
+        if self.protection is not None and self.cover is Cover.RESTING and not self.is_passed:
+            return self.protection.resting_price or self.exits.stop
+        return self.exits.stop
 
     @property
     def is_passed(self) -> bool:
         """Whether the price is beyond a stop that has not triggered yet."""
-        return self.row.stop is StopState.SET and self.at_risk == 0.0
+        return self.row.stop is StopState.SET and self.exits.stop is not None and self._loss_to(self.exits.stop) <= 0.0
+
+    def _loss_to(self, price: float) -> float:
+        return self.row.quantity * (self.row.mark_price - price)
 
     def as_dict(self) -> dict[str, object]:
         """Return the fields for `status --json`."""
@@ -108,7 +120,7 @@ class OpenPosition:
     def cells(self, account: float, *, is_brief: bool = False) -> dict[str, str]:
         """Return the text of each column after the symbol, by heading. `account` is the equity."""
         row = self.row
-        levels = [price for price in (self.exits.stop, self.exits.take_profit) if price]
+        levels = [price for price in (self.shown_level, self.exits.take_profit) if price]
         places = price_places(row.mark_price, *levels)
         take_profit = "unknown" if row.stop is StopState.UNKNOWN else ABSENT
         if self.exits.take_profit is not None:
@@ -126,9 +138,9 @@ class OpenPosition:
         }
 
     def _stop_text(self, places: int, is_brief: bool) -> str:
-        if self.row.stop is not StopState.SET or self.exits.stop is None:
+        if self.row.stop is not StopState.SET or self.shown_level is None:
             return "off" if self.off_reason else self.row.stop.value
-        level = f"{self.exits.stop:,.{places}f}"
+        level = f"{self.shown_level:,.{places}f}"
         cover = str(self.cover).replace("_", " ")
         if self.is_passed:
             return f"{cover}, passed {level}"

@@ -8,6 +8,7 @@ import pytest
 
 from core.client.flatten import what_remains
 from core.client.positions.protection import protections
+from core.client.positions.stop_notes import stop_notes
 from core.client.positions.table import open_positions
 from core.client.stop_notices import StopNotices, are_stops_settled, stops_at_start
 from core.commands.swarm.protection import stops_after_cancel, stops_after_halt
@@ -62,6 +63,24 @@ def test_an_order_that_lags_is_named(check, order):
     text = " ".join(drawn(OpenPositionsPanel(), protected_snapshot(AAPL=check)).split())
     assert f"AAPL: the order is {order}." in text
     assert "the order is" not in drawn(OpenPositionsPanel(), SNAPSHOT)
+
+
+def test_a_resting_stop_is_shown_and_valued_at_the_trigger_of_its_order():
+    snapshot = protected_snapshot(AAPL=replace(RESTING, cause=StopCause.TIGHTENED, trigger_price=90.0))
+    position = open_positions(snapshot, snapshot.taken_ns)[0]
+    assert position.cells(100_000)["stop"] == "resting 90.00"
+    assert position.at_risk == pytest.approx(100 * (position.row.mark_price - 90))
+
+
+def test_the_risk_beyond_a_stop_that_is_off_is_unknown():
+    snapshot = protected_snapshot(AAPL=StopCheck(Cover.OFF, StopCause.NO_QUOTE))
+    position = open_positions(snapshot, snapshot.taken_ns)[0]
+    position = replace(position, row=replace(position.row, mark_price=90.0))
+    assert position.at_risk is None
+    assert [each.text for each in stop_notes([position], 100_000)] == [
+        "Stop off for AAPL: the venue has no fresh quote.",
+        "Already beyond the stop, and not closed: AAPL.",
+    ]
 
 
 def test_the_ways_out_say_what_stays():
