@@ -99,6 +99,8 @@ class VenueUpdate:
     """Total value of the order's fills, if the venue reports no single trades. Each increase is booked as a fill."""
     stop_lots: int = 0
     """A stop order's quantity, which shows a reduction (`KeepsStops`); 0 for other orders, or if it is unknown."""
+    sale_lots: int = field(default=0, compare=False)
+    """A sale's quantity, in a list of open orders; 0 for a purchase, or if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,7 +32,7 @@ from core.gateway.doubts import DoubtWatch
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconciliation.differences import Difference
-from core.model.orders import FINAL, OPEN, PREFIX, Order, OrderRequest, RefusedTransition, TimeInForce
+from core.model.orders import FINAL, OPEN, PREFIX, STOP_PREFIX, Order, OrderRequest, RefusedTransition, TimeInForce
 from core.model.orders.ends import FORGOTTEN, NEVER_REACHED, RESTED_BEFORE, Cause, cause_of
 from core.model.records import OrderState as S
 
@@ -69,6 +69,8 @@ class OrderReconciler:
         self._doubts = doubts
         self._last_open: set[tuple[str, int, str]] = set()
         """The id, instrument and state of the owner's open orders at the last run, which have been reported."""
+        self.owners_orders: list[VenueUpdate] = []
+        """The owner's open orders at the last run."""
 
     async def run(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         """Reconcile every unfinished order, and every open order of the account. Raises ConnectorError.
@@ -234,6 +236,7 @@ class OrderReconciler:
     async def _foreign_orders(self, updates: Sequence[VenueUpdate]) -> None:
         reported = self._last_open
         self._last_open = set()
+        self.owners_orders = [each for each in updates if not each.client_order_id.startswith((PREFIX, STOP_PREFIX))]
         for update in updates:
             if self._ledger.get(update.client_order_id) is not None:
                 continue

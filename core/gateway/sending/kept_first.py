@@ -1,18 +1,20 @@
 """Keeps a sale from the venue until it is known to leave the owner's kept coins in the account.
 
 A sale of coins that a stop order locks, or that have just been bought, goes out at once. Any other waits for a reading
-of the balances, and expires if that shows too few coins. No stop is cancelled for it in the meantime.
+of the balances, and expires if that shows too few coins or comes too late. No stop is cancelled for it in the meantime.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import sqlite3
+import time
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from core.gateway.connector import Connector, ConnectorError
+from core.gateway.connector import HISTORY_LAG_MS_MAX, Connector, ConnectorError
 from core.gateway.kept_coins import KeptCoins
 from core.model.orders import OrderRequest
 from core.model.orders.ends import KEPT_COINS
@@ -20,6 +22,10 @@ from core.runtime.process_care import essential
 from net.tasks import cancel_all
 
 NOT_READ: Final = "the balances, which must show that it sells no kept coins, could not be read"
+READING_TIMEOUT_S: Final = HISTORY_LAG_MS_MAX / 1e3
+"""A request may wait a minute for the venue's rate limit, and balances of that age prove nothing."""
+RECONCILE_PAUSE_S: Final = 30.0
+"""The least time between reconciliations for withheld sales. One for each sale would use up the venue's rate limit."""
 
 
 class SaleQueue(Protocol):
@@ -28,6 +34,8 @@ class SaleQueue(Protocol):
     async def unlisted_sales(self, instrument: int) -> int: ...
 
     def check_queue_after(self, delay_s: float) -> None: ...
+
+    def check_queue_at_deadline(self, request: OrderRequest) -> None: ...
 
     def withdraw(self, is_unwanted: Callable[[OrderRequest], bool], reason: str) -> None: ...
 
@@ -44,6 +52,7 @@ class KeptFirst:
         self._connector = connector
         self._queue = queue
         self._reconcile_soon = reconcile_soon
+        self._next_reconcile_s = -math.inf
         self._waiting: set[int] = set()
         """The instruments with a sale that needs the next reading."""
         self._task: asyncio.Task[None] | None = None
@@ -52,6 +61,7 @@ class KeptFirst:
         """Return whether an order whose turn has come must wait, and if so, have the balances read."""
         if self._may_go(request):
             return False
+        self._queue.check_queue_at_deadline(request)
         if lag_ms := self._kept.lag_ms(request.instrument):
             self._queue.check_queue_after(lag_ms / 1e3)
             return True
@@ -73,8 +83,9 @@ class KeptFirst:
         while self._waiting:
             reason = KEPT_COINS
             try:
-                await self._read()
-            except ConnectorError:
+                async with asyncio.timeout(READING_TIMEOUT_S):
+                    await self._read()
+            except (ConnectorError, TimeoutError):
                 reason = NOT_READ
             instruments = {at for at in self._waiting if not self._kept.lag_ms(at)}
             self._waiting = set()
@@ -98,7 +109,9 @@ class KeptFirst:
         def must_expire(request: OrderRequest) -> bool:
             if request.instrument not in instruments or self._may_go(request):
                 return False
-            self._reconcile_soon()
+            if time.monotonic() >= self._next_reconcile_s:
+                self._next_reconcile_s = time.monotonic() + RECONCILE_PAUSE_S
+                self._reconcile_soon()
             return True
 
         self._queue.withdraw(must_expire, reason)

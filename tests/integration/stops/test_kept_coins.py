@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from collections import Counter
 
 import pytest
 
 from core.gateway.doubts import SETTLE_MS
+from core.gateway.placement import Placement
+from core.gateway.sending.kept_first import READING_TIMEOUT_S
 from core.gateway.stops.policy import OWNER_PAUSE_S
 from core.runtime.session.takeover import read_opening
 from tests.support.stops.exchange import CANCEL, PLACE
-from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, SOLD, Situation, Stage
+from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, RESTS, SOLD, Situation, Stage
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
@@ -139,5 +142,89 @@ def test_a_sale_without_a_stop_order_checks_the_balances_first(stage: Stage, sol
             await swarm.trade(signals=0)
             await books_hold(swarm, position=0, kept=KEPT)
             await swarm.stays_flat(*([BOUGHT] if sold else [BOUGHT, SOLD]))
+
+    asyncio.run(play())
+
+
+async def offer(swarm: Situation, coins: int) -> None:
+    terms = {"side": "SELL", "type": "LIMIT", "timeInForce": "GTC", "quantity": str(coins), "price": "115"}
+    await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
+
+
+@pytest.mark.ci_cases("raft-new session-500-False")
+@pytest.mark.parametrize("is_replaced", [False, True])
+@pytest.mark.parametrize(("then", "offered"), [("running", 400), ("resumed", KEPT), ("new session", KEPT)])
+def test_an_old_sale_of_kept_coins_does_not_stand_in_for_the_stop(
+    stage: Stage, then: str, offered: int, is_replaced: bool
+) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=is_replaced) as swarm:
+            await offer(swarm, offered)
+            if then == "running":
+                await asyncio.sleep(BOOKING_S)
+            await swarm.enter()
+            await swarm.shown_as("resting")
+            if then != "running":
+                await swarm.account.crash(swarm.rig.swarm)
+            await cancel_stop(swarm)
+            if is_replaced:
+                terms = {"side": "SELL", "type": "STOP_LOSS", "quantity": "100", "stopPrice": "90"}
+                await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
+            if then == "new session":
+                await swarm.start_new_session()
+                swarm.sessions.pop(0)
+            elif then == "resumed":
+                await swarm.resume_session()
+            if not is_replaced:
+                await swarm.expect(BOUGHT, CANCELLED, RESTS, within_s=OWNER_PAUSE_S + 10)
+            swarm.exchange.move(93)
+            await asyncio.sleep(5)
+            swarm.exchange.move(89)
+            await books_hold(swarm, position=0, kept=KEPT)
+            await swarm.stays_flat(BOUGHT, CANCELLED, *([] if is_replaced else [FIRED]))
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft-3")
+@pytest.mark.parametrize("lifetime_s", [3, 60])
+def test_a_sale_expires_if_the_balances_do_not_come(stage: Stage, lifetime_s: int) -> None:
+    async def wait_for_the_rate_limit(*_: object) -> None:
+        await asyncio.sleep(60)
+
+    async def play() -> None:
+        async with stage.situation(order_lifetime_s=lifetime_s) as swarm:
+            await swarm.buy(within_bar=False)
+            swarm.want(signals=0)
+            with stage.patch.context() as patch:
+                patch.setattr(Placement, "unlisted_sales", wait_for_the_rate_limit)
+                await swarm.rig.close_bar()
+                state = swarm.rig.nodes[0]._state
+                await until(lambda: bool(state.open_decisions), what="the sale", every_s=0.05)
+                (sale,) = state.open_decisions
+                wait_s = min(lifetime_s, READING_TIMEOUT_S) + 1
+                await until(lambda: sale not in state.open_decisions, wait_s, swarm.rig.summary)
+                await swarm.expect(BOUGHT)
+            await asyncio.sleep(READING_TIMEOUT_S)
+            await swarm.trade()
+            await swarm.expect(BOUGHT, SOLD)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft")
+def test_sales_that_are_withheld_at_each_bar_spare_the_rate_limit(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.enter()
+            await cancel_stop(swarm)
+            await offer(swarm, 100)
+            swarm.want(signals=0)
+            swarm.requests.received.clear()
+            await swarm.rig.bars(6, wait_s=1)
+            await swarm.expect(BOUGHT, CANCELLED)
+            requests = Counter(each.method for each in swarm.requests.received)
+            assert requests["account.status"] >= 6
+            assert requests["openOrders.status"] <= 3, requests
 
     asyncio.run(play())

@@ -152,6 +152,7 @@ class BinanceMessages:
                 _reason(result["status"], result.get("expiryReason")),
                 _ts_ns(result["updateTime"]),
                 stop_lots=self._stop_lots(result["clientOrderId"], instrument, result.get("origQty")),
+                sale_lots=self._filled(instrument, result.get("origQty", "0")) if result.get("side") == "SELL" else 0,
             )
         )
 
