@@ -271,7 +271,7 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.WIDE_SPREAD: "the spread is too wide for price_band_bps; `tradetui flatten` closes at the quote",
     ExitObstacle.EMPTIED_BOOK: "the spread is extreme; to accept it, raise price_band_bps with `tradetui limits`",
     ExitObstacle.LIMIT_PRICE: "the price has passed the order's limit; `tradetui flatten` closes at the quote",
-    ExitObstacle.LOCKED: "no more is free of your open sales; if you have one, cancel it at the exchange",
+    ExitObstacle.LOCKED: "no more is free of your sales; if one is open, cancel that order at the exchange",
     ExitObstacle.DUST: "it is dust: the venue accepts no order this small",
     ExitObstacle.PRICE_BAND: "the venue's price band has not followed the price yet",
     ExitObstacle.RATE_LIMIT: "the venue's rate limit allows no order yet",
