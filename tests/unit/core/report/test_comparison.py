@@ -262,7 +262,7 @@ def test_another_load_or_condition_and_worse_fills_are_named_without_changing_th
     assert code == 0
     assert "not the same machine load: cycles waited 10 %, then 40 %" in text
     assert "not the same injected condition: none, then one region" in text
-    assert "but fills take 401.00× as long and 60 of 120 orders did not fill" in text
+    assert "but fills come 401.00× later and 60 of 120 orders expired" in text
     assert "load" not in run(before, before)[1]
 
 
