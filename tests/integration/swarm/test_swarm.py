@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 import subprocess
 import sys
@@ -111,8 +112,14 @@ def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_dou
             await until(lambda: any("paused" in s.activity for s in swarm.snapshot().nodes), 60, "trading pauses")
             await until(lambda: swarm.snapshot().venue is VenueState.CONNECTED, 60, "the venue is back")
             await swarm.cycles(5)
-            swarm.kill("gateway")
-            await until(lambda: not swarm.snapshot().gateway_connected, 60, "the monitor shows it")
+            # A monitor needs up to 2 s to notice the loss, and on a fast machine the gateway is back sooner.
+            supervisor = swarm.session.running().supervisor_pid
+            os.kill(supervisor, signal.SIGSTOP)
+            try:
+                swarm.kill("gateway")
+                await until(lambda: not swarm.snapshot().gateway_connected, 60, "the monitor shows it")
+            finally:
+                os.kill(supervisor, signal.SIGCONT)
             await until(lambda: swarm.snapshot().venue is VenueState.CONNECTED, 60, "gateway and venue are back")
             await swarm.cycles(5)
             await until(lambda: sum(row.realised != 0 for row in swarm.snapshot().positions) == 2, 120, "both trade")
