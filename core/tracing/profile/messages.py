@@ -39,7 +39,7 @@ class SampleResponse(msgspec.Struct, frozen=True):
     cycle_count: int
     """The number of sampled cycles that this member has led."""
     cycles: list[SampledCycle] = []
-    """Those cycles, in response to `STOP`."""
+    """The sampled cycles that this member has led; sent only in response to `STOP`."""
     toggles: dict[str, Any] = {}
     """The toggles under which they ran."""
     samples: bytes = b""

@@ -248,7 +248,7 @@ def test_whatever_was_measured_is_in_the_report(session):
 
 
 def test_it_opens_with_what_all_optimisations_bring(session):
-    """As an experiment measured it, whichever way it went; else as the table has it, or as they ran at any time."""
+    """An experiment in either direction comes first, then the table of results, then any cycles of both settings."""
     evidence = read_evidence(session, BASELINE)
     own = {"untimed": (40.0, 4.0)}
     there, back = (
