@@ -14,6 +14,7 @@ PAGES = sorted(DOCS.rglob("*.md"))
 ALL_PAGES = [
     *PAGES,
     REPOSITORY / "README.md",
+    REPOSITORY / "CHANGELOG.md",
     REPOSITORY / "CONTRIBUTING.md",
     *sorted(REPOSITORY.glob("tests/**/*.md")),
 ]

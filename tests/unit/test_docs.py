@@ -51,6 +51,13 @@ def test_every_file_and_command_that_a_page_names_exists(page, commands):
     assert set(COMMAND.findall(text)) - commands == set()
 
 
+def test_every_file_that_a_package_names_exists():
+    packages = [file for file in sources(*PACKAGES) if file.name == "__init__.py"]
+    named = {name for file in packages for name in NAMED.findall(file.read_text(encoding="utf-8"))}
+    assert named
+    assert [name for name in named if not (REPOSITORY / name).exists()] == []
+
+
 def test_there_are_pages_and_the_readme_names_them():
     contents = DOCS / "README.md"
     assert {page.parent.name for page in PAGES if page != contents} == {"guides", "reference", "internals"}
