@@ -91,9 +91,10 @@ def test_no_screenshot_is_unused():
     assert {file.name for file in SCREENSHOTS.glob("[!.]*")} == used_screenshots()
 
 
-@pytest.mark.parametrize("name", ["api.md", "bench.md", "commands.md", "monitor.md"])
+@pytest.mark.parametrize("name", ["api.md", "bench.md", "bench-commands.md", "commands.md", "monitor.md"])
 def test_no_generated_page_names_an_earlier_release(name):
-    assert RELEASE.findall((DOCS / "reference" / name).read_text(encoding="utf-8")) == []
+    (page,) = DOCS.glob(f"*/{name}")
+    assert RELEASE.findall(page.read_text(encoding="utf-8")) == []
 
 
 def test_the_example_of_a_sweep_is_valid(tmp_path):

@@ -21,7 +21,7 @@ shapes, `n` is the number of instruments, `t` the number of market steps and `k`
 
 PROBE_INTRODUCTION = """## `tradetui.probe`
 
-These functions [mark the loop of any program](../guides/profile.md#your-own-loop) for `tradetui profile`, and do
+These functions [mark the loop of any program](probe.md#marks) for `tradetui profile`, and do
 nothing without it. A `Mark` is a context manager and a decorator.
 This module's `Switch` is true while its key is on."""
 

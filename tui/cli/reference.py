@@ -1,7 +1,8 @@
 """Generates the reference pages from the code.
 
-`python -m tui.cli.reference COMMANDS_FILE MONITOR_FILE` writes commands and settings to the first file, and
-the monitor's keys, screens, spans and words to the second, which may be left out.
+`python -m tui.cli.reference COMMANDS_FILE MONITOR_FILE BENCH_FILE` writes commands and settings to the first file,
+the monitor's keys, screens, spans and words to the second, and the subcommands of `tradetui bench` to the third. The
+later files may be left out.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from tui.widgets.toggles import value_word
 
 
 def reference() -> str:
-    """Return the Markdown reference of every command and its arguments."""
+    """Return the Markdown reference of the commands and their arguments, except for those of `bench_page`."""
     parsers = list(_parsers(build_parser()))
     summaries = {parser.prog: parser.description for parser in parsers}
     common = _common_rows(parsers)
@@ -33,10 +34,10 @@ def reference() -> str:
         lines += ["", f"| {heading} | |", "|---|---|"]
         lines += [f"| [`tradetui {name}`](#tradetui-{name}) | {summaries[f'tradetui {name}']} |" for name in names]
     for parser in parsers:
-        lines += ["", f"## {parser.prog}", "", str(parser.description), ""]
-        if parser.epilog:
-            lines += [f"Example: `{parser.epilog}`", ""]
-        lines += _arguments(parser, common)
+        if not _is_benchmark(parser):
+            lines += _section(parser, common)
+        if parser.prog == _BENCH:
+            lines += ["", _SEE_BENCHMARKS]
     lines += ["", "## Common flags", "", *_ARGUMENTS_HEADER, *common]
     flags = argparse.ArgumentParser(add_help=False)
     add_settings_flags(flags)
@@ -45,6 +46,16 @@ def reference() -> str:
     for name, field in Settings.model_fields.items():
         default = "empty" if field.default == "" else f"`{field.default!s}`"
         lines.append(f"| `{name}` | {default} | {_cell(field.description or '')} |")
+    return "\n".join(lines).rstrip() + "\n"
+
+
+def bench_page() -> str:
+    """Return the Markdown reference of the subcommands of `tradetui bench`."""
+    parsers = list(_parsers(build_parser()))
+    common = _common_rows(parsers)
+    lines = ["# Benchmark commands", "", _BENCHMARKS, "", GENERATED]
+    for parser in filter(_is_benchmark, parsers):
+        lines += _section(parser, common, flags_page="../reference/commands.md")
     return "\n".join(lines).rstrip() + "\n"
 
 
@@ -84,6 +95,9 @@ def monitor_page() -> str:
 
 
 GENERATED = "`make docs` generates this page from the code, and a test checks that it is up to date."
+_BENCH = "tradetui bench"
+_BENCHMARKS = "These commands measure tradetui itself. [Benchmarking](../internals/benchmarking.md) has their methods."
+_SEE_BENCHMARKS = "[Benchmark commands](../internals/bench-commands.md) describes each of them."
 _OUTCOMES = (CUT, *NOT_SENT, REJECTED, UNFILLED)
 _CHANGES = (
     "These are all the ways in which a trade can differ from what the strategy asked for. The gateway repeats some of "
@@ -133,6 +147,18 @@ def _parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParse
                 yield from _parsers(child)
 
 
+def _is_benchmark(parser: argparse.ArgumentParser) -> bool:
+    return parser.prog.startswith(f"{_BENCH} ")
+
+
+def _section(parser: argparse.ArgumentParser, common_rows: list[str], flags_page: str = "") -> list[str]:
+    """Return a command's section. `flags_page` is the page that describes the shared flags, if it is another one."""
+    lines = ["", f"## {parser.prog}", "", str(parser.description), ""]
+    if parser.epilog:
+        lines += [f"Example: `{parser.epilog}`", ""]
+    return lines + _arguments(parser, common_rows, flags_page)
+
+
 def _sentence(text: str) -> str:
     text = " ".join(text.replace("%%", "%").split())
     return text[:1].upper() + text[1:] + ("" if text.endswith((".", "?")) else ".")
@@ -158,7 +184,7 @@ def _common_rows(parsers: Iterable[argparse.ArgumentParser]) -> list[str]:
     return rows
 
 
-def _arguments(parser: argparse.ArgumentParser, common_rows: list[str]) -> list[str]:
+def _arguments(parser: argparse.ArgumentParser, common_rows: list[str], flags_page: str) -> list[str]:
     """Return the table of a command's arguments, with links in place of the settings flags and `common_rows`."""
     shared = [each for group in parser._action_groups if group.title == SETTINGS_GROUP for each in group._group_actions]
     has_session_argument = any(each.dest == "session" and not each.option_strings for each in parser._actions)
@@ -178,11 +204,11 @@ def _arguments(parser: argparse.ArgumentParser, common_rows: list[str]) -> list[
         else:
             rows.append(_row(action))
     if common_flags:
-        rows.append(f"| {', '.join(common_flags)} | see [common flags](#common-flags) |")
+        rows.append(f"| {', '.join(common_flags)} | see [common flags]({flags_page}#common-flags) |")
     if {each.dest for each in shared} >= set(SETTINGS_FLAGS):
-        rows.append("| `--config FILE`, … | all [flags for settings](#flags-for-settings) |")
+        rows.append(f"| `--config FILE`, … | all [flags for settings]({flags_page}#flags-for-settings) |")
     elif shared:
-        rows.append(f"| {_flag_list(shared)} | only these [flags for settings](#flags-for-settings) |")
+        rows.append(f"| {_flag_list(shared)} | only these [flags for settings]({flags_page}#flags-for-settings) |")
     return [*_ARGUMENTS_HEADER, *rows] if rows else []
 
 
@@ -213,5 +239,5 @@ def _default(action: argparse.Action) -> str:
 
 
 if __name__ == "__main__":
-    for _page, _file in zip((reference, monitor_page), sys.argv[1:], strict=False):
+    for _page, _file in zip((reference, monitor_page, bench_page), sys.argv[1:], strict=False):
         Path(_file).write_text(_page(), encoding="utf-8")

@@ -128,15 +128,17 @@ SECTIONS = (
     Section(
         "Each optimisation under its own condition",
         "Each row compares one optimisation on and off under "
-        "[the condition that it is designed for](measurements.md#toggles-under-their-conditions), with all others on. "
-        "The key `9` compares all on with all off. Cycle times in this table are means, as in the monitor.",
+        "[the condition that it is designed for](../internals/benchmarking.md#toggles-under-their-conditions), "
+        "with all others on. The key `9` compares all on with all off. Cycle times in this table are means, as in the "
+        "monitor.",
         {r"([a-z9]): (.*)": "`{}`: {}"},
     ),
     Section(
         "Message delays and the time to the fill",
         "Each consensus mode runs with all other optimisations on, and is compared with optimistic execution (`o`) "
-        "off. [Message delays](measurements.md#counting-message-delays) are the slope of a time between 20 ms and "
-        "60 ms of link delay. The time to the fill runs from the cycle's start to the trade at the venue. These swarms "
+        "off. [Message delays](../internals/benchmarking.md#counting-message-delays) are the slope of a time "
+        "between 20 ms and 60 ms of link delay. "
+        "The time to the fill runs from the cycle's start to the trade at the venue. These swarms "
         "do not alternate: each runs once, alone, and the intervals cover only the variation between blocks of cycles.",
         _mode_titles("mode"),
     ),
@@ -144,7 +146,8 @@ SECTIONS = (
         "From a live bar to the fill",
         "A strategy trades four symbols at every one-second bar of a local exchange. The time to the fill runs from "
         "the bar's close to the trade in the exchange's journal. "
-        "[Message delays](measurements.md#message-delays-on-a-live-market) are its slope between the two link delays. "
+        "[Message delays](../internals/benchmarking.md#message-delays-on-a-live-market) are its slope between "
+        "the two link delays. "
         "In the short form, the intervals cover only the variation within one pair of swarms.",
         _mode_titles("live"),
     ),
@@ -173,8 +176,9 @@ SECTIONS = (
     Section(
         "From a closed bar to the order",
         "Each client is timed at a local exchange with 20 symbols, from the close of a "
-        "one-second bar to the first order. All clients run [the same strategy](measurements.md#order-latency), in "
-        "alternating blocks. The p99 of 100 bars or fewer is the slowest bar.",
+        "one-second bar to the first order. All clients run "
+        "[the same strategy](../internals/benchmarking.md#order-latency), in alternating blocks. "
+        "The p99 of 100 bars or fewer is the slowest bar.",
         {r"latency\.p(\d+)": "p{}", r"latency\.bars": "bars with an order"},
     ),
     Section(

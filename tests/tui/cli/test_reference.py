@@ -6,7 +6,7 @@ from core.commands.settings_flags import SETTINGS_FLAGS, flags_of
 from core.runtime.settings import Settings
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser
-from tui.cli.reference import monitor_page, reference
+from tui.cli.reference import bench_page, monitor_page, reference
 
 DOCS = REPOSITORY / "docs" / "reference"
 
@@ -15,6 +15,7 @@ def test_the_pages_are_what_the_code_says():
     again = "run `make docs`"
     assert (DOCS / "commands.md").read_text(encoding="utf-8") == reference(), again
     assert (DOCS / "monitor.md").read_text(encoding="utf-8") == monitor_page(), again
+    assert (DOCS.parent / "internals" / "bench-commands.md").read_text(encoding="utf-8") == bench_page(), again
 
 
 def test_every_command_and_setting_is_in_it():
@@ -28,7 +29,7 @@ def test_every_command_and_setting_is_in_it():
 
 
 def test_every_table_row_is_on_one_line():
-    for block in reference().split("\n\n"):
+    for block in (reference() + "\n" + bench_page()).split("\n\n"):
         if block.startswith("|"):
             assert [row for row in block.splitlines() if not (row.startswith("|") and row.endswith("|"))] == []
 
@@ -46,7 +47,6 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
         "tradetui run",
         "tradetui init",
         "tradetui backtest",
-        "tradetui bench monitor",
         "tradetui experiment",
         "tradetui doctor",
     }
@@ -60,7 +60,17 @@ def test_a_common_flag_is_described_once_and_named_under_its_commands():
     sections = {section.partition("\n")[0]: section for section in text.split("\n## ")}
     row = "| `--json FILE` | also write the result to this file as JSON |"
     assert [title for title, section in sections.items() if row in section] == ["Common flags"]
-    assert "| `--json FILE` | see [common flags](#common-flags) |" in sections["tradetui bench against"]
+    assert "| `--json FILE` | see [common flags](#common-flags) |" in sections["tradetui compare"]
+
+
+def test_the_benchmarks_have_a_page_of_their_own():
+    commands = next(action.choices for action in build_parser()._actions if action.dest == "command")
+    benchmarks = next(action.choices for action in commands["bench"]._actions if isinstance(action.choices, dict))
+    sections = {section.partition("\n")[0]: section for section in bench_page().split("\n## ")[1:]}
+    assert list(sections) == [f"tradetui bench {name}" for name in benchmarks]
+    assert "## tradetui bench " not in reference()
+    assert "(../reference/commands.md#common-flags)" in sections["tradetui bench against"]
+    assert "(../reference/commands.md#flags-for-settings)" in sections["tradetui bench monitor"]
 
 
 def test_no_empty_default_is_printed():

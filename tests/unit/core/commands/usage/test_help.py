@@ -59,7 +59,8 @@ def test_every_help_names_its_flags_or_points_to_the_settings_that_do(whole, tra
 
 
 def test_every_help_begins_with_what_the_command_does_and_an_example(whole, tradetui):
-    page = (REPOSITORY / "docs" / "reference" / "commands.md").read_text(encoding="utf-8")
+    names = ("reference/commands.md", "internals/bench-commands.md")
+    page = "".join((REPOSITORY / "docs" / name).read_text(encoding="utf-8") for name in names)
     listed = " ".join(tradetui("help", "commands")[1].lower().split())
     for parser in commands_of(whole):
         summary, example, usage, *_ = parser.format_help().split("\n\n")
