@@ -83,8 +83,11 @@ class LiveQuotes:
         found = {request.client_order_id: self._denial(request) for request in requests}
         return {name: reason for name, reason in found.items() if reason}
 
+    def closing_ms(self, step: int) -> int:
+        return self._market.closing_ms(step)
+
     def since_close_ms(self, step: int) -> int:
-        return self._clock_ms() - self._market.closing_ms(step)
+        return self._clock_ms() - self.closing_ms(step)
 
     def _denial(self, request: OrderRequest) -> str:
         late_ms = self.since_close_ms(request.step)

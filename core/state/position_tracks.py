@@ -59,6 +59,10 @@ class Tracks(NamedTuple):
             return 0
         return self.highs[at] if side > 0 else self.lows[at]
 
+    def entry_step(self, at: int, held_lots: int) -> int:
+        """Return the step whose order opened a position. `entry_steps` has it only from the next decision on."""
+        return self.entry_steps[at] if self.sides[at] * held_lots > 0 else self.steps[at]
+
     def at_close(
         self, steps: list[int], closes: list[int], held: Sequence[int]
     ) -> tuple[list[int], list[int], list[int], list[int]]:

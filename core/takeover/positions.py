@@ -33,7 +33,6 @@ class PositionConverter:
         was_decided = tracks.closes[at] > 0
         # The tracks show a position only from the first decision after its fill.
         is_tracked = tracks.sides[at] * lots > 0
-        entry_step = tracks.entry_steps[at] if is_tracked else tracks.steps[at]
         return Position(
             amount=lots * lot,
             entry_price=entry_price,
@@ -43,7 +42,7 @@ class PositionConverter:
             unfilled=(tracks.targets[at] - lots) * lot if was_decided else Decimal(0),
             signal=tracks.signals[at],
             stop=tracks.stops[at],
-            entered_ms=self._closing_ms(entry_step) if was_decided else 0,
+            entered_ms=self._closing_ms(tracks.entry_step(at, lots)) if was_decided else 0,
             decided_ms=self._closing_ms(tracks.steps[at]) if was_decided else 0,
             weight_ppm=tracks.weights_ppm[at],
             distances=tracks.distances[at],

@@ -2,6 +2,9 @@
 
 A sale of coins that a stop order locks, or that have just been bought, goes out at once. Any other waits for a reading
 of the balances, and expires if that shows too few coins or comes too late. No stop is cancelled for it in the meantime.
+
+A sale also waits for a reading if a stop order locks only a part of the position. Otherwise that order would give way
+to a sale that the rest could have supplied, and the price band may not let it return.
 """
 
 from __future__ import annotations
@@ -55,11 +58,16 @@ class KeptFirst:
         self._next_reconcile_s = -math.inf
         self._waiting: set[int] = set()
         """The instruments with a sale that needs the next reading."""
+        self._last_seen: dict[int, str] = {}
+        """By instrument, the client order id of the latest order whose turn has come."""
         self._task: asyncio.Task[None] | None = None
 
     def holds_back(self, request: OrderRequest) -> bool:
         """Return whether an order whose turn has come must wait, and if so, have the balances read."""
-        if self._may_go(request):
+        is_new = self._last_seen.get(request.instrument) != request.client_order_id
+        self._last_seen[request.instrument] = request.client_order_id
+        awaits_reading = (is_new or request.instrument in self._waiting) and self._may_spare_stop(request)
+        if self._may_go(request) and not awaits_reading:
             return False
         self._queue.check_queue_at_deadline(request)
         if lag_ms := self._kept.lag_ms(request.instrument):
@@ -78,6 +86,11 @@ class KeptFirst:
         if request.side > 0 or request.quantity_lots <= self._kept.certain_lots(at):
             return True
         return not self._kept.is_at_stake(at)
+
+    def _may_spare_stop(self, request: OrderRequest) -> bool:
+        at = request.instrument
+        is_sale = request.side < 0 and not request.trigger_ticks
+        return is_sale and self._kept.is_at_stake(at) and self._kept.is_partly_certain(at)
 
     async def _serve(self) -> None:
         while self._waiting:

@@ -151,18 +151,21 @@ async def offer(swarm: Situation, coins: int) -> None:
     await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
 
 
-@pytest.mark.ci_cases("raft-new session-500-False")
+@pytest.mark.ci_cases("raft-new session-400-False")
 @pytest.mark.parametrize("is_replaced", [False, True])
-@pytest.mark.parametrize(("then", "offered"), [("running", 400), ("resumed", KEPT), ("new session", KEPT)])
+@pytest.mark.parametrize(
+    ("then", "offered"), [("running", 400), ("resumed", 400), ("new session", 400), ("resumed", KEPT)]
+)
 def test_an_old_sale_of_kept_coins_does_not_stand_in_for_the_stop(
     stage: Stage, then: str, offered: int, is_replaced: bool
 ) -> None:
     async def play() -> None:
         async with stage.situation(has_transfers=is_replaced) as swarm:
-            await offer(swarm, offered)
-            if then == "running":
-                await asyncio.sleep(BOOKING_S)
+            if offered < KEPT:
+                await offer(swarm, offered)
             await swarm.enter()
+            if offered == KEPT:  # This sale is newer than the position, but its size shows whose coins it offers.
+                await offer(swarm, offered)
             await swarm.shown_as("resting")
             if then != "running":
                 await swarm.account.crash(swarm.rig.swarm)
@@ -182,6 +185,32 @@ def test_an_old_sale_of_kept_coins_does_not_stand_in_for_the_stop(
             swarm.exchange.move(89)
             await books_hold(swarm, position=0, kept=KEPT)
             await swarm.stays_flat(BOUGHT, CANCELLED, *([] if is_replaced else [FIRED]))
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("then", ["running", "resumed", "new session"])
+def test_the_owners_stop_stands_in_even_if_it_came_before_the_cancel(stage: Stage, then: str) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=True) as swarm:
+            await swarm.enter()
+            terms = {"side": "SELL", "type": "STOP_LOSS", "quantity": "100", "stopPrice": "90"}
+            await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
+            await swarm.trade()
+            if then != "running":
+                await swarm.account.crash(swarm.rig.swarm)
+            await cancel_stop(swarm)
+            if then == "new session":
+                await swarm.start_new_session()
+                swarm.sessions.pop(0)
+            elif then == "resumed":
+                await swarm.resume_session()
+            swarm.exchange.move(93)
+            await asyncio.sleep(OWNER_PAUSE_S + 5)
+            swarm.exchange.move(89)
+            await books_hold(swarm, position=0, kept=KEPT)
+            await swarm.stays_flat(BOUGHT, CANCELLED)
 
     asyncio.run(play())
 

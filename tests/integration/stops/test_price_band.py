@@ -84,7 +84,7 @@ def test_a_far_stop_stays_whole_until_the_sale_can_fill(stage: Stage, sale: str)
 
 
 @pytest.mark.ci_cases("bft")
-def test_a_far_stop_that_covers_only_a_part_is_reduced_for_a_larger_sale(stage: Stage) -> None:
+def test_a_far_stop_that_covers_only_a_part_gives_way_only_to_a_sale_that_needs_its_coins(stage: Stage) -> None:
     async def play() -> None:
         async with stage.situation({"AAA": rises_to_130}) as swarm:
             await swarm.enter()
@@ -93,8 +93,10 @@ def test_a_far_stop_that_covers_only_a_part_is_reduced_for_a_larger_sale(stage: 
                 await sell_down_to(swarm, 30)
                 await asyncio.sleep(10)
                 await swarm.expect(BOUGHT, "stop 30 at 95: rests")
+            await sell_down_to(swarm, 79.5)
+            await swarm.expect(BOUGHT, "stop 30 at 95: rests", "sell 21: filled")
             await sell_down_to(swarm, 20)
-            await swarm.expect(BOUGHT, "stop 20 at 95: rests", "sell 80: filled")
+            await swarm.expect(BOUGHT, "stop 20 at 95: rests", "sell 21: filled", "sell 59: filled")
 
     asyncio.run(play())
 
