@@ -199,6 +199,13 @@ def test_fills_told_with_an_order_count_only_where_their_ids_are_numbers() -> No
     assert [each.trade_id for each in MESSAGES.update(order("open", "0.001", trades=told), "tt-a").trades] == [12]
 
 
+def test_a_fill_without_a_time_has_that_of_its_order() -> None:
+    fills = [trade("0", "USDT") | {"timestamp": None}]
+    assert [each.ts_ns for each in MESSAGES.update(order("closed", "0.005", trades=fills), "tt-a").trades] == [
+        5_000_000
+    ]
+
+
 def test_trades_after_one_whose_id_is_no_number(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     rows = [named(i, 1_700_000_000_000 + i // 2) for i in range(400)]
 
