@@ -21,6 +21,8 @@ _EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop")
 """These commands skip Python's shutdown. They run the user's code only in other processes."""
 _FINISHING_LOADING: Final = (*_OPENING_MONITORS, "backtest", "flatten")
 """These commands call `finish_loading`."""
+_RUNNING_STRATEGIES: Final = ("backtest", "node")
+"""These commands run the user's strategy in their own process."""
 _YOUNG_OBJECTS_MAX: Final = 50_000
 """With the default of 700, garbage collection takes a seventh of the time of our imports."""
 
@@ -32,6 +34,17 @@ def _replace_closed_streams() -> None:
             descriptor = os.open(os.devnull, os.O_RDWR)  # the lowest free descriptor, which is the stream's own
             os.set_inheritable(descriptor, True)
             setattr(sys, name, os.fdopen(descriptor, mode, encoding="utf-8", closefd=False))
+
+
+def _restart_with_hash_seed(words: list[str]) -> None:
+    """Start this process again if its hash seed is random. Python reads the seed only when it starts."""
+    from core.runtime.module_command import with_hash_seed
+
+    environment = with_hash_seed(os.environ)
+    # A program that has set `sys.argv` itself must not run twice, and a debugger would lose its connection.
+    is_whole_process = sys.orig_argv[-len(words) :] == words and {"bdb", "pydevd"}.isdisjoint(sys.modules)
+    if is_whole_process and environment != dict(os.environ):
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
 
 
 def _halt_first() -> None:
@@ -85,6 +98,8 @@ def _run(command: str, words: list[str]) -> None:
     only_prints = bool({"-h", "--help", "--version"}.intersection(words))
     # A flag's value can be mistaken for the command, and another command would never call `finish_loading`.
     is_certain = words[:1] == [command] or len(COMMANDS.intersection(words)) <= 1
+    if command in _RUNNING_STRATEGIES and is_certain and not only_prints:
+        _restart_with_hash_seed(words)
     gc.set_threshold(_YOUNG_OBJECTS_MAX)
     with contextlib.ExitStack() as stack:
         with ended_by_interrupt():

@@ -19,6 +19,7 @@ from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, time_text
 from core.cores import usable_cores
 from core.launch.sweep_run import RUNS_MAX
+from core.runtime.module_command import hash_seed_exported
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import is_parameter
 from core.strategy.load import StrategyError
@@ -186,7 +187,7 @@ def _trials(
         return
     workers = DaskCluster(scheduler, run=run_task) if scheduler else LocalProcesses(count, run=run_task)
     settings, fill, search_id = backtester.settings, backtester.fill, uuid.uuid4().hex
-    with closing(workers):
+    with hash_seed_exported(), closing(workers):
         yield from workers.results([Task(settings, fill, train, parameters, search_id) for parameters in every])
 
 

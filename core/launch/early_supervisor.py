@@ -20,7 +20,7 @@ from typing import IO, NamedTuple
 
 from core.model.phase import RunState
 from core.runtime.home import sessions_root, unnamed_session_directory
-from core.runtime.module_command import module_command, with_one_thread
+from core.runtime.module_command import module_command, with_hash_seed, with_one_thread
 
 
 class EarlySupervisor(NamedTuple):
@@ -64,7 +64,7 @@ def launch(session: str | None, *, owned: bool) -> None:
             stdout=_market_file,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
-            env=with_one_thread(os.environ),
+            env=with_hash_seed(with_one_thread(os.environ)),
         )
         _waiting = EarlySupervisor(directory, owned, process, bool(session))
 

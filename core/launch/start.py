@@ -28,7 +28,7 @@ from core.model.records import Severity
 from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
-from core.runtime.module_command import module_command, with_one_thread
+from core.runtime.module_command import module_command, with_hash_seed, with_one_thread
 from core.runtime.project.project import changed_files
 from core.runtime.registry.account import account_of
 from core.runtime.registry.overlap import last_stopped_at
@@ -172,7 +172,7 @@ def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subproces
             stdout=log,
             stderr=log,
             start_new_session=True,
-            env=with_one_thread(os.environ),
+            env=with_hash_seed(with_one_thread(os.environ)),
         )
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Final
 
 from core.own_packages import LAUNCHER, needs_launcher, root
@@ -18,6 +19,7 @@ ONE_THREAD: Final = {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1", "MKL_N
 """Limits BLAS to one thread. A node's matrix products are small, so more threads would only compete for cores."""
 _USER_THREADS: Final = "_TRADETUI_USER_THREADS"
 """The variable that keeps the user's own values of the variables in `ONE_THREAD`, separated by colons."""
+HASH_SEED_VARIABLE: Final = "PYTHONHASHSEED"
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
@@ -35,7 +37,24 @@ def module_command(module: str, *arguments: str) -> list[str]:
 def environment_of(name: str) -> dict[str, str]:
     """Return the environment for the swarm process `name`. Only the gateway receives the venue's keys."""
     kept = {k: v for k, v in os.environ.items() if name.startswith("gateway") or k not in KEY_VARIABLES}
-    return with_one_thread(kept)
+    return with_hash_seed(with_one_thread(kept))
+
+
+def with_hash_seed(environment: Mapping[str, str]) -> dict[str, str]:
+    """Fix Python's hash seed, unless the user has chosen one. Sets then have the same order in all processes."""
+    return {**environment, HASH_SEED_VARIABLE: environment.get(HASH_SEED_VARIABLE) or "0"}
+
+
+@contextmanager
+def hash_seed_exported() -> Iterator[None]:
+    """Pass the hash seed to the processes that `multiprocessing` starts in the block. They inherit `os.environ`."""
+    is_chosen = bool(os.environ.get(HASH_SEED_VARIABLE))
+    os.environ.update(with_hash_seed(os.environ))
+    try:
+        yield
+    finally:
+        if not is_chosen:
+            os.environ.pop(HASH_SEED_VARIABLE, None)
 
 
 def saved_threads(environment: Mapping[str, str]) -> dict[str, str]:

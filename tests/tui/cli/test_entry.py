@@ -14,6 +14,8 @@ from core.launch import early_supervisor
 from core.runtime.session import Session, stop_session
 from tests.support.paths import REPOSITORY
 from tests.support.processes.diarist import complete_diaries, write_diarist
+from tests.support.processes.hash_seed import hash_of
+from tests.support.state.own_strategy import write_strategy
 from tests.support.tui.terminal import Terminal
 from tui import entry
 from tui.cli import commands
@@ -164,3 +166,14 @@ def test_on_windows_every_command_prints_one_sentence(words: str) -> None:
     assert (done.returncode, done.stdout) == (1, "")
     (sentence,) = done.stderr.splitlines()
     assert "install WSL 2" in sentence
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("chosen", "used"), [("", "0"), ("7", "7")])
+@pytest.mark.ci_cases("-0")
+def test_a_backtest_has_a_fixed_hash_seed(tmp_path, chosen, used):
+    strategy = write_strategy(tmp_path, "def signals(self, market):\n    raise ValueError(hash('BTC'))\n")
+    command = [sys.executable, "-m", "tui.entry", "backtest", f"--strategy={strategy}"]
+    environment = os.environ | {"PYTHONHASHSEED": chosen}
+    done = subprocess.run(command, cwd=REPOSITORY, env=environment, capture_output=True, encoding="utf-8", check=False)
+    assert hash_of("BTC", seed=used) in done.stderr

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from core.runtime.module_command import module_command
+from core.runtime.module_command import environment_of, hash_seed_exported, module_command
 from core.runtime.session import Session
 from core.runtime.settings import load_settings, write_settings
 from tests.support.paths import REPOSITORY
@@ -31,3 +32,12 @@ def test_packages_of_the_current_folder_are_not_taken_for_ours(tmp_path: Path, m
 def test_a_checkout_that_is_not_installed_is_still_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(REPOSITORY)
     assert "-P" not in module_command("core.launch.supervisor")
+
+
+@pytest.mark.parametrize(("chosen", "used"), [("", "0"), ("7", "7"), ("random", "random")])
+def test_members_and_workers_get_a_fixed_hash_seed_unless_the_user_chose_one(chosen, used, monkeypatch) -> None:
+    monkeypatch.setenv("PYTHONHASHSEED", chosen)
+    assert environment_of("node-1")["PYTHONHASHSEED"] == used
+    with hash_seed_exported():
+        assert os.environ["PYTHONHASHSEED"] == used
+    assert os.environ.get("PYTHONHASHSEED", "") == chosen
