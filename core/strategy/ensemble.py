@@ -178,7 +178,7 @@ class Ensemble:
 
     @property
     def is_quick(self) -> bool:
-        """Whether every strategy's last call was fast enough to run the next one on the event loop."""
+        """Whether every strategy's next call is expected to take no more than a few milliseconds."""
         return not self._members or (not self.is_starting and all(member.is_quick for member in self._members))
 
     @property
@@ -286,13 +286,13 @@ class Ensemble:
         return self._together(question)
 
     def ask_now(self, question: Question) -> Said | None:
-        """Call the strategies synchronously. Return None if one is too slow; the caller must then await `ask`."""
+        """Call the strategies in this thread. Return None if they have a time limit; the caller must await `ask`."""
         if self.is_starting:
             return None
         if len(self._members) == 1:  # the usual case, and at every bar of a backtest
-            answered = self._members[0].is_quick and self._members[0].ask_now(question)
+            answered = self._members[0].ask_now(question)
         else:
-            answered = self.is_quick and all(member.ask_now(question) for member in self._members)
+            answered = all(member.ask_now(question) for member in self._members)
         return self._together(question) if answered else None
 
     def no_opinion(self, n: int) -> Said:

@@ -1,9 +1,8 @@
 """Runs one strategy in one node and isolates the node from its failures.
 
 A strategy may raise, return invalid values, hang, print or import a missing module. After a failure it gives no signals
-at that step, and the node continues its heartbeats and its log. It therefore runs in its own thread. A fast strategy
-runs on the event loop instead, because on a busy machine the thread switches can take many times as long as the
-strategy.
+at that step, and the node continues its heartbeats and its log. Its import, its start and every call therefore run in
+one thread of its own. A call may have side effects, so it is stopped only at its time limit, and never run again.
 """
 
 from __future__ import annotations
@@ -14,18 +13,17 @@ import ctypes
 import io
 import math
 import queue
-import signal
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
 from functools import cached_property, partial
-from types import FrameType
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from core.model.node_status import StrategyStatus
 from core.model.records import Severity
-from core.probe.agent.stacks import Frame, stack_from, stack_of
+from core.probe.agent.stacks import stack_of
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Strategy
 from core.strategy.load import StrategyError, is_of, load_strategy, sentence, told
@@ -42,8 +40,7 @@ from core.strategy.user.result_watch import HISTORY_CHECK_STEPS
 from core.strategy.user.tracebacks import TracebackLog
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.processor_time import run_queue_s
-from core.tracing.thread_sampling import sampled_thread
-from net.frozen import dataclass
+from core.tracing.thread_sampling import running_profiles, sampled_thread
 
 START_MAX_S: Final = trial.START_MAX_S
 """Time limit for the import, and separately for `Strategy.start`."""
@@ -57,15 +54,15 @@ REMEDIES: Final = {
 CPU_POLL_S: Final = 0.25
 QUEUED_LIMITS_MAX: Final = 3
 """A time limit excludes waits for a free CPU, up to this multiple of itself. The nodes of a host compute at once."""
-_IMPORTER: Final = "importlib._bootstrap"
-COMPILERS: Final = ("numba.core.dispatcher", "numba.np.ufunc", _IMPORTER)
+COMPILERS: Final = ("numba.core.dispatcher", "numba.np.ufunc", "importlib._bootstrap")
 """Modules that are on a thread's stack while it compiles or imports. A step's time limit excludes that time."""
 QUICK_S: Final = 0.005
-"""If a call uses less CPU time than this and does not block, the next call runs on the event loop."""
-ALARM_S: Final = 0.05
-"""Time after which a call on the event loop is interrupted and repeated in the strategy's thread."""
-WAITS_S: Final = ALARM_S / 2
+"""If a call uses less CPU time than this and does not block, the event loop stands still this long for the next one.
+Otherwise the two threads would compete for the interpreter lock, which can take many times as long as the strategy."""
+WAITS_S: Final = 0.025
 """Elapsed time from which a call counts as blocking, however little CPU time it used."""
+ALARM_S: Final = 0.05
+"""Has no effect. Kept for programs written for release 0.2."""
 PRINTED_BYTES_MAX: Final = 1_000_000
 """Maximum amount of a strategy's printed output that goes to the node's log."""
 
@@ -74,21 +71,8 @@ class _StoppedError(BaseException):
     """Raised inside a strategy to end a call that takes too long. `except Exception` does not catch it."""
 
 
-@dataclass(slots=True)
-class _Call:
-    """A job for the strategy's thread. `done` receives its result or exception on the event loop."""
-
-    work: Callable[[], Any]
-    loop: asyncio.AbstractEventLoop
-    done: asyncio.Future[tuple[Any, BaseException | None]]
-
-    def finish(self, answer: Any, error: BaseException | None) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed, so no caller is waiting
-            self.loop.call_soon_threadsafe(self._set, answer, error)
-
-    def _set(self, answer: Any, error: BaseException | None) -> None:
-        if not self.done.done():
-            self.done.set_result((answer, error))
+_Outcome: TypeAlias = Future[tuple[Any, BaseException | None]]
+"""Receives the result or the exception of a job for the strategy's thread."""
 
 
 class _Thread(threading.Thread):
@@ -96,7 +80,7 @@ class _Thread(threading.Thread):
 
     def __init__(self) -> None:
         super().__init__(name="strategy", daemon=True)
-        self.calls: queue.SimpleQueue[_Call] = queue.SimpleQueue()
+        self.calls: queue.SimpleQueue[tuple[Callable[[], Any], _Outcome]] = queue.SimpleQueue()
         self.is_busy = False
         self.printed = io.StringIO()
 
@@ -105,17 +89,19 @@ class _Thread(threading.Thread):
             self.is_busy = False
             with contextlib.suppress(_StoppedError):  # the interrupt may arrive just after its call has ended
                 while True:
-                    self._run(self.calls.get())
+                    self._run(*self.calls.get())
 
-    def _run(self, call: _Call) -> None:
+    def _run(self, work: Callable[[], Any], outcome: _Outcome) -> None:
+        if not outcome.set_running_or_notify_cancel():
+            return
         self.is_busy = True
         try:
             with contextlib.redirect_stdout(self.printed), sampled_thread(), FLIGHT_RECORDER.job():
-                answer, error = call.work(), None
+                answer, error = work(), None
         except BaseException as raised:
             answer, error = None, raised
         self.is_busy = False
-        call.finish(answer, error)
+        outcome.set_result((answer, error))
 
     def interrupt(self) -> None:
         """Stop the running call at its next Python line. Do nothing if idle, so that the next call is not affected."""
@@ -134,34 +120,7 @@ class _Thread(threading.Thread):
 
     def is_compiling(self) -> bool:
         """Return whether the running call is compiling a function or importing a module. Both are one-time costs."""
-        return _is_in(COMPILERS, stack_of(self.ident or 0))
-
-
-def _is_in(modules: str | tuple[str, ...], frames: list[Frame]) -> bool:
-    """Return whether one of `frames` belongs to a module whose name begins with one of `modules`."""
-    return any(str(each.f_globals.get("__name__")).startswith(modules) for each in frames)
-
-
-@contextlib.contextmanager
-def _alarm(seconds: float) -> Iterator[None]:
-    """Raise `_StoppedError` in the main thread if the block is still running after `seconds`.
-
-    A running import may finish first: modules with compiled parts cannot be imported again after an interruption.
-    """
-    began_s = time.monotonic()
-
-    def stop(_: int, frame: FrameType | None) -> None:
-        if not (_is_in(_IMPORTER, stack_from(frame)) and time.monotonic() - began_s < IMPORT_CPU_MAX_S):
-            raise _StoppedError
-        signal.setitimer(signal.ITIMER_REAL, seconds)
-
-    handler = signal.signal(signal.SIGALRM, stop)
-    timer = signal.setitimer(signal.ITIMER_REAL, seconds)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, *timer)
-        signal.signal(signal.SIGALRM, handler)
+        return any(str(each.f_globals.get("__name__")).startswith(COMPILERS) for each in stack_of(self.ident or 0))
 
 
 class GuardedStrategy:
@@ -183,6 +142,8 @@ class GuardedStrategy:
         self.runner = StrategyRunner(source, prefix)
         self.rules = self.runner.rules
         self._thread = _Thread()
+        self._watchdog: asyncio.Task[str] | None = None
+        """Enforces the time limit of the latest call that had to be awaited."""
         self._tracebacks = TracebackLog(source.name)
         self._is_started = False
         """Whether the start has succeeded in time. A start that was given up may still finish in its thread."""
@@ -245,11 +206,8 @@ class GuardedStrategy:
 
     @property
     def is_quick(self) -> bool:
-        """Whether the strategy may be called directly on the event loop, because its last call was fast enough."""
-        if self._limit_s == math.inf or self.strategy is None:
-            return True
-        # The alarm can interrupt only the main thread.
-        return self._is_quick and threading.current_thread() is threading.main_thread()
+        """Whether the next call is expected to take less than `QUICK_S`."""
+        return self._is_quick or self._limit_s == math.inf or self.strategy is None
 
     async def start(self, history: Market, parameters: Mapping[str, float], keys: Iterator[str]) -> None:
         """Load the strategy and start it with `history`. A failure is reported and disables the strategy permanently.
@@ -285,41 +243,33 @@ class GuardedStrategy:
         self._is_quick = False  # The first call may import and compile.
 
     async def ask(self, question: Question, *, held: bool = False) -> None:
-        """Call the strategy, unless `held`, and store its result in `said`. A slow strategy runs in its own thread."""
+        """Call the strategy, unless `held`, and store its result in `said`."""
         if held:
             self.said = None
             self.parts = ()
             return
-        if self.is_quick and self.ask_now(question):
+        if self.ask_now(question):
             return
-        assert self.strategy is not None, "a strategy that failed to load is handled by ask_now"
         times: list[int] = []
         said, fault = None, ""
         try:
             work = partial(self._work, question, times)
-            said = await self._call(work, self._limit_s, "signals", compiling_s=START_MAX_S)
+            said = await self._call(work, self._limit_s, "signals", compiling_s=START_MAX_S, is_quick=self._is_quick)
         except StrategyError as error:
             fault = self._failed(error, f"at step {question.market.step}")
         self._answered(question, said, fault, times)
 
     def ask_now(self, question: Question) -> bool:
-        """Call the strategy synchronously, and store its result in `said`.
-        Return False if it was interrupted for taking too long; the caller must then await `ask`."""
+        """Call the strategy in this thread, and store its result in `said`.
+        Return False without calling it if it has a time limit; the caller must then await `ask`."""
         times: list[int] = []
         said, fault = None, ""
-        if self.strategy is not None and self._limit_s == math.inf:
+        if self.strategy is not None:
+            if self._limit_s != math.inf:
+                return False
             try:
                 said = self.runner.signals(question, times)
             except (Exception, SystemExit) as error:  # Ctrl+C must end a backtest
-                fault = self._failed(error, f"at step {question.market.step}")
-        elif self.strategy is not None:
-            try:
-                with _alarm(ALARM_S), contextlib.redirect_stdout(self._thread.printed):
-                    said = self._work(question, times)
-            except _StoppedError:
-                self._is_quick = False
-                return False
-            except BaseException as error:
                 fault = self._failed(error, f"at step {question.market.step}")
         self._answered(question, said, fault, times)
         return True
@@ -334,7 +284,7 @@ class GuardedStrategy:
         return self.runner.described(error)
 
     def _work(self, question: Question, times: list[int]) -> Answer | None:
-        """Call the strategy, and note whether the next call may run on the event loop."""
+        """Call the strategy, and note whether the call was quick."""
         began_cpu_s, began_s = time.thread_time(), time.perf_counter()
         # The extra calls must not push a slow strategy over its time limit.
         checks_history = self._is_quick and self._steps in HISTORY_CHECK_STEPS
@@ -364,47 +314,70 @@ class GuardedStrategy:
         what: str,
         cpu_limit_s: float = math.inf,
         compiling_s: float = 0.0,
+        *,
+        is_quick: bool = False,
     ) -> Any:
         """Run `work` in the strategy's thread and return its result. Raises StrategyError.
 
         Up to `compiling_s` of compiling and importing do not count towards `limit_s`.
         """
+        if self._watchdog is not None and not self._watchdog.done():
+            await asyncio.wait({self._watchdog})  # The caller of an earlier call was cancelled.
         if self._thread.is_busy:
             line = self._thread.line(self._source)
             self._thread.interrupt()  # the strategy may have caught the previous interrupt
             raise StrategyError(sentence(self._source, line, "the strategy is still computing an earlier step"))
         if not self._thread.is_alive():
             self._thread.start()
-        loop = asyncio.get_running_loop()
-        call = _Call(work, loop, loop.create_future())
-        self._thread.calls.put(call)
-        if exceeded := await self._wait(call, limit_s, cpu_limit_s, compiling_s):
-            line = self._thread.line(self._source)
-            self._thread.interrupt()
-            problem = f"{what} took more than {exceeded} and was stopped"
-            if what in REMEDIES:
-                problem += f"; {REMEDIES[what]}"
-            raise StrategyError(sentence(self._source, line, problem))
-        answer, error = call.done.result()
+        outcome: _Outcome = Future()
+        self._thread.calls.put((work, outcome))
+        if is_quick and not running_profiles:  # A profile follows the thread only while the event loop is idle.
+            with contextlib.suppress(TimeoutError):
+                outcome.result(min(QUICK_S, limit_s))
+        if not outcome.done():
+            enforce = self._enforce(outcome, what, limit_s=limit_s, cpu_limit_s=cpu_limit_s, compiling_s=compiling_s)
+            self._watchdog = asyncio.create_task(enforce)
+            if problem := await asyncio.shield(self._watchdog):
+                raise StrategyError(problem)
+        answer, error = outcome.result()
         if isinstance(error, StrategyError):
             raise error
         if error is not None:
             raise StrategyError(told(self._source, error)) from error
         return answer
 
-    async def _wait(self, call: _Call, limit_s: float, cpu_limit_s: float, compiling_s: float) -> str:
-        """Wait for the call. Return a description of the time limit that it exceeded, or an empty string."""
-        began_s = now_s = call.loop.time()
+    async def _enforce(
+        self, outcome: _Outcome, what: str, *, limit_s: float, cpu_limit_s: float, compiling_s: float
+    ) -> str:
+        """Wait for a call, and stop it if it exceeds a limit. Return the error message, or an empty string."""
+        done = asyncio.wrap_future(outcome)
+        try:
+            exceeded = await self._wait(done, limit_s, cpu_limit_s, compiling_s)
+        finally:
+            done.cancel()  # The call may end after the event loop has closed.
+        if not exceeded:
+            return ""
+        line = self._thread.line(self._source)
+        self._thread.interrupt()
+        problem = f"{what} took more than {exceeded} and was stopped"
+        if what in REMEDIES:
+            problem += f"; {REMEDIES[what]}"
+        return sentence(self._source, line, problem)
+
+    async def _wait(self, done: asyncio.Future[Any], limit_s: float, cpu_limit_s: float, compiling_s: float) -> str:
+        """Wait for a call. Return a description of the time limit that it exceeded, or an empty string."""
+        loop = asyncio.get_running_loop()
+        began_s = now_s = loop.time()
         began_cpu_s, compiled_s = self._thread.cpu_s(), 0.0
         began_queued_s = run_queue_s(self._thread.native_id)
         queued_s = 0.0
         while (left_s := began_s + limit_s + compiled_s + queued_s - now_s) > 0.0:
-            await asyncio.wait({call.done}, timeout=min(left_s, CPU_POLL_S, limit_s / 4))
-            if call.done.done():
+            await asyncio.wait({done}, timeout=min(left_s, CPU_POLL_S, limit_s / 4))
+            if done.done():
                 return ""
             if self._thread.cpu_s() - began_cpu_s > cpu_limit_s:
                 return f"{cpu_limit_s:g} s of CPU time"
-            before_s, now_s = now_s, call.loop.time()
+            before_s, now_s = now_s, loop.time()
             queued_s = min(run_queue_s(self._thread.native_id) - began_queued_s, QUEUED_LIMITS_MAX * limit_s)
             if compiled_s < compiling_s and self._thread.is_compiling():
                 compiled_s += now_s - before_s

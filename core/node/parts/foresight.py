@@ -43,7 +43,7 @@ async def prepare_forever(
         previous = step
         # A slow strategy may not fit into a bar twice. Waiting for the leader's request would then miss every step.
         missed_steps = step - 1 - max(state.decided_step.tolist())
-        must_advance = missed_steps >= MISSED_STEPS_MAX and trader.takes_time
+        must_advance = missed_steps >= MISSED_STEPS_MAX and trader.is_slow
         if (may_advance or must_advance) and not trader.needs_books:
             start_ns = time.perf_counter_ns()
             prices.prepare(step)

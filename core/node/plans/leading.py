@@ -67,7 +67,7 @@ class LeaderPlans:
 
     def announce(self, step: int) -> None:
         """Let the followers compute a recording's step while this node does. A quick step is not worth the message."""
-        if self._trader.takes_time:
+        if self._trader.is_slow:
             self._announce(OpinionKind.PLANNING, step)
 
     def announce_matching(self, step: int, expected_s: float) -> None:

@@ -134,7 +134,7 @@ class OwnPlans:
     ) -> OwnPlan | None:
         basis = self._bases.find(step, index)
         # A node with a slow strategy would never catch up if it planned the steps that the others have left behind.
-        is_left_behind = self._trader.takes_time and self._state.is_decided(step + 1)
+        is_left_behind = self._trader.is_slow and self._state.is_decided(step + 1)
         if basis is None or is_left_behind or step < self._trader.step or self._leads():
             return None
         bars = await self._prices.step_bars(step, basis, proposed_bars)

@@ -300,7 +300,7 @@ def test_a_strategy_that_takes_most_of_a_bar_trades_again_after_a_missed_step(
         async with live_swarm(tmp_path, monkeypatch, "delay=20ms") as (_, swarm):
             await swarm.cycles(2)
             missed = swarm.client.cycles[-1].step + 3
-            monkeypatch.setattr(Trader, "takes_time", True)
+            monkeypatch.setattr(Trader, "is_slow", True)
             delay_method(monkeypatch, Trader, "compute", remaining_s)
             delay_method(monkeypatch, CycleRunner, "_propose", lambda _, step: 1.5 if step == missed else strategy_s)
             await swarm.told(f"step {missed} skipped: the next bar closed before the proposals were ready")

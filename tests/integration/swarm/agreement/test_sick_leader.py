@@ -37,7 +37,6 @@ def strategy_raises(node: Node) -> None:
 
 def strategy_hangs(node: Node) -> None:
     change_strategy(node, lambda market: time.sleep(1e6))
-    node._trader._ensemble.only._is_quick = False  # A real alarm would move the call to a thread.
 
 
 def outdated_input_holds(node: Node) -> None:

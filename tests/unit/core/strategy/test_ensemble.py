@@ -169,6 +169,7 @@ def traded(folder: Path, data: MarketData, settings: Settings) -> tuple[Trader, 
         leader.ingest(0, tracer)
         leader.query_memory(tracer)
         await leader.consult(tracer)
+        await peer.foresee(0)
         leader.vote(tracer)
         leader.assess_risk(tracer)
         return leader.propose(tracer)

@@ -1,9 +1,8 @@
-"""What happens in a slow strategy's own thread: compiling, and being profiled."""
+"""What happens in a strategy's own thread: slow calls, compiling, and being profiled."""
 
 from __future__ import annotations
 
 import asyncio
-import sys
 import time
 from pathlib import Path
 
@@ -46,6 +45,17 @@ def my_hot_function():
         pass
 
 """
+SLEEPER = """\
+def start(self, market):
+    self.notes = []
+
+def signals(self, market):
+    self.notes.append(f"{{market.step}} begins")
+    if market.step == 2:
+        time.sleep({sleep_s})
+    self.notes.append(f"{{market.step}} ends")
+    return [1.0] * 3
+"""
 
 
 def test_compiling_does_not_count_towards_the_time_limit(tmp_path: Path) -> None:
@@ -63,17 +73,69 @@ def test_waiting_for_a_cpu_does_not_count_up_to_a_bound(call_s, is_stopped, tmp_
     assert ("took more than 1 s" in strategy.status.fault) is is_stopped
 
 
-def test_an_import_at_a_later_step_is_not_interrupted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("QUICK_S", "WAITS_S"):  # the second call runs on the event loop, however slow the machine is
-        monkeypatch.setattr(f"core.strategy.guarded.{name}", 60.0)
-    module = "import sys, time\nsys.imports_begun += 1\ntime.sleep(0.3)\n"
-    (tmp_path / "slow_to_import.py").write_text(module, encoding="utf-8")
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(sys, "imports_begun", 0, raising=False)
-    body = "def signals(self, market):\n    if market.step:\n        import slow_to_import\n    return [0] * 3\n"
-    _, signals = run_strategy(write_strategy(tmp_path, body), [THREE, Market(THREE.closes, step=1)])
-    del sys.modules["slow_to_import"]
-    assert (signals, sys.imports_begun) == ([[0.0] * 3] * 2, 1)
+def at_step(step: int) -> Question:
+    return Question(Market(THREE.closes, step=step), BASELINE, {}, leads=True)
+
+
+async def started_sleeper(folder: Path, sleep_s: float) -> GuardedStrategy:
+    """Start a quick strategy that sleeps at step 2, and notes when each of its calls begins and ends."""
+    file = write_strategy(folder, SLEEPER.format(sleep_s=sleep_s), "import time\n" + HEAD)
+    strategy = GuardedStrategy(strategy_source(str(file)), 1.0, lambda *_: None)
+    await strategy.start(THREE, {}, iter(()))
+    for step in (0, 1):
+        await strategy.ask(at_step(step))
+    assert strategy.is_quick
+    strategy.strategy.notes.clear()
+    return strategy
+
+
+@pytest.mark.virtual
+def test_a_rare_slow_call_runs_once_and_leaves_the_event_loop_free(tmp_path: Path) -> None:
+    async def run() -> None:
+        strategy = await started_sleeper(tmp_path, 0.9)
+        began_s = time.monotonic()
+        call = asyncio.create_task(strategy.ask(at_step(2)))
+        await asyncio.sleep(0.01)
+        assert time.monotonic() - began_s < 0.02
+        await call
+        assert strategy.said.signals.tolist() == [1.0] * 3
+        assert strategy.strategy.notes == ["2 begins", "2 ends"]
+
+    asyncio.run(run())
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize(("sleep_s", "stopped_after_s"), [(0.9, []), (1.5, [1.0])])
+def test_the_call_of_an_abandoned_cycle_keeps_its_time_limit(sleep_s, stopped_after_s, tmp_path, monkeypatch) -> None:
+    interrupts_s = []
+    monkeypatch.setattr("core.strategy.guarded._Thread.interrupt", lambda _: interrupts_s.append(time.monotonic()))
+
+    async def run() -> None:
+        strategy = await started_sleeper(tmp_path, sleep_s)
+        began_s = time.monotonic()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(strategy.ask(at_step(2)), 0.1)
+        await strategy.ask(at_step(3))
+        assert [each - began_s for each in interrupts_s[:1]] == pytest.approx(stopped_after_s, abs=0.02)
+        assert ("3 ends" in strategy.strategy.notes) is (not stopped_after_s)
+
+    asyncio.run(run())
+
+
+def test_every_call_can_use_a_database_that_start_opened(tmp_path: Path) -> None:
+    body = """
+        def start(self, market):
+            self.database = sqlite3.connect(":memory:")  # Only this thread may use the connection.
+
+        def signals(self, market):
+            signals = self.database.execute("select 1, 0, 1").fetchone()
+            if market.step:
+                self.database.close()
+            return signals
+    """
+    markets = [THREE] * 4 + [at_step(1).market]
+    _, signals = run_strategy(write_strategy(tmp_path, body, "import sqlite3\n" + HEAD), markets)
+    assert signals == [[1.0, 0.0, 1.0]] * 5
 
 
 def test_a_slow_function_heads_the_profile(tmp_path: Path) -> None:

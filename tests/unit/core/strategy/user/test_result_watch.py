@@ -52,7 +52,6 @@ def test_an_average_longer_than_the_history(tmp_path: Path, slope: int, history:
 def test_a_node_reports_both(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("core.strategy.guarded.QUICK_S", 60.0)  # on a busy machine, too
     monkeypatch.setattr("core.strategy.guarded.WAITS_S", 60.0)
-    monkeypatch.setattr("core.strategy.guarded.ALARM_S", 60.0)
     mean = "market.closes[0, -200:].mean() if market.closes.shape[1] >= 200 else np.nan"
     desk = Desk(tmp_path, f"Targets(market.closes[:, -1] > ({mean}), take_profit=110)", range(100, 140))
     assert desk.orders() == {}
