@@ -429,6 +429,7 @@ class _Run:
             data=data,
             period=self._period,
             fill=backtester.fill,
+            account=backtester.settings.account,
             curve=curve,
             orders=orders,
             round_trips=self._ledger.round_trips,

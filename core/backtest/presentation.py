@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from core.backtest import charts
 from core.backtest.grid import Search, in_words
-from core.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
+from core.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, Credit, FillRule
 from core.backtest.period import time_text
 from core.backtest.positions import ROUND_TRIP_COLUMNS, round_trip_rows
 from core.formats import format_amount
@@ -47,7 +47,7 @@ def title(outcome: BacktestOutcome) -> str:
 
 
 def conditions(outcome: BacktestOutcome) -> str:
-    """Return a line with the number of bars and the assumptions about fills, fees and liquidity."""
+    """Return a line with the number of bars and the assumptions about the account, fills, fees and liquidity."""
     modelled = f"modelled liquidity, spread {outcome.exchange.liquidity.spread_bps:g} bps"
     ticks = outcome.data.spec.tick_sizes
     tick = " to ".join(as_cell(each) for each in sorted({min(ticks), max(ticks)}))
@@ -55,7 +55,8 @@ def conditions(outcome: BacktestOutcome) -> str:
     price = "the close"
     if outcome.fill is FillRule.NEXT_OPEN:
         price = "the next bar's open" if outcome.has_opens else "the next close (the data has no opens)"
-    line = f"{len(outcome.period):,} bars; fills at {price}; fee {outcome.fee_bps:g} bps; {quotes}"
+    line = f"{len(outcome.period):,} bars; {outcome.account} account; fills at {price}; fee {outcome.fee_bps:g} bps"
+    line += f"; {quotes}"
     if outcome.whole_account:
         line += "; --whole-account: no limits on size or modelled depth"
     return line
@@ -95,6 +96,12 @@ def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
     found = [*(change.sentence() for change in outcome.changes), *outcome.warnings]
     if outcome.low_investment is not None and outcome.low_investment.message not in found:
         found.append(outcome.low_investment.message)
+    if outcome.credit is not None:
+        use = "sold short" if outcome.credit is Credit.SHORT else "borrowed cash"
+        found.append(
+            f"the strategy {use}, so its result would differ on a spot account, the default for a live market; compare"
+            " with --account spot"
+        )
     if search is not None and (failed := search.failed):
         found.append(
             f"{len(failed):,} of {len(search.trials):,} combinations failed and were left out; with"

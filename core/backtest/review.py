@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from core.backtest.outcome import ORDER_STATES, VALUES_AT_ONCE, BacktestOutcome, Passed
+from core.backtest.outcome import ORDER_STATES, VALUES_AT_ONCE, BacktestOutcome, Credit, Passed
 from core.backtest.period import time_text
 from core.backtest.positions import Positions
 from core.formats import format_amount
@@ -30,7 +30,15 @@ def reviewed(outcome: BacktestOutcome, start: Portfolio, remarks: list[str]) -> 
         ]
         outcome = replace(outcome, passed=Passed(*np.sum(counts, axis=0).tolist()))
     found = *_open_positions(outcome), *_passed_levels(outcome.passed), *_wide_spread(outcome)
-    return replace(outcome, warnings=(*outcome.warnings, *found, *remarks))
+    return replace(outcome, warnings=(*outcome.warnings, *found, *remarks), credit=_credit_used(outcome))
+
+
+def _credit_used(outcome: BacktestOutcome) -> Credit | None:
+    if outcome.account == "spot":
+        return None
+    if any(Positions(outcome, at).lots.min() < 0 for at in range(len(outcome.data.spec.instruments))):
+        return Credit.SHORT
+    return Credit.BORROWED if (outcome.curve.exposure > outcome.curve.equity).any() else None
 
 
 def _passed_exits(outcome: BacktestOutcome, at: int) -> tuple[int, int]:

@@ -126,3 +126,24 @@ def test_a_search_prefers_any_combination_to_a_bankrupt_one(tmp_path: Path) -> N
     result = backtest(short, data, grid="side=-1/0")
     assert [trial["bankrupt"] for trial in result["grid"]["trials"]] == [False, True]
     assert "1 of 2 combinations went bankrupt" in result.text
+
+
+@pytest.mark.parametrize(
+    ("account", "side", "size", "credit", "words"),
+    [
+        ("margin", 1, 0.9, None, ""),
+        ("margin", 1, 1.2, "borrowed", "borrowed cash"),
+        ("margin", -1, 0.1, "short", "sold short"),
+        ("spot", 1, 1.2, None, ""),
+        ("spot", -1, 0.1, None, ""),
+    ],
+)
+def test_every_output_names_the_account_and_its_use_of_credit(
+    tmp_path: Path, account: str, side: int, size: float, credit: str | None, words: str
+) -> None:
+    data = write_ohlc(tmp_path, QUIET)
+    result = result_of(lambda _: Targets([side], sizes=size), data, account=account, whole_account=True)
+    assert (result["account"], result["credit_used"]) == (account, credit)
+    for shown in (repr(result), result._repr_html_()):
+        assert f"bars; {account} account; fills" in shown
+        assert (f"{words}, so its result would differ on a spot account" in shown) == bool(credit)
