@@ -4,22 +4,33 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
+import functools
+import os
+import stat
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO
 
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.common import add_joined_session_flag, say
 from core.commands.session_argument import running_session
+from core.runtime.private_file import PRIVATE
 from core.runtime.settings import ConfigError
+
+if TYPE_CHECKING:
+    from core.runtime.hosts.invitation import Invitation
+    from core.runtime.session import Session
 
 
 def add_invite_command(commands: Commands) -> None:
     invite = add_command(
         commands,
         "invite",
-        "write the invitation, a file without secrets, from which hosts join",
+        "write the invitation from which hosts join; it includes your strategy's files",
         example="tradetui invite --output desk.invitation",
     )
     invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
@@ -31,8 +42,7 @@ def add_invite_command(commands: Commands) -> None:
 def _invite(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import found, invite
     from core.runtime.hosts.admission import QUIET_S
-    from core.runtime.hosts.invitation import fingerprint, strategy_files
-    from core.runtime.project.origin import read_origin
+    from core.runtime.hosts.invitation import fingerprint
     from net.transport.roster.follower import fetch_changes
 
     if arguments.output is None and sys.stdout.isatty():
@@ -44,20 +54,55 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
         asyncio.run(fetch_changes(session.roster_chain(), QUIET_S))
     invitation, data, seal = invite(session)
     say(f"invitation fingerprint {fingerprint(seal.digest)} (swarm {invitation.swarm})")
-    included = [name for name, each in invitation.inputs.items() if each.is_included]
-    included += ["strategy"] if any(name.startswith("strategy/") for name in invitation.files) else []
-    if included:
-        say(f"whoever has the invitation can read the files of: {', '.join(included)}")
+    for text in _remarks(session, invitation):
+        say(text)
+    with _opened(arguments.output, is_private=bool(invitation.user_files())) as output:
+        output.write(data)
+        output.flush()
+    return 0
+
+
+def _remarks(session: Session, invitation: Invitation) -> Iterator[str]:
+    """Yield what the invitation reveals, and what each host needs besides it."""
+    from core.runtime.hosts.invitation import strategy_files
+    from core.runtime.project.origin import read_origin
+    from core.runtime.project.secrets import holds_secret
+
+    origin = read_origin(session.directory)
+    if own := invitation.user_files():
+        files = ", ".join(invitation.files)
+        yield f"whoever has the invitation can read these files, so check that none holds a key: {files}"
+    if origin.unused:
+        yield (
+            f"the invitation includes data that the strategy did not use in its trial: {', '.join(origin.unused)}; to"
+            " leave a file out, move it out of the project and run `tradetui init` again"
+        )
+    for path in own:
+        if holds_secret(session.directory / path):
+            yield f"{path} appears to contain a password or key, and is in the invitation because every node needs it"
     for file in strategy_files(session).secrets:
-        say(f"{file.relative_to(session.directory)} holds a secret and is left out; put it into each host's session")
-    for path in read_origin(session.directory).in_place:
-        say(f"the strategy uses {path} in place; each node's host needs its own")
+        yield f"{file.relative_to(session.directory)} holds a secret and is left out; put it into each host's session"
+    for path in origin.in_place:
+        yield f"the strategy uses {path} in place; each node's host needs its own"
     for name, each in invitation.inputs.items():
         if not each.is_included:
-            say(f"`{name}` is too large for an invitation; copy {each.name} to each host")
-    if arguments.output is None:
-        sys.stdout.buffer.write(data)
-        sys.stdout.buffer.flush()
-    else:
-        arguments.output.write_bytes(data)
-    return 0
+            yield f"`{name}` is too large for an invitation; copy {each.name} to each host"
+
+
+@contextlib.contextmanager
+def _opened(path: Path | None, *, is_private: bool) -> Iterator[BinaryIO]:
+    """Yield the file `path`, or else standard output. It is written in place, because it may be a pipe or a device."""
+    opener = functools.partial(os.open, mode=PRIVATE if is_private else 0o666)
+    with contextlib.nullcontext(sys.stdout.buffer) if path is None else open(path, "wb", opener=opener) as output:
+        if is_private:
+            _restrict_to_owner(output)
+        yield output
+
+
+def _restrict_to_owner(output: BinaryIO) -> None:
+    """Restrict a file that already existed, or that the shell has created for `invite > FILE`."""
+    try:
+        if stat.S_ISREG(os.fstat(output.fileno()).st_mode):
+            os.fchmod(output.fileno(), PRIVATE)
+    except OSError as error:
+        say(f"other users may be able to read the invitation, because its permissions cannot be set: {error}")

@@ -1,4 +1,4 @@
-"""The invitation file with which a host joins: the settings without secrets, their input files, and the members."""
+"""The invitation file with which a host joins: the public settings, the members, and the user's files."""
 
 from __future__ import annotations
 
@@ -54,6 +54,10 @@ class Invitation(msgspec.Struct, frozen=True):
     changes: tuple[WitnessedChange, ...]
     is_founded: bool
     """Whether the list `first` is final. Until then it holds the members admitted so far."""
+
+    def user_files(self) -> list[str]:
+        """Return the paths of the user's own files. These may hold a secret that nobody has recognised."""
+        return [path for path in self.files if path.startswith(("strategy/", "inputs/"))]
 
     def chain(self) -> RosterChain:
         """Return the verified history of the roster. Raises SessionError if a change or a member's name is invalid."""

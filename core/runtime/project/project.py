@@ -12,7 +12,7 @@ import errno
 import filecmp
 import os
 import shutil
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -62,6 +62,14 @@ class Project:
     def _needs_manifest(self) -> bool:
         has_more = self.secrets or self.excess or self.folders or self.search_path
         return bool(has_more) or self.files != set(self.named.values())
+
+    @property
+    def unused(self) -> frozenset[Path]:
+        """The copied data files that the code names, but that a trial did not use. A rare branch may need them."""
+        if self.usage == _NOT_RUN:
+            return frozenset()
+        used = {*self.strategies, *map(Path, (*self.usage.modules, *self.usage.files))}
+        return frozenset(file for file in self.files - used if file.suffix != ".py")
 
     def copy_to(self, folder: Path) -> dict[Path, Path]:
         """Copy the project into `folder`, and return each strategy's copy, keyed by its original. Raises OSError."""
@@ -129,12 +137,15 @@ class Project:
         return self
 
     def summary(self) -> str:
-        """Return a line that says what is copied with the strategy files; "" if they use nothing else."""
+        """Return a line that names every file that is copied with the strategy files; "" if they use nothing else."""
         parts = []
-        if others := self.files.difference(self.strategies):
+        unused = self.unused
+        if others := self.files.difference(self.strategies, unused):
             parts.append(f"copied with the strategy: {self.listing(others)}")
+        if unused:
+            parts.append(f"copied because the code names them, but not used in the trial: {self.listing(unused)}")
         if self.usage.in_place:
-            parts.append(f"used in place: {_shortened(list(self.usage.in_place))}")
+            parts.append(f"used in place: {shortened(self.usage.in_place)}")
         return "; ".join(parts)
 
     def warnings(self) -> tuple[str, ...]:
@@ -153,11 +164,16 @@ class Project:
         return tuple(texts)
 
     def listing(self, files: Collection[Path]) -> str:
-        """Name the first few `files`, relative to the project's top folder."""
-        return _shortened([os.path.relpath(file, self.root) for file in sorted(files)])
+        """Name all `files`: the user checks these lists for secrets, so none may be cut short."""
+        return without_controls(", ".join(self.names(files)))
+
+    def names(self, files: Collection[Path]) -> list[str]:
+        """Return the sorted paths of `files`, relative to the project's top folder."""
+        return [os.path.relpath(file, self.root) for file in sorted(files)]
 
 
-def _shortened(names: list[str]) -> str:
+def shortened(names: Sequence[str]) -> str:
+    """Join the first few `names`, and count the others."""
     more = f" and {len(names) - _NAMES_SHOWN:,} more" if len(names) > _NAMES_SHOWN else ""
     return without_controls(", ".join(names[:_NAMES_SHOWN])) + more
 

@@ -27,7 +27,8 @@ def shared_files(folder: Path, strategies: Collection[Path]) -> SharedFiles:
         secrets = []
     files = [file for file in files if file.is_file()]
     # Earlier releases copied secrets, and a running strategy can store one.
-    secrets += [file for file in files if file not in strategies and holds_secret(file)]
+    essential = {*strategies, folder / MANIFEST}
+    secrets += [file for file in files if file not in essential and holds_secret(file)]
     return SharedFiles([file for file in files if file not in secrets], secrets)
 
 

@@ -9,7 +9,7 @@ from typing import Self
 
 from core.runtime.project.imports import is_self_contained
 from core.runtime.project.named import limit_error
-from core.runtime.project.project import find_project, nearby
+from core.runtime.project.project import find_project, nearby, shortened
 from core.runtime.project.recorder import FileRecorder, Usage
 
 
@@ -48,7 +48,7 @@ class FileWatch:
             return [f"a swarm may refuse {self._strategies[0].name}: {problem}"]
         if late := set(map(Path, usage.modules + usage.files)) - project.files - project.secrets:
             return [
-                f"a session would not copy {project.listing(late)}, which the strategy first used after its first"
-                " step; load such files in start(), unless you open them by absolute paths"
+                f"a session would not copy {shortened(project.names(late))}, which the strategy first used after its"
+                " first step; load such files in start(), unless you open them by absolute paths"
             ]
         return []

@@ -6,6 +6,7 @@ import contextlib
 import inspect
 import multiprocessing
 import os
+import pickle
 import shutil
 import sqlite3
 import sys
@@ -54,6 +55,7 @@ SURROUNDINGS = {
     "env/lib/native.py": "from subprocess import check_output\ndef run(tool, file): return check_output([tool, file])",
 }
 SEVEN = "X = 7"
+KEY = "Made0Up1" * 8
 ABOVE = "sys.path.append(str(HERE.parent)); "
 LAYOUTS = {
     "relative import": ("from .values import X", "", {"app/__init__.py": "", "app/values.py": SEVEN}),
@@ -280,12 +282,37 @@ def test_a_secret_is_readable_on_this_host_but_is_neither_stored_nor_sent(home: 
         ("keys.json", '[{"key": "Ema12MinusEma26Ratio", "vocabulary": {"secret":3595}}]', False),
         ("deploy", "-----BEGIN PRIVATE KEY-----", True),
         ("config.py", "api_key = os.environ['KEY']\nsecret = 'MY_SECRET'\nkey = 'momentum_20'", False),
+        ("binance.txt", f"{KEY}\n{KEY}\n", True),
+        ("broker.py", f"client = Client('{KEY[:18]}', '{KEY[:36]}')" + "\n" * 20_000, True),
+        ("notify.py", f"URL = 'https://example.org/bot1234567890:{'made-up' * 5}/send'", True),
+        ("accessKeys.csv", "", True),
+        ("user.csv", "AKIAMADEUPMADEUP0000,made/up", True),
+        ("token.pickle", "", True),
+        ("transfers.csv", f"{KEY},1.5\n" * 1_000, False),
+        ("model.txt", f"{'0a1b2c3d' * 8} RollingMean20DaysOverRollingMean50Days", False),
+        ("coins.py", f"COINS = ['0x{'aB1cD2eF3a' * 4}', '{'Made1Up2Xyz' * 4}']", False),
         ("tokenizer.json", '{"secret": 123456, "pad_token": "<|endoftext|>", "token": "BTCUSDT"}', False),
     ],
+    ids=lambda value: str(value)[:20],
 )
 def test_which_files_are_secret(tmp_path: Path, name: str, text: str, is_secret: bool) -> None:
     (tmp_path / name).write_text(text, encoding="utf-8")
     assert holds_secret(tmp_path / name) == is_secret
+
+
+@pytest.mark.parametrize(("content", "is_secret"), [({"refresh": KEY}, True), ({"weights": [0.5, 1.5]}, False)])
+def test_a_small_pickle_is_searched_for_keys(tmp_path: Path, content: object, is_secret: bool) -> None:
+    (tmp_path / "state.pkl").write_bytes(pickle.dumps(content))
+    assert holds_secret(tmp_path / "state.pkl") == is_secret
+
+
+def test_the_summary_names_every_copied_file_and_sets_the_unused_ones_apart(home: Path) -> None:
+    files = {f"app/data/{name}": "7" for name in "abcdefgh"}
+    file = write(home, "__file__; DATA = HERE / 'data'; [(DATA / name).read_text() for name in 'abcdef']", "", files)
+    assert tried(file).summary() == (
+        "copied with the strategy: data/a, data/b, data/c, data/d, data/e, data/f, paths.py; "
+        "copied because the code names them, but not used in the trial: data/g, data/h"
+    )
 
 
 def test_naming_an_environment_or_a_folder_of_the_home_copies_nothing(home: Path) -> None:
