@@ -201,7 +201,7 @@ class _Run:
     def _trade(self, progress: Progress | None, files: FileWatch) -> BacktestOutcome:
         backtester, data, period, signals = self._backtester, self._data, self._period, self._signals
         skipper, advance = Skipper(data, backtester.settings, self._limits, self._cuts), signals.advance
-        if signals.simple and backtester.classes[0].signals is Strategy.signals:
+        if signals.simple and backtester.classes[0].signals is Strategy.signals and not signals.simple.remembers:
             advance = SignalTable(signals, backtester.data.layout.history_rows).advance
         held = self._holdings(period.first, Tracks.undecided(len(data.spec.instruments)))
         said: Said

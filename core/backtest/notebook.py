@@ -147,7 +147,7 @@ def _adopted(strategy: type) -> type[api.Strategy]:
     members: dict[str, Any] = {}
     for name in dir(strategy):
         value = getattr(strategy, name, None)
-        if _is_installed_api(type(value), "Parameter", "Switch"):
+        if _is_installed_api(type(value), "Parameter", "Remembered", "Switch"):
             members[name] = object.__new__(getattr(api, type(value).__name__))
             vars(members[name]).update(vars(value))
 

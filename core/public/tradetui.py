@@ -42,6 +42,7 @@ __all__ = [
     "Weights",
     "backtest",
     "parameter",
+    "remembered",
     "switch",
 ]
 

@@ -6,6 +6,7 @@ part of tradetui when it is loaded, so a project that has its own `core/` packag
 
 from __future__ import annotations
 
+import copy
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -14,7 +15,7 @@ from dataclasses import dataclass
 from functools import cache, cached_property, lru_cache
 from importlib import import_module
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, Protocol, TypeVar, cast, overload
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from core.strategy.inputs import AgentInputs
 
 Number = TypeVar("Number", bound=float)
+Value = TypeVar("Value")
 
 _FLOAT64 = np.dtype(np.float64)
 
@@ -365,9 +367,9 @@ def _locked(values: ArrayLike) -> NDArray[np.float64]:
     """Return a read-only float64 copy of `values`, or `values` itself if it already is such an array."""
     if isinstance(values, np.ndarray) and values.dtype == _FLOAT64 and not values.flags.writeable:
         return values
-    copy = np.array(values, np.float64)
-    copy.flags.writeable = False
-    return copy
+    locked = np.array(values, np.float64)
+    locked.flags.writeable = False
+    return locked
 
 
 class Switch:
@@ -458,6 +460,39 @@ def parameter(default: Number, *, low: float = -math.inf, high: float = math.inf
     return made
 
 
+class Remembered:
+    """The descriptor behind `remembered`. Each instance of a strategy gets its own copy of the default."""
+
+    def __init__(self, default: object) -> None:
+        self.default = default
+        self._attribute = ""
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        if self._attribute not in ("", f"_remembered_{name}"):
+            raise TypeError(f"`{name}` shares its remembered() with another attribute; declare each on its own line")
+        self._attribute = f"_remembered_{name}"
+
+    def __get__(self, instance: object | None, owner: type) -> Any:
+        if instance is None:
+            return self
+        if self._attribute not in instance.__dict__:
+            instance.__dict__[self._attribute] = copy.deepcopy(self.default)
+        return instance.__dict__[self._attribute]
+
+    def __set__(self, instance: object, value: object) -> None:
+        instance.__dict__[self._attribute] = value
+
+
+def remembered(default: Value) -> Value:
+    """Declare an attribute that lasts from one step to the next: `locked_until = remembered({})`.
+
+    Use it like any other attribute. The nodes agree on its value with each step, so it outlasts a refit, a restart, a
+    change of leader and a takeover. It begins as `default`, or as what `start` assigns. It may hold
+    [plain data, NumPy values and times](strategies.md#remembered-values), up to 32 KiB for the whole strategy.
+    """
+    return cast("Value", Remembered(default))
+
+
 class Targets(NamedTuple):
     """`Targets` adds sizes, limit prices and exits to signals. `Strategy.signals` may return it instead of numbers.
 
@@ -534,8 +569,8 @@ class Strategy:
 
         A signal of 0 means no position. If `signals` returns a dict or a pandas Series, its values are matched to the
         instruments by symbol, and omitted instruments get 0.
-        The result may depend only on `market`, on what `start` computed, and on parameters and switches. Keep no state
-        between calls: nodes can join late or skip steps, so their states would differ.
+        The result may depend only on `market`, on what `start` computed, on parameters and switches, and on attributes
+        that are declared with `remembered`. Keep no other state between calls: a node that restarts would lose it.
         """
         return _tables().latest_bar(self.all_signals(market), market.closes.shape, Targets, Weights)
 

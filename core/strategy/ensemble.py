@@ -314,7 +314,7 @@ class Ensemble:
             # A single strategy gets all the capital; the memory alone weights its agents.
             weight = shares[at] / columns if shares else 1.0
             if member.said is not None:
-                own, size, prices, _ = member.said
+                own, size, prices = member.said[:3]
                 self._last[at] = own.reshape(n, columns), np.repeat(size[:, None], columns, axis=1)
                 if weight:
                     limit_prices = np.where(np.isnan(limit_prices), prices, limit_prices)
@@ -339,7 +339,7 @@ class Ensemble:
 
     def alone(self, answer: Answer) -> Said:
         """Convert the only strategy's result to `Said`. This is a fast path with the same outcome as `_together`."""
-        votes, size, prices, options = answer
+        votes, size, prices, options, _ = answer
         if votes.ndim == 1:
             votes = votes[:, None]
         n, columns = votes.shape

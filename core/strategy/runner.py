@@ -31,6 +31,8 @@ from core.strategy.load import (
     signals_method,
     told,
 )
+from core.strategy.remembered.attributes import RememberedAttributes, remembered_names
+from core.strategy.remembered.codec import RememberedError
 from core.strategy.user.answers import Answer, AnswerError, checked_answer
 from core.strategy.user.history import strict_window
 from core.strategy.user.listings.late_listings import LateListings, late_listings
@@ -55,6 +57,9 @@ class Question:
     """Parameter values, keyed by their names in the log (`core.strategy.load.parameters_of`)."""
     leads: bool
     """Whether this node leads. Only the leader reports faults and printed lines, which are the same on all nodes."""
+    remembered: Mapping[str, bytes] | None = None
+    """The log's remembered values before this step, by `StrategySource.label`. Without a log, as in a backtest, this is
+    None, and each strategy continues from `StrategyRunner.remembered`."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -67,6 +72,8 @@ class ResultRules:
     """Why `Weights` cannot be used; empty if they can."""
     within_bar_refusal: str = ""
     """Why stops cannot act within the bar; empty if they can."""
+    remembered_refusal: str = ""
+    """Why no values can be remembered; empty if they can."""
     is_spot: bool = False
     """Whether the account has no credit, so that `Weights` that need some are an error."""
 
@@ -91,6 +98,11 @@ class StrategyRunner:
         """Number of bars that the strategy declares in `Strategy.history`, or 0."""
         self.strategy: Strategy | None = None
         """The instance; None unless the latest `start` has succeeded."""
+        self.remembers = False
+        """Whether the strategy declares an attribute with `remembered`."""
+        self.remembered = b""
+        """The encoded values from which the next call starts; empty for the initial ones. A fit does not reset them."""
+        self._attributes: RememberedAttributes | None = None
         self.start_s = 0.0
         """Duration of the latest successful `start`."""
         self.listings: LateListings | None = None
@@ -117,6 +129,7 @@ class StrategyRunner:
         self.kind = kind
         self.history = history_of(kind)
         self.terms = fit_terms(kind)
+        self.remembers = bool(remembered_names(kind))
         self._parameters = parameters_of(kind, self.prefix)
         if data is not None:
             self._first_step = history_need(kind).first_step(data)
@@ -143,6 +156,10 @@ class StrategyRunner:
                 if self.listings:
                     self.listings.adapt_to(strategy, market, MODEL_ROUNDING)
         self.start_s = time.perf_counter() - began_s
+        try:
+            self._attributes = RememberedAttributes(strategy)
+        except RememberedError as error:
+            raise StrategyError(sentence(self.source, None, str(error))) from None
         self._ignored = tuple(ignored_attributes(strategy))
         self._watch.follow(strategy)
         self.strategy = strategy
@@ -160,6 +177,7 @@ class StrategyRunner:
             return
         instance = weakref.ref(self.strategy)
         self.strategy = None
+        self._attributes = None
         self._watch.follow(None)
         if instance() is not None:  # a reference cycle, such as a lambda that uses `self`
             gc.collect()
@@ -186,6 +204,10 @@ class StrategyRunner:
             return None
         self.set_switches(question.toggles)
         self._take(self.strategy, question.parameters)
+        if self.remembers and self.rules.remembered_refusal:
+            raise self._mistake(f"remembered values cannot be used: {self.rules.remembered_refusal}")
+        if question.remembered is not None:
+            self.remembered = question.remembered.get(self.source.label, b"") if self.remembers else b""
         times.append(time.perf_counter_ns())
         try:
             answer = self.watched(self.call(market), market)
@@ -200,7 +222,7 @@ class StrategyRunner:
             raise self._mistake(f"stops with within_bar=True cannot be used: {self.rules.within_bar_refusal}")
         if checks_history:
             self.check_history((market,))
-        return answer
+        return answer._replace(remembered=self.remembered) if self.remembers else answer
 
     def watched(self, result: Any, market: Market) -> Answer:
         """Validate the strategy's result at `market`, and look for likely mistakes in it. Raises AnswerError."""
@@ -227,11 +249,24 @@ class StrategyRunner:
         """Return the unchecked result of `signals`, without time limits or handling of errors."""
         assert self.strategy is not None
         self.strategy.__dict__.pop("_parts", None)
-        if self.listings is None:
+        if self.remembers:
+            result = self._call_remembering(market)
+        elif self.listings is None:
             result = self.strategy.signals(market)
         else:
             result = self.listings.call(self.strategy.signals, market, self.strategy.agents)
         self._watch.look()
+        return result
+
+    def _call_remembering(self, market: Market) -> Any:
+        assert self._attributes is not None
+        # `listings` may call the strategy twice, and each call must start from the same values.
+        signals = partial(self._attributes.signals_from, self.remembered)
+        try:
+            result = signals(market) if self.listings is None else self.listings.call(signals, market, self.agents)
+            self.remembered = self._attributes.encoded()
+        except RememberedError as error:
+            raise AnswerError(str(error)) from None
         return result
 
     def timed_parts(self, times: Sequence[int]) -> tuple[TimedPart, ...]:

@@ -199,6 +199,7 @@ class FittedStrategy:
             market=market,
             toggles=question.toggles,
             parameters=dict(question.parameters),
+            remembered=question.remembered,
             rules=self.rules,
             steps=self._steps + 1,
             checks_history=checks_history,

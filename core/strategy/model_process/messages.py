@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pickle
 import struct
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
@@ -71,6 +71,7 @@ class Call(Struct, frozen=True):
     market: PackedMarket
     toggles: Toggles
     parameters: dict[str, float]
+    remembered: Mapping[str, bytes] | None
     rules: ResultRules
     steps: int
     """Number of calls on this node, including this one."""

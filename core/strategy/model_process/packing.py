@@ -24,8 +24,8 @@ from core.strategy.market_view import Levels
 from core.strategy.user.answers import Answer, Options, unset
 from core.strategy.user.history import BarHistory
 
-PackedAnswer: TypeAlias = tuple[list[Any], list[Any] | None]
-"""The arrays of an `Answer` and the fields of its options. An Ellipsis stands for the shared array `unset(n)`."""
+PackedAnswer: TypeAlias = tuple[list[Any], list[Any] | None, bytes]
+"""An `Answer`'s arrays, options and remembered values. An Ellipsis stands for the shared array `unset(n)`."""
 
 
 class PackedMarket(Struct, frozen=True):
@@ -122,14 +122,14 @@ def _unpacked_book(books: Sequence[Levels | str], instrument: int) -> Levels:
 def pack_answer(answer: Answer) -> PackedAnswer:
     none = unset(len(answer.signals))
     options = None if answer.options is None else _replaced(answer.options, none, ...)
-    return _replaced(answer[:-1], none, ...), options
+    return _replaced(answer[:3], none, ...), options, answer.remembered
 
 
 def unpack_answer(packed: PackedAnswer) -> Answer:
-    arrays, options = packed
+    arrays, options, remembered = packed
     none: NDArray[np.float64] = unset(len(arrays[0]))
     own_options = None if options is None else Options._make(_replaced(options, ..., none))
-    return Answer._make((*_replaced(arrays, ..., none), own_options))
+    return Answer._make((*_replaced(arrays, ..., none), own_options, remembered))
 
 
 def _replaced(values: Iterable[Any], old: object, new: object) -> list[Any]:

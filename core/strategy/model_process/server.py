@@ -147,7 +147,7 @@ class ModelServer:
         runner = self.runner
         runner.rules = request.rules
         market = unpack_market(request.market, self._load.data, self._bars)
-        question = Question(market, request.toggles, request.parameters, leads=False)
+        question = Question(market, request.toggles, request.parameters, leads=False, remembered=request.remembered)
         times: list[int] = []
         samples: list[TimedSample] = []
         signals = partial(runner.signals, question, times, checks_history=request.checks_history)

@@ -66,6 +66,8 @@ class Answer(NamedTuple):
     """Each instrument's limit price; the shared array `unset(n)` if the strategy left the default."""
     options: Options | None = None
     """None if all options have their defaults."""
+    remembered: bytes = b""
+    """The strategy's encoded remembered values after the call; empty if it declares none."""
 
 
 def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = (), *, is_spot: bool = False) -> Answer:

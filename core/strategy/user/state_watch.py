@@ -17,8 +17,8 @@ _CONTENT_EVERY: Final = 251
 _FIRST_CALLS: Final = 8
 _TORCH_IGNORED: Final = ("training", "_flat_weight_refs")
 """The second holds the weak references of a recurrent layer, which cannot be pickled."""
-_OURS: Final = ("_parts", "_switch_", "_parameter_")
-"""Prefixes of the attributes in which tradetui keeps spans, switches and parameters."""
+_OURS: Final = ("_parts", "_switch_", "_parameter_", "_remembered_")
+"""Prefixes of the attributes in which tradetui keeps spans, switches, parameters and remembered values."""
 
 
 class StateWatch:

@@ -110,3 +110,17 @@ def test_a_data_frame_trades_like_its_file(installed: Any, tmp_path: Path) -> No
         assert installed.backtest(cross, frame, fill="close").equity.tolist() == expected
     with pytest.raises(ValueError, match="the DataFrame"):
         installed.backtest(cross, bars.iloc[:10])
+
+
+def test_a_class_in_a_cell_remembers_through_a_refit(installed: Any, tmp_path: Path) -> None:
+    class Counter(installed.Strategy):
+        history = 30
+        refit_every = 10
+        calls = installed.remembered(0)
+
+        def signals(self, market: Any) -> list[float]:
+            assert self.calls == market.step
+            self.calls += 1
+            return [1.0]
+
+    assert installed.backtest(Counter, write_walk(tmp_path / "a.csv")).orders
