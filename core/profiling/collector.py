@@ -45,6 +45,7 @@ from core.runtime.masking import mask_command, mask_text
 from core.runtime.session import Session, SessionError, SupervisorStatus
 from core.runtime.session.use import in_use
 from core.tracing.cycle_trace import SwarmTrace
+from net.storage.rotation import rotate_logs
 
 POLL_S: Final = 0.02
 REVIEW_S: Final = 1.0
@@ -173,6 +174,7 @@ class Collector:
                     reviewed_s = time.monotonic()
                     self._review(writer.problem)
                     self._record(writer)
+                    await self._rotate_logs()
             self._listener.close()
             self.observation.toggles = Toggles()
             self.observation.hangs.end_all(HangState.UNFINISHED)
@@ -189,6 +191,10 @@ class Collector:
             self._is_finished = True
         if writer.problem and writer.problem not in self.warnings:
             self.warnings.append(writer.problem)
+
+    async def _rotate_logs(self) -> None:
+        with contextlib.suppress(OSError):  # A full disk must not end the profile.
+            await asyncio.to_thread(rotate_logs, log_file(self.session).parent)
 
     def _poll(self) -> int | None:
         return self._process.poll()

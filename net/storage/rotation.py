@@ -8,6 +8,7 @@ from __future__ import annotations
 import fcntl
 import os
 import shutil
+import stat
 import zlib
 from collections.abc import Callable
 from pathlib import Path
@@ -92,6 +93,7 @@ def rotate_logs(folder: Path, bytes_max: int = LOG_BYTES_MAX) -> list[Path]:
     full = [path for path in sorted(folder.glob("*.log")) if path.stat().st_size >= bytes_max]
     for path in full:
         copy = path.with_name(f"{path.name}.next")
+        copy.touch(mode=stat.S_IMODE(path.stat().st_mode))  # A private log must not become readable by others.
         shutil.copyfile(path, copy)
         _shift(path)
         copy.replace(older(path))

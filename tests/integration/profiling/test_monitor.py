@@ -19,6 +19,7 @@ from core.profiling.plan import Plan
 from core.profiling.session import ProgramFile, create_program_session, log_file
 from core.report.program.findings import make_program_report
 from core.runtime.session import Session, SessionError, find_session, running_sessions
+from net.storage.rotation import LOG_BYTES_MAX, older
 from tests.support.profiling.command import CYCLE, TRADETUI, write_bot
 from tests.support.tiers import sized
 from tests.support.tui.terminal import Terminal
@@ -80,6 +81,27 @@ def test_monitors_switch_export_and_stop_a_program(folder):
     asyncio.run(use())
     assert session.running() is None
     assert ProgramFile.read(session).exit_code in (-signal.SIGINT, -signal.SIGTERM)
+
+
+def test_a_full_log_of_the_program_is_rotated_and_stays_private(folder):
+    ending = f"print('x' * {LOG_BYTES_MAX}, flush=True); run_until('end'); print('finished')"
+    session = create_program_session("bot", None, 0)
+    collector = Collector(Plan(write_bot(folder, ending), "bot:Bot.step"), session, 0)
+    log = log_file(session)
+
+    async def follow():
+        async with collector.running(os.environ, detached=True):
+            following = asyncio.create_task(collector.follow())
+            await until(lambda: older(log).exists() and 0 < log.stat().st_size < LOG_BYTES_MAX, WAIT_S)
+            (folder / "end").touch()
+            await following
+
+    asyncio.run(follow())
+    note, last = log.read_text(encoding="utf-8").splitlines()
+    assert older(log).name in note
+    assert last == "finished"
+    assert older(log).read_bytes() == b"x" * LOG_BYTES_MAX + b"\n"
+    assert older(log).stat().st_mode & 0o777 == 0o600
 
 
 def terminal(*words):
