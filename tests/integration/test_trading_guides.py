@@ -60,12 +60,18 @@ def test_the_page_shows_a_successful_rehearsal() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "needs_live_flag"),
-    [("local.toml", False), ("paper.toml", False), ("testnet.toml", True), ("real.toml", True)],
+    ("page", "name", "needs_live_flag"),
+    [
+        ("going-live", "local.toml", False),
+        ("going-live", "paper.toml", False),
+        ("going-live", "testnet.toml", True),
+        ("going-live", "real.toml", True),
+        ("demo-mode", "demo.toml", True),
+    ],
 )
-def test_the_settings_of_each_stage_are_valid(tmp_path: Path, name: str, needs_live_flag: bool) -> None:
+def test_the_settings_of_each_stage_are_valid(tmp_path: Path, page: str, name: str, needs_live_flag: bool) -> None:
     """Read the settings without contacting their addresses."""
-    files = {match["name"]: match["content"] for match in FILE.finditer(guide("going-live"))}
+    files = {match["name"]: match["content"] for match in FILE.finditer(guide(page))}
     (tmp_path / name).write_text(files[name], encoding="utf-8")
     settings = load_settings(tmp_path / name)
     assert why_kept_here(settings) == ""
