@@ -52,6 +52,8 @@ AFTER_KEYS = "b,s,consensus=raft"
 LOST_LEADER = (Topic.AWAY, "no leader")
 """The kinds of alert that the tour causes on purpose."""
 RESULT_TIMEOUT_S = 300.0
+CYCLE_IS_FASTER = re.compile(r"whole cycle [^│\n]*× faster")
+"""The row of the panel “Last key” when the result is plain."""
 FIRED = ("stop fired",)
 TREND_WITH_STOPS = """\
 from tradetui import Strategy, Targets
@@ -156,6 +158,17 @@ async def until_shown(is_done: Callable[[], object], what: str) -> None:
     await asyncio.sleep(NOTE_S + 1.0)  # the response to the key leaves the last line
 
 
+async def take_batching(album: Album) -> None:
+    """Take the README's first picture: the first screen, once the gain of b is plain."""
+    async with monitored("batching") as (app, pilot):
+        await asyncio.sleep(12)
+        await pilot.press("b")
+        await asyncio.sleep(15)
+        await until_shown(lambda: CYCLE_IS_FASTER.search(screen_text(app)), "the gain of b")
+        await album.visit("monitor", app, pilot)
+        assert CYCLE_IS_FASTER.search(screen_text(app)), "the gain of b has become unclear"
+
+
 async def take_keys(album: Album) -> None:
     """Press b, s and m as the tutorial does, and take the screens that show their effect."""
     async with monitored("keys") as (app, pilot):
@@ -163,7 +176,6 @@ async def take_keys(album: Album) -> None:
             await asyncio.sleep(pause_s)
             await pilot.press(key)
         await asyncio.sleep(12)
-        await album.visit("monitor", app, pilot)
         # The swarm screen shows the last Byzantine vote above a Raft vote, because m was the last key.
         await album.visit("swarm", app, pilot)
         if "span" in album.wanted:
@@ -264,7 +276,8 @@ async def take_live(album: Album) -> None:
 
 
 SCENES: dict[tuple[str, ...], Callable[[Album], Coroutine[None, None, None]]] = {
-    ("monitor", "swarm", "span"): take_keys,
+    ("monitor",): take_batching,
+    ("swarm", "span"): take_keys,
     ("signals", "profile"): take_trading,
     ("orders",): take_orders,
     ("cycle",): take_cycle,
