@@ -1,4 +1,25 @@
-"""A Byzantine leader that misbehaves in a single round causes no wrong order, and delays trading only briefly."""
+"""A Byzantine leader that misbehaves in a single round causes no wrong order, and delays trading only briefly.
+
+The swarm has four nodes and the toggles `b,s,o,x,p,c`. From the faulty round on, the leader neither gives up its view
+nor gathers the opinions first. A seed chooses the behaviour (`tests/support/faulty_leader/behaviours.py`), links with
+no added delay or 20 ms, and the market. That is a recording with the built-in strategy or with a user's, or hourly live
+bars on which a stop triggers in the faulty round. Where a behaviour needs vetoes, the test adds them to honest nodes'
+opinions before they sign.
+
+`tests/support/faulty_leader/run.py` derives the time within which the leader must be replaced. A leader may stay if it
+only leaves out one of two vetoes, or proposes different batches to different nodes. A seed fails if the leader stays
+too long, or if:
+
+- an order lacks a Byzantine certificate, is sent twice, or is beyond the limits;
+- an order left before the gateway had a quorum's genuine opinions with at most f vetoes; an exit between bars needs
+  none, but must reduce its position;
+- a false batch is committed, the honest nodes' logs differ, or an honest successor is replaced;
+- exposure is still reserved, or the stopped position is still held, 3 s after the replacement, or after 20 s if the
+  leader may stay;
+- the fault never occurred, trading in optimistic rounds does not resume, or the final books differ from the account.
+
+Further tests remove the gateway's check of opinions, or let nodes vote despite a dispute, and require a failure.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""Judges one position from the exchange's prices, fills and stop orders. It imports nothing from the product."""
+"""Judges one position from the exchange's prices, fills and stop orders. It imports nothing from the product.
+
+A seed fails if:
+
+- a passed stop has not sold within a minute of the swarm's start, the link's return or the close, whichever is last;
+- a signal is bought twice or not at all, a position is sold without a reason, or something kept aside is sold;
+- a position in the books differs from the account by a lot or more, or the cash differs before an incident;
+- 5 s after a bar is settled, a position that can have a stop order lacks one of the right size and level;
+- two stop orders of one asset rest together, or an outage, a halt or a restart cancels one.
+"""
 
 from __future__ import annotations
 

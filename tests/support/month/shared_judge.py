@@ -2,8 +2,8 @@
 
 - The swarm never sells a kept coin. Coins that arrive are kept. Coins that leave come out of the position first,
   except those that the swarm's stop order locks.
-- No entry exceeds its share of the equity by more than the slippage.
-- Whenever the swarm's stop order covers less than it did, an alert says why.
+- No entry exceeds its share of the equity by more than the slippage, 1 % of that share.
+- Whenever the swarm's stop order covers less than it did, an alert says why within a minute of the troubles' end.
 
 The account has one instrument. Quantities are in lots, prices in ticks, and cash in ticks times lots.
 """

@@ -4,7 +4,7 @@ This module imports nothing from the product. Quantities are in lots, prices in 
 
 - The swarm's open sales, including its stop, never exceed its position. So the owner's coins are never offered.
 - An instrument never has two stop orders.
-- A stop is cancelled only to make room for a different sale, or because somebody has withdrawn it.
+- A stop is cancelled only to make room for a different sale or stop within a second, or because somebody withdrew it.
 - After a stop has fired, the whole position is closed, and nothing is bought until the signal has changed.
 
 The journal does not show signals, commands or quotes. A test reports those to the `Position`, after `StopJudge.read`.

@@ -1,4 +1,11 @@
-"""The comparison of plans and the watch over the leader cost no healthy leader its office."""
+"""The comparison of plans and the watch over the leader cost no healthy leader its office.
+
+The leader meets partial fills, halts, late bars, changes of parameters and restarts of followers, on bars of a second
+or an hour. Short bars also have a backlog, unless the leader waits for each order. A seed continues for at least 50
+bars, and until each of these has occurred. It fails if the view or term changes, a node checks only the limits, or a
+node refuses a plan. Two refusals are allowed: for other prices around a halt or a late bar, and by a node that has just
+started.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,18 @@
-"""Whatever a Byzantine leader does, the exchange receives the strategy's orders, once each, in time, and no others."""
+"""Whatever a Byzantine leader does, the exchange receives the strategy's orders, once each, in time, and no others.
+
+The leader changes, drops, repeats, reorders or delays its signals, plans, requests, entries, votes and messages to the
+gateway (`tests/support/agreement/liar.py`). The fields come from the records' types, so a new field needs no new test.
+Each of its hourly bars has an entry, a hold and an exit. It keeps up a trick that held up an order, and gets its office
+back once no order is outstanding. A seed fails if:
+
+- the exchange receives an order that the strategy did not ask for, or two for one instrument and bar;
+- an exit takes more than a minute, or an entry is more than one bar late;
+- an honest node checks only the limits, or a process crashes.
+
+With `fast_path`, the exchange may receive an order of the strategy that the log does not book. The seed then requires
+an alert, and ends. The full tier removes the check of duplicates, the debt of a step and the comparison of plans in
+turn, and requires a seed to fail.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How many live steps take two rounds: the table in docs/internals/single-round.md."""
+"""How many live steps take two rounds: without faults, after a slow round, and under a new leader."""
 
 from __future__ import annotations
 
