@@ -20,6 +20,10 @@ The child may be the bot if it imports the marks or a package that has a cycle, 
 forked or lived for 0.3 s. The probe loads earlier where loading it later would be unsafe, such as before gevent or
 coverage, or if a file beside the script has the name of a standard module.
 
+The probe checks that a descriptor is still its own before it closes or writes to it. That check can fail if the program
+closes all descriptors just when the probe connects, disconnects or first examines a module, in a Python without
+`_ctypes`, or if the program's new descriptor is a `timerfd`.
+
 The probe makes these changes to the program:
 - Always: a thread that `threading` does not list, a socket, files in `/proc`, a context variable, an entry in
   `gc.callbacks`, fork and exit handlers, and imported modules, including `_ctypes` on Linux (to measure and report).
