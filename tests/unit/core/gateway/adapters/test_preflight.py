@@ -61,6 +61,17 @@ def test_doctor_says_what_would_be_refused_and_trades_nothing(tmp_path: Path, mo
     assert exchange.count("order.place") == 0
 
 
+def test_doctor_finds_no_fault_in_an_account_without_coins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = ScriptedExchange()
+    exchange.balances |= {"USD": "1000.00", "S0": "0"}
+    console = Console(width=200, record=True)
+    with served(exchange):
+        assert doctor_venue(settings_at(exchange, tmp_path, monkeypatch, symbols=1), console)
+    text = " ".join(console.export_text().split())
+    assert "nothing to sell yet" in text
+    assert "rejected" not in text
+
+
 def test_doctor_tells_the_exchange_s_own_words(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     exchange = ScriptedExchange()
 
