@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from core.client.positions.table import OpenPosition
 from core.formats import format_amount
-from core.model.protection import WEAKENINGS, Cover, named
+from core.model.protection import CAUSES, WEAKENINGS, Cover, StopCause, named
 from core.model.records import StopState
 from core.runtime.plain_text import plain
 
@@ -85,7 +85,9 @@ def _lag_text(position: OpenPosition) -> str:
         text += f" for {protection.order_text}"
         return f"{text}; the whole position is watched." if protection.is_watched else f"{text}."
     state = "watched" if protection.is_watched else "not enforced"
-    return f"{text} at {protection.resting_price:,.10g}; {level:,.10g} is {state} until the order moves."
+    text += f" at {protection.resting_price:,.10g}; {level:,.10g} is {state}"
+    has_obstacle = protection.cover is Cover.RESTING and protection.reason not in ("", CAUSES[StopCause.TIGHTENED])
+    return f"{text}, because {protection.reason}." if has_obstacle else f"{text} until the order moves."
 
 
 def _names(positions: Sequence[OpenPosition]) -> str:

@@ -54,7 +54,11 @@ def test_an_old_report_confirms_nothing():
         (replace(RESTING, cause=StopCause.TIGHTENED, trigger_price=94.0), "at 94; 95 is watched until the order moves"),
         (
             replace(RESTING, cause=StopCause.HALTED, trigger_price=94.0),
-            "at 94; 95 is not enforced until the order moves",
+            "at 94; 95 is not enforced, because trading is halted",
+        ),
+        (
+            replace(RESTING, cause=StopCause.PRICE_BAND, trigger_price=97.0),
+            "at 97; 95 is watched, because the level is outside the venue's price band",
         ),
         (replace(PLACING, trigger_price=95.0, quantity=60.0), "for 60 at 95; the whole position is watched"),
     ],
