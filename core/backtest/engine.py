@@ -202,7 +202,7 @@ class _Run:
         backtester, data, period, signals = self._backtester, self._data, self._period, self._signals
         skipper, advance = Skipper(data, backtester.settings, self._limits, self._cuts), signals.advance
         if signals.simple and backtester.classes[0].signals is Strategy.signals and not signals.simple.remembers:
-            advance = SignalTable(signals, backtester.data.layout.history_rows).advance
+            advance = SignalTable(signals, backtester.data.window_rows).advance
         held = self._holdings(period.first, Tracks.undecided(len(data.spec.instruments)))
         said: Said
         plan: Plan
@@ -319,7 +319,7 @@ class _Run:
 
         A window has as many closes as a swarm would keep. While fewer exist, the window grows with each bar.
         """
-        first, full_length = self._period.first, self._backtester.data.layout.history_rows
+        first, full_length = self._period.first, self._backtester.data.window_rows
         bars = max(1, min(BARS_PER_BLOCK, CLOSES_PER_BLOCK // len(self._data.spec.instruments)))
         while first < self._period.stop:
             length = min(full_length, first + 1)
@@ -414,8 +414,8 @@ class _Run:
             self._changes.add_cuts((code,), count)
         data = self._period.of(backtester.data)
         curve, orders = self._ledger.finish(backtester.name, data)
-        warnings = self._signals.early_entries(orders, backtester.data.layout.history_rows)
-        warnings += self._signals.warnings(backtester.data.layout.history_rows)
+        warnings = self._signals.early_entries(orders, backtester.data.window_rows)
+        warnings += self._signals.warnings(backtester.data.window_rows)
         warnings += [] if self._extras is None else self._extras.warnings
         if any(len(each.agents) > 1 for each in backtester.classes):
             warnings.append("the strategy's agents have equal weights here; in a swarm, closed trades adjust them")
@@ -441,6 +441,7 @@ class _Run:
             plans=self._plans,
             unlisted_fraction=self._signals.unlisted_fraction(),
             cuts=frozenset(+self._cuts),
+            start_bars=self._signals.start_bars(),
             fits_s=tuple(duration for each in self._signals.fits for duration in each.durations_s),
         )
 

@@ -57,6 +57,8 @@ def conditions(outcome: BacktestOutcome) -> str:
         price = "the next bar's open" if outcome.has_opens else "the next close (the data has no opens)"
     line = f"{len(outcome.period):,} bars; {outcome.account} account; fills at {price}; fee {outcome.fee_bps:g} bps"
     line += f"; {quotes}"
+    if outcome.start_bars:
+        line += f"; start() got {outcome.start_bars:,} of {outcome.period.first:,} earlier bars (see fit_history)"
     if outcome.whole_account:
         line += "; --whole-account: no limits on size or modelled depth"
     return line

@@ -26,12 +26,12 @@ from tradetui import Market, Strategy, Targets, parameter
 
 class {name}(Strategy):
     steps = parameter(20, low=2, high=60)  # `tradetui backtest --grid steps=10:60:10` tries several values
-    # history = 500  # if `signals` needs more bars than the default: 252, or fewer from a short file
+    # history = 500  # if `signals` needs more bars than the default of 252
 
     def start(self, market: Market) -> None:
-        """Called once, with all prices before the first step. Delete this method if you do not need it.
+        """Called once, with up to 1,000 bars before the first step. Delete this method if you do not need it.
 
-        To fit a model here, set `fit_history` to its number of bars: only then is the fit seeded and verified.
+        To fit a model here, set `fit_history` to its number of bars, and `refit_every` to fit it again.
         """
 
     def signals(self, market: Market) -> Targets:

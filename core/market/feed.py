@@ -46,10 +46,11 @@ class Feed:
     A new feed has consumed the warm-up rows, but no trading step.
     """
 
-    def __init__(self, data: MarketData) -> None:
+    def __init__(self, data: MarketData, *, history_rows: int = 0) -> None:
+        """`history_rows` is the length of `history`, if that is to exceed the warm-up."""
         self._data = data
         self._layout = data.layout
-        self._columns = data.layout.history_rows
+        self._columns = history_rows or data.layout.history_rows
         # Every close is written twice, one ring length apart, so that the latest closes are always contiguous.
         self._ring = np.empty((len(data.spec.instruments), 2 * self._columns), dtype=np.float64)
         self._books: list[BookState] = []
@@ -94,7 +95,7 @@ class Feed:
         """A C-order copy of the closes up to the current step, in the quote currency and oldest first.
 
         It is float64 [instruments, history_rows]. Before the first step it holds the warm-up's closes. It has
-        fewer columns while no symbol of a live market is that old.
+        fewer columns while the recording, or every symbol of a live market, has fewer bars.
         """
         return self._latest(min(self._columns, self._row + 1 - self._data.first_priced_row)).copy()
 
@@ -145,7 +146,7 @@ class Feed:
         Depth is applied from the start of the recording, because a book's snapshot may be earlier than the warm-up.
         """
         self._lap = lap
-        self._row = self._layout.library_rows - 1
+        self._row = min(self._layout.library_rows, max(0, self._layout.first_trading_row - self._columns)) - 1
         self._ring.fill(np.nan)
         self._books = [BookState(depth) for depth in self._data.events.depth]
         self._bars = None

@@ -184,7 +184,7 @@ class Market:
         self.step: int = step
         """Number of the market step, counted from 0 over the whole session."""
         self.time: np.datetime64 = np.datetime64(time_ns, "ns")
-        """Time at which the current step ended, in UTC."""
+        """Time at which the current step ended, in UTC. A daily bar has its date instead."""
         self.patterns: Forecast = Forecast._make(map(_locked, patterns)) if patterns else _no_forecast(n)
         """Forecast from pattern matching. All 0 unless `needs` contains `"patterns"`, and on followers that
         check only limits."""
@@ -554,7 +554,7 @@ class Strategy:
     agents: ClassVar[tuple[str, ...]] = ()
     """Names of sub-strategies. `signals` returns a column for each; the results of closed trades set their weights."""
     history: ClassVar[int] = 0
-    """Number of bars that `signals` needs, including the current one. 0 gives 252 bars, or fewer from a short file."""
+    """Number of bars that `signals` needs, including the current one. 0 gives 252 bars, or all if fewer exist."""
     fit_history: ClassVar[int] = 0
     """Exact number of bars that `start` gets for [a fit](strategies.md#fits); at most 10,000 on a live market."""
     refit_every: ClassVar[int] = 0
@@ -562,7 +562,8 @@ class Strategy:
 
     def start(self, market: Market) -> None:
         """Prepare the strategy, for example by fitting a model. Without `fit_history` and `refit_every`, it is called
-        once, with all prices before the first step. Parameters have the values with which the session started."""
+        once, with the last 1,000 bars before the first step, or `history` bars if that is more. Parameters have the
+        values with which the session started."""
 
     def signals(self, market: Market) -> Any:
         """Return each instrument's target position: n numbers from -1 (short) to +1 (long), `Targets` or `Weights`.

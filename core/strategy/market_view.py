@@ -52,7 +52,7 @@ def market_at(
         cash=books.cash * spec.quantum,
         held=partial(books.held, spec),
         step=step.number,
-        time_ns=step.ts_ns,
+        time_ns=step.ts_ns - data.date_offset_ns,
         past=bars.at(data.layout.row_of(step.number)),
         inputs=inputs,
         patterns=None if patterns is None else (patterns.expected_return, patterns.deviation, patterns.confidence),

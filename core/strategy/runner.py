@@ -34,7 +34,7 @@ from core.strategy.load import (
 from core.strategy.remembered.attributes import RememberedAttributes, remembered_names
 from core.strategy.remembered.codec import RememberedError
 from core.strategy.user.answers import Answer, AnswerError, checked_answer
-from core.strategy.user.history import strict_window
+from core.strategy.user.history import market_for_start, strict_window
 from core.strategy.user.listings.late_listings import LateListings, late_listings
 from core.strategy.user.result_watch import ResultWatch
 from core.strategy.user.state_watch import StateWatch, state_warning
@@ -111,6 +111,7 @@ class StrategyRunner:
         """Whether the last step had fewer bars than the strategy's `history`."""
         self._first_step: float = 0
         """The first step at which every symbol of a live market is old enough for the strategy."""
+        self._has_former_view = False
         self._waited = 0
         """Number of steps at which there were fewer bars than `history`."""
         self._switches: dict[str, tuple[str, Switch]] = {}
@@ -131,6 +132,7 @@ class StrategyRunner:
         self.terms = fit_terms(kind)
         self.remembers = bool(remembered_names(kind))
         self._parameters = parameters_of(kind, self.prefix)
+        self._has_former_view = data is not None and data.has_former_view
         if data is not None:
             self._first_step = history_need(kind).first_step(data)
             self.listings = late_listings(data, self.history)
@@ -143,12 +145,15 @@ class StrategyRunner:
     def start(self, market: Market, parameters: Mapping[str, float]) -> None:
         """Replace the instance by a fresh one, started on `market` with the session's initial `parameters`.
 
-        A fitted strategy is seeded first, and its `market` comes from `FitBars.market`.
+        The random generators are seeded first. `market` comes from `FitBars.market`, or else from `market_before`.
         """
         self.release()
         began_s = time.perf_counter()
         started = partial(self._started, parameters)
         if self.terms is None:
+            if not self._has_former_view:
+                started = seeded()(started)  # Late listings may need two instances.
+                market = market if market._past is None else market_for_start(market, self.history)
             strategy = self.listings.start(self.kind, started, market) if self.listings else started(market)
         else:
             with seeded():

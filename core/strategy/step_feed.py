@@ -29,7 +29,7 @@ class StepFeed:
         self, data: MarketData, *, ensemble: Ensemble, planner: Planner, event: Callable[[Severity, str], None]
     ) -> None:
         self.data = data
-        self.feed = Feed(data)
+        self.feed = Feed(data, history_rows=data.window_rows if ensemble.is_own else 0)
         self.bars = BarHistory(data)
         self.current: Step | None = None
         self._ensemble = ensemble

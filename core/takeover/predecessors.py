@@ -399,6 +399,7 @@ class Predecessors:
             needs_confirmation=takeover is None,
             stops=tuple(books.open_stops(symbols)),
             fired=books.unreported_firings(symbols),
+            first_rules=earlier.session.settings().rules,
         )
         if read_handed_over(earlier.session).positions is not None:
             return replace(legacy, proceeds=sum((each.value - each.fee for each in books.ended_stops), Decimal(0)))

@@ -6,7 +6,6 @@ Source: Binance Spot API documentation, "Limits", "HTTP Return Codes" and "WebSo
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Callable, Collection, Mapping
 from math import ceil
 from typing import Any, Final, NoReturn, TypeAlias
@@ -26,6 +25,7 @@ from core.market.live.budget.address_budget import (
 )
 from core.market.live.budget.counters import SharedCounters
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT, ExchangeAddress, parse_address
+from core.market.live.jitter import jitter
 from core.market.live.pause import Pause
 from core.market.live.quiet_period import QUIET
 from core.market.live.renewal import StreamLink
@@ -130,7 +130,7 @@ class PublicClient:
     async def wait_for_spare_budget(self) -> None:
         """Wait until the next request for klines fits into the share of fit windows."""
         while wait_s := self._budget.pace(FITS, self.limits, WEIGHTS["klines"]):
-            await asyncio.sleep(wait_s + random.uniform(0, 0.1))
+            await asyncio.sleep(wait_s + jitter(0, 0.1))
 
     async def _book(self, path: str, is_repeated: bool) -> int:
         """Count a request against the rate limits, and return the exchange's time. Raises SourceError."""
@@ -141,7 +141,7 @@ class PublicClient:
             wait_s = 0.0 if bucket is None else self._budget.pace(bucket, self.limits, weight)
             if not 0 < wait_s <= PACE_WAIT_S_MAX:
                 break
-            await asyncio.sleep(wait_s + random.uniform(0, 0.1))  # The jitter gives every process a chance.
+            await asyncio.sleep(wait_s + jitter(0, 0.1))  # The jitter gives every process a chance.
         now_ms, share = self._now_ms(), BACKFILL_SHARE if is_backfill else MARKET_SHARE
         if wait_s := wait_s or self._budget.spend(self.limits, weight, now_ms, share):
             raise SourceError(f"the exchange's rate limit allows no request for {ceil(wait_s)} s", wait_s)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Final, NoReturn
 
+from core.market.live.jitter import jitter
 from core.market.live.link import FIRST_WAIT_S, WAIT_S_MAX
 from core.market.live.source import SourceError
 from net.tasks import cancel_all
@@ -87,7 +87,7 @@ async def follow_renewed(read: Callable[[StreamLink], Coroutine[Any, Any, NoRetu
         link = start(False)
         while True:
             is_retry = link.expiring.is_set()
-            lifetime_s = LIFETIME_S * (1 - LIFETIME_SPREAD * random.random())
+            lifetime_s = LIFETIME_S * (1 - jitter(0, LIFETIME_SPREAD))
             await _first_of(tasks[link], event=link.expiring, timeout_s=lifetime_s)
             _raise_if_ended(tasks[link])
             link = await replace(link, is_retry)

@@ -1,4 +1,4 @@
-"""Gives every fit the same global random generators: Python's, NumPy's and, if the strategy imports it, PyTorch's."""
+"""Gives every `start` the same global random generators: Python's, NumPy's and, if it is imported, PyTorch's."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SEED: Final = 0
 @contextmanager
 def seeded() -> Iterator[None]:
     """Seed the generators for the block, and give them their former states afterwards."""
-    # Only a process's first fit executes its imports, so whatever they draw or seed must not affect the fit.
+    # Only a process's first `start` executes its imports, so whatever they draw or seed must not affect it.
     during_import = partial(_states_kept, on_new_torch=lambda torch: torch.manual_seed(SEED))
     with _states_kept(on_new_torch=lambda torch: torch.seed()), around_imports(during_import):
         random.seed(SEED)

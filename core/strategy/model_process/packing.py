@@ -103,7 +103,7 @@ def unpack_market(packed: PackedMarket, data: MarketData, bars: BarHistory) -> M
         cash=packed.cash,
         held=partial(tuple, others[3:]),
         step=packed.step,
-        time_ns=data.time_ns(row),
+        time_ns=data.time_ns(row) - data.date_offset_ns,
         past=past,
         patterns=others[:3],
         news=news,

@@ -169,11 +169,11 @@ def _market_at(inputs: Inputs, sample: Sample) -> Market:
     past = BarHistory(data).at(sample.row)
     causes = [] if data.causes is None else data.causes[sample.row].tolist()
     return Market(
-        past.closes(min(data.layout.history_rows, sample.row + 1 - data.first_priced_row)),
+        past.closes(min(data.window_rows, sample.row + 1 - data.first_priced_row)),
         data.spec.symbols,
         cash=inputs.cash,
         step=sample.step,
-        time_ns=data.time_ns(sample.row),
+        time_ns=data.time_ns(sample.row) - data.date_offset_ns,
         past=past,
         states=[Cause(cause).state.value for cause in causes],
         **sample.extras,

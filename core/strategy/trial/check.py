@@ -249,9 +249,10 @@ class Trial:
             self._patience.say(mask_text(without_controls(text.replace(f"{folder}/", "") if folder else text)))
 
     def _difference(self, index: int) -> str:
-        remedy = "If start() draws random weights, seed them, or set `fit_history`, which seeds the global generators"
-        if self._needs[index].fit_bars:
-            remedy = "Seed each generator of your own, as in np.random.default_rng(0), and draw nothing in signals()"
+        remedy = (
+            "Seed each generator of your own, as in np.random.default_rng(0), give an estimator that runs in workers "
+            "(n_jobs) random_state=0, and draw nothing in signals()"
+        )
         if self._records_files:
             remedy += ". If it looks for a file that the session's copy lacks, open that by its absolute path"
         return (

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData, PanelEvents
 from core.market.live.live_bars import LiveBars
+from core.market.live.live_market import HISTORY_ROWS
 from core.strategy.api import Bars, Market
 from net.frozen import dataclass
 
@@ -69,7 +70,7 @@ class BarHistory:
         self._closes = _Block(data, data.closes)
         self._bars = _Block(data, self._converted_bars)
         self._known = _Block(data, self._known_bars)
-        self._times = _Block(data, lambda first, stop: data.times_ns(np.arange(first, stop)).view("datetime64[ns]"))
+        self._times = _Block(data, self._bar_times)
         columns = {name: _Block(data, partial(self._column, name)) for name in data.columns}
         self._columns = None if data.spec.is_live else columns
 
@@ -89,6 +90,10 @@ class BarHistory:
 
     def until(self, row: int, rows: int) -> Bars:
         return self.at(row).bars(rows)
+
+    def _bar_times(self, first: int, stop: int) -> NDArray[np.datetime64]:
+        times_ns = self._data.times_ns(np.arange(first, stop)) - self._data.date_offset_ns
+        return times_ns.view("datetime64[ns]")
 
     def _column(self, name: str, first: int, stop: int) -> NDArray[np.float64]:
         return self._data.columns[name][first:stop].T
@@ -150,15 +155,27 @@ class PastBars:
 
 
 def market_before(data: MarketData, bars: BarHistory, cash: float) -> Market:
-    """Return the `Market` for `start` of a strategy that is not fitted: all data before the first trading step."""
+    """Return the `Market` with all data before the first trading step."""
     rows = data.layout.first_trading_row
     return Market(
         data.closes(data.first_priced_row, rows),
         data.spec.symbols,
         cash=cash,
-        time_ns=int(data.ts_ns[rows - 1]),
+        time_ns=int(data.ts_ns[rows - 1]) - data.date_offset_ns,
         past=bars.at(rows - 1),
     )
+
+
+def market_for_start(before: Market, history: int) -> Market:
+    """Return the last bars of `before`, from `market_before`, for `start` of a strategy that is not fitted."""
+    closes = before.closes[:, -start_bars_max(history) :]
+    time_ns = int(before.time.astype(np.int64))
+    return Market(np.ascontiguousarray(closes), before.symbols, cash=before.cash, time_ns=time_ns, past=before._past)
+
+
+def start_bars_max(history: int) -> int:
+    """Return how many bars `start` gets without a fit: those that a live market fetches, or a longer `history`."""
+    return max(HISTORY_ROWS, history)
 
 
 class _Window(np.ndarray[Any, Any]):

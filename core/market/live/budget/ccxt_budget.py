@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from math import ceil
 from typing import Any, Final
 
 from core.market.live.budget.address_budget import AddressBudget
+from core.market.live.jitter import jitter
 from core.market.live.request_budget import Counted, RequestBudget
 from core.market.live.responses import retry_after_s
 from core.market.live.source import SourceError
@@ -75,7 +75,7 @@ class CcxtBudget:
         """
         while is_wanted():
             if wait_s := self.shared.paused_s() or self.shared.connect(self._limits):
-                await asyncio.sleep(min(wait_s, _POLL_S) + random.uniform(0, 0.1))
+                await asyncio.sleep(min(wait_s, _POLL_S) + jitter(0, 0.1))
                 continue
             await open_client()
             if not client.isConnected:

@@ -83,7 +83,8 @@ class LateListings:
 
         Each fit gets its own choice, because a node that has restarted knows nothing of earlier models.
         """
-        if int(before.time.astype(np.int64)) >= self._data.time_ns(self._sorted_rows[-1]):
+        end_ns = int(before.time.astype(np.int64)) + self._data.date_offset_ns
+        if end_ns >= self._data.time_ns(self._sorted_rows[-1]):
             return
         self._treatment = choose_treatment(strategy, trial_markets(self._data, self._history, before.cash), rounding)
         self._treatments.add(self._treatment)

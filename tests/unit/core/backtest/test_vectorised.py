@@ -50,7 +50,6 @@ def test_rare_look_ahead_in_an_option_is_reported_at_its_first_bar(tmp_path: Pat
 @pytest.mark.parametrize(
     ("function", "message"),
     [
-        (lambda market: np.tanh(market.closes / market.closes[:, :1] - 1), "differently in a swarm.*raise `history`"),
         (lambda market: market.closes[:, -1] * 0, r"shape \(1, 1\), but .* \(1, 200\)"),
         (lambda market: market.closes.T * 0, r"shape \(200, 1\)"),
         (lambda market: market.positions, "cannot read positions"),
@@ -105,27 +104,33 @@ def above_average(market: Market, span: int) -> Any:
     return np.divide(closes, list(accumulate(closes, lambda old, new: old + (new - old) * 2 / (span + 1)))) - 1
 
 
-def test_the_fading_start_of_an_average_is_tolerated(walk: Path) -> None:
-    outcome = run(vectorised(lambda market: np.tanh(30 * above_average(market, 15))), walk)
+def test_the_fading_start_of_an_average_is_tolerated(tmp_path: Path) -> None:
+    walk = write_walk(tmp_path / "a.csv", 400)
+    outcome = run(vectorised(lambda market: np.tanh(30 * above_average(market, 60))), walk)
     assert len(outcome.orders) > 10
     assert outcome.warnings == ()
 
 
-def test_an_average_that_has_not_faded_is_refused(walk: Path) -> None:
-    with pytest.raises(StrategyError, match="differently in a swarm"):
-        run(vectorised(lambda market: np.tanh(30 * above_average(market, 100))), walk)
+@pytest.mark.parametrize(
+    "function",
+    [lambda market: market.closes / market.closes[:, :1] - 1, lambda market: 30 * above_average(market, 400)],
+    ids=["the first close", "an average that has not faded"],
+)
+def test_a_signal_that_needs_more_than_the_history_is_refused(tmp_path: Path, function: Callable) -> None:
+    with pytest.raises(StrategyError, match=r"differently in a swarm.*raise `history`"):
+        run(vectorised(lambda market: np.tanh(function(market))), write_walk(tmp_path / "a.csv", 600))
 
 
-def test_slight_look_ahead_cannot_hide_behind_a_fading_average(walk: Path) -> None:
+def test_slight_look_ahead_cannot_hide_behind_a_fading_average(tmp_path: Path) -> None:
     def peeking(market: Market) -> Any:
-        return above_average(market, 15) + 1e-5 * LOOKS_AHEAD["next close"](market.closes[0])
+        return above_average(market, 60) + 1e-5 * LOOKS_AHEAD["next close"](market.closes[0])
 
     with pytest.raises(StrategyError, match="looks ahead"):
-        run(vectorised(peeking), walk)
+        run(vectorised(peeking), write_walk(tmp_path / "a.csv", 400))
 
 
 def test_a_crossing_that_the_fading_start_moves_by_a_bar_is_reported(tmp_path: Path) -> None:
-    # At row 120 the average of all bars is still 100.02, and that of the last 64 is 100.
-    file = write_bars(tmp_path / "a.csv", [120] * 51 + [100] * 69 + [100.01] + [110] * 20)
-    (warning,) = run(vectorised(lambda market: above_average(market, 20) > 1e-9), file).warnings
+    # At row 320 the average of all bars is still 100.02, and that of the last 252 is 100.
+    file = write_bars(tmp_path / "a.csv", [120] * 51 + [100] * 269 + [100.01] + [110] * 20)
+    (warning,) = run(vectorised(lambda market: above_average(market, 78) > 1e-9), file).warnings
     assert "at 1 of the checked bars, a swarm's signal would change one bar earlier or later" in warning

@@ -78,10 +78,10 @@ def test_a_backtest_starts_other_strategies_as_released() -> None:
     assert seen == [252]
 
 
-@pytest.mark.parametrize(("is_live", "bars"), [(False, 3_578), (True, 1_000)])
-def test_a_node_starts_other_strategies_as_released(tmp_path: Path, is_live: bool, bars: int) -> None:
+@pytest.mark.parametrize(("is_live", "stop"), [(False, 3_578), (True, 1_000)])
+def test_a_node_starts_other_strategies_on_the_last_1000_bars(tmp_path: Path, is_live: bool, stop: int) -> None:
     data = live_data(tmp_path) if is_live else load_market("us-stocks")
     file = write_strategy(tmp_path, "def start(self, market):\n    self.seen = market.closes\n")
     ensemble = Ensemble([strategy_source(str(file))], 60.0, lambda *_: None)
     asyncio.run(ensemble.start(lambda: market_before(data, BarHistory(data), 1.0), {}))
-    assert np.array_equal(vars(ensemble.members[0].strategy)["seen"], data.closes(0, bars))
+    assert np.array_equal(vars(ensemble.members[0].strategy)["seen"], data.closes(stop - 1_000, stop))

@@ -135,7 +135,7 @@ def test_a_failing_start_is_refused_with_its_traceback_and_leaves_nothing(
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     settings = strategy_with(tmp_path, start="raise ValueError(f'{market.closes.size} {market.time} {market.cash}')")
     on_node = market_before(recording(), BarHistory(recording()), settings.starting_cash)
-    seen = f"{on_node.closes.size} {on_node.time} {on_node.cash}"
+    seen = f"{on_node.closes[:, -1_000:].size} {on_node.time} {on_node.cash}"
     output = io.StringIO()
     with pytest.raises(ConfigError, match=rf"start\(\) failed: mine.py, line 6: ValueError: {seen}"):
         start_new_swarm(settings, tmp_path / "session", Console(file=output), owned=True, live=False)
@@ -193,16 +193,14 @@ def test_slow_signals_only_warn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
     assert message in result.warnings[0]
 
 
-@pytest.mark.parametrize(("declared", "count"), [("", 1), ("fit_history = 50", 0)], ids=["unfitted", "fitted"])
-@pytest.mark.ci_cases("unfitted")
-def test_unseeded_weights_are_noticed(tmp_path: Path, declared: str, count: int) -> None:
-    start = "self.weights = np.random.rand(len(market))"
-    settings = strategy_with(
-        tmp_path, top="import numpy as np", declared=declared, start=start, signals="return self.weights"
-    )
+@pytest.mark.parametrize(("draw", "count"), [("default_rng().random", 1), ("rand", 0)], ids=["own", "global"])
+@pytest.mark.ci_cases("own")
+def test_only_an_unseeded_generator_of_its_own_is_noticed(tmp_path: Path, draw: str, count: int) -> None:
+    start = f"self.weights = np.random.{draw}(len(market))"
+    settings = strategy_with(tmp_path, top="import numpy as np", start=start, signals="return self.weights")
     warnings = tried(settings).warnings
     assert len(warnings) == count
-    assert all("different results in two runs" in text and "`fit_history`" in text for text in warnings)
+    assert all("different results in two runs" in text and "random_state=0" in text for text in warnings)
 
 
 def test_a_fit_gets_its_window_and_signals_get_their_needs(tmp_path: Path) -> None:

@@ -154,15 +154,17 @@ def test_a_later_file_of_closes_leaves_the_opens_of_the_others(tmp_path: Path) -
 
 @pytest.mark.parametrize("is_vectorised", [False, True])
 @pytest.mark.parametrize(
-    ("bars_listed", "reads_known", "warns"), [(1, False, True), (1, True, False), (79, False, True), (80, False, False)]
+    ("bars_listed", "reads_known", "warns"),
+    [(1, False, True), (1, True, False), (259, False, True), (260, False, False)],
 )
 def test_a_position_opened_on_repeated_bars_gets_a_warning(
     tmp_path: Path, is_vectorised: bool, bars_listed: int, reads_known: bool, warns: bool
 ) -> None:
-    lines = [f"{day(row)},{77 + row % 7 if row >= LISTING_ROW else ''},{50 + row % 5}" for row in range(200)]
+    listing_row = 280
+    lines = [f"{day(row)},{77 + row % 7 if row >= listing_row else ''},{50 + row % 5}" for row in range(560)]
     path = tmp_path / "a.csv"
     path.write_text("\n".join(["date,AA,BB", *lines]), encoding="utf-8")
-    entry = day(LISTING_ROW + bars_listed - 1)
+    entry = day(listing_row + bars_listed - 1)
 
     def table(market: Market) -> Any:
         return (market.known if reads_known else market.closes > 0) & (market.times >= np.datetime64(entry))
@@ -170,6 +172,6 @@ def test_a_position_opened_on_repeated_bars_gets_a_warning(
     base = strategy_of(lambda market: Targets(table(market)[:, -1], sizes=0.05))
     if is_vectorised:
         base = vectorised(lambda market: Targets(table(market), sizes=0.05))
-    outcome = run(type("Entering", (base,), {"history": 80}), path)
+    outcome = run(type("Entering", (base,), {"history": 260}), path)
     found = [f"in AA on {entry} while" in text for text in outcome.warnings if REPEATED in text]
     assert found == ([True] if warns else [])

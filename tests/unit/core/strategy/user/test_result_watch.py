@@ -15,7 +15,7 @@ from tests.support.state.desk import Desk
 
 pytestmark = pytest.mark.slow
 
-LONG_BARS = 100
+LONG_BARS = 300
 
 
 def above_long_mean(market: Market) -> list[bool]:
@@ -41,20 +41,20 @@ def test_a_take_profit_like_a_price(tmp_path: Path, close: float, take_profit: f
         assert sum("looks like a price" in text for text in run(strategy, file).warnings) == warnings
 
 
-@pytest.mark.parametrize(("slope", "history", "warnings"), [(1, 0, 1), (1, 50, 1), (1, 100, 0), (-1, 0, 0)])
+@pytest.mark.parametrize(("slope", "history", "warnings"), [(1, 0, 1), (1, 50, 1), (1, 300, 0), (-1, 0, 0)])
 def test_an_average_longer_than_the_history(tmp_path: Path, slope: int, history: int, warnings: int) -> None:
-    file = write_bars(tmp_path / "a.csv", [300 + slope * row for row in range(200)])
+    file = write_bars(tmp_path / "a.csv", [500 + slope * row for row in range(400)])
     strategy = type("Tested", (Slow,), {"history": history})
     result = run_backtest(strategy, file, {}, {}, start="", until="", grid=None, processes=None)
-    assert sum("set `history = 101`" in text for text in result["summary"]["warnings"]) == warnings
+    assert sum("set `history = 301`" in text for text in result["summary"]["warnings"]) == warnings
 
 
 def test_a_node_reports_both(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("core.strategy.guarded.QUICK_S", 60.0)  # on a busy machine, too
     monkeypatch.setattr("core.strategy.guarded.WAITS_S", 60.0)
-    mean = "market.closes[0, -200:].mean() if market.closes.shape[1] >= 200 else np.nan"
+    mean = "market.closes[0, -300:].mean() if market.closes.shape[1] >= 300 else np.nan"
     desk = Desk(tmp_path, f"Targets(market.closes[:, -1] > ({mean}), take_profit=110)", range(100, 140))
     assert desk.orders() == {}
     take_profit, history = desk.trader.strategies[0].warnings
     assert "take_profit=110 for S0" in take_profit
-    assert "set `history = 201`" in history
+    assert "set `history = 301`" in history
