@@ -3,12 +3,14 @@
 The real gateway, with its synced journal, runs in this process and connects by WebSocket to the real venue in another.
 A cycle sends one order for each of eight instruments, as `core.node.execution` does under the two toggles: sequentially
 or all in flight, and waiting either for each fill or only until the orders are journalled. All four combinations are
-interleaved in one run. Certificates are not checked; `tradetui bench consensus` measures consensus.
+interleaved in one run. Certificates and funds are not checked;
+`tradetui bench consensus` measures consensus.
 """
 
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
@@ -25,7 +27,8 @@ from core.bench.orders.venue import CLOSE_TICKS, INSTRUMENTS, SCALE, keys_file
 from core.bench.rows import DisagreementError, Figure, Row, row_of_pairs
 from core.bench.worker import running_worker
 from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.former.gateway import Gateway
+from core.gateway.gateway import OrderGateway
+from core.gateway.journal import OrderJournal
 from core.gateway.release import Authority
 from core.gateway.settings import GatewaySettings
 from core.model.orders import ExecutionReport, OrderRequest, TimeInForce, client_order_id
@@ -63,6 +66,10 @@ MODES: Final = {
 }
 
 
+def _ignore(*arguments: object) -> None:
+    pass
+
+
 class OrderPath:
     """A gateway connected to the benchmark venue, which sends and times cycles of eight orders."""
 
@@ -71,14 +78,24 @@ class OrderPath:
         connector = BinanceConnector(
             lambda: (loopback(), port), lambda: load_credentials(keys_file(directory)), SCALE, settings
         )
-        self.gateway: Gateway[None] = Gateway(
+        self.gateway: OrderGateway[None] = OrderGateway(
             settings,
             SCALE,
             connector,
-            verify=lambda certificate, payload: None,
+            verify=_ignore,
             on_report=self._reported,
-            on_venue_state=lambda state, reason: None,
-            on_difference=lambda difference: None,
+            on_venue_state=_ignore,
+            on_difference=_ignore,
+            on_error=partial(print, file=sys.stderr),
+            on_answer=_ignore,
+            on_unbooked_fill=_ignore,
+            on_unpriced_fee=_ignore,
+            journal=OrderJournal(settings.directory, settings.synchronous),
+            rules=None,
+            log_booking=None,
+            books=None,
+            live_account=None,
+            funds=None,
         )
         self._index = 0
         self._unconfirmed = 0
@@ -113,8 +130,6 @@ class OrderPath:
     async def measure(self, mode: OrderMode, cycles: int) -> dict[str, float]:
         """Run `cycles` cycles under `mode`, and wait for their last confirmation."""
         orders = [self._orders() for _ in range(cycles)]
-        self._unconfirmed = cycles * INSTRUMENTS
-        self._confirmed.clear()
         blocked_s = 0.0
         began = time.perf_counter()
         for batch in orders:
@@ -131,9 +146,11 @@ class OrderPath:
         authority: Authority[None] = Authority(1, 1, None, b"")
         together = [orders] if mode.parallel or mode.background else [[order] for order in orders]
         for part in together:
-            release = self.gateway.submit(part, authority, INSTRUMENTS if mode.parallel else 1)
+            self._unconfirmed += len(part)
+            self._confirmed.clear()
+            self.gateway.send(part, authority, INSTRUMENTS if mode.parallel else 1, _ignore, objection=None)
             if not mode.background:
-                await release.answered()
+                await self._confirmed.wait()
 
 
 async def _latency_rows(latency_ms: float, rounds: int) -> list[Row]:
