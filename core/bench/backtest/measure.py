@@ -35,6 +35,8 @@ INSTRUMENTS: Final = (1, 20)
 MINUTES_PER_YEAR: Final = 525_600
 PEER: Final = "backtesting.py"
 FORMS: Final = {"cross": Cross, "rebalanced": RebalancedCross, "vectorised": VectorisedCross}
+PEER_FORMS: Final = {"cross": f"{PEER}, averages at each bar", "vectorised": f"{PEER}, averages beforehand"}
+"""The same strategy in backtesting.py, by our form. The rebalanced form sends other orders, so it has no baseline."""
 
 
 async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float]) -> Rows:
@@ -80,17 +82,20 @@ async def _compared(file: Path, rounds: int, has_peer: bool) -> list[Row]:
     if has_peer:
         frames = frames_of(data, period.first)
 
-        def peer() -> list[PeerResult]:
-            return [run_peer(frame, _quantity, cross.fill, settings.starting_cash) for frame in frames]
+        def peer(at_each_bar: bool) -> list[PeerResult]:
+            cash = settings.starting_cash
+            return [run_peer(frame, _quantity, cross.fill, cash, at_each_bar=at_each_bar) for frame in frames]
 
-        _check_agreement(outcome, PEER, [[step for step, _ in result.orders] for result in peer()])
-        sides[PEER] = peer
+        for form, name in PEER_FORMS.items():
+            sides[name] = run = partial(peer, at_each_bar=form == "cross")
+            _check_agreement(outcome, name, [[step for step, _ in result.orders] for result in run()])
     if find_spec("vectorbt"):
         bars = BarHistory(data).until(period.stop - 1, len(period) + SLOW)
         sides["vectorbt"] = compiled = partial(run_vectorbt, bars.open, bars.close, settings.starting_cash)
         _check_agreement(outcome, "vectorbt", compiled())
     seconds = await alternate({k: timed(v, per=1e6, clock=time.process_time) for k, v in sides.items()}, rounds)
-    rows = {name: (seconds[name], f"{PEER}, once per instrument", seconds.get(PEER, [])) for name in ours}
+    baselines = {form: PEER_FORMS.get(form, "") for form in ours}
+    rows = {form: (seconds[form], name, seconds.get(name, [])) for form, name in baselines.items()}
     if "vectorbt" in seconds:
         rows["vectorised.vectorbt"] = seconds["vectorised"], "vectorbt, without limits", seconds["vectorbt"]
     return [row_of_pairs(f"backtest.{name}.instruments.{instruments}", "CPU s", *row) for name, row in rows.items()]

@@ -43,25 +43,41 @@ def frames_of(data: MarketData, first: int) -> list[Any]:
 
 
 def run_peer(
-    frame: Any, quantity: Callable[[float, float], int], fill: FillRule, cash: float, fee_bps: float = 0.0
+    frame: Any,
+    quantity: Callable[[float, float], int],
+    fill: FillRule,
+    cash: float,
+    fee_bps: float = 0.0,
+    *,
+    at_each_bar: bool = False,
 ) -> PeerResult:
     """Run the moving-average strategy in backtesting.py on one instrument's DataFrame from `frames_of`.
 
-    `quantity(equity, close)` returns the size of a position.
+    `quantity(equity, close)` returns the size of a position. The averages are computed beforehand, like those of
+    `VectorisedCross`, or `at_each_bar`, like those of `Cross`.
     """
     library: Any = importlib.import_module("backtesting")
     orders: list[tuple[int, int]] = []
     last_step = len(frame) - SLOW - 2
 
     class PeerCross(library.Strategy):  # type: ignore[misc]
-        side, step = 0, -1
+        side = 0
+        step = -1
 
         def init(self) -> None:
-            self.fast, self.slow = (self.I(moving_average, self.data.Close, bars) for bars in (FAST, SLOW))
+            if not at_each_bar:
+                self.fast, self.slow = (self.I(moving_average, self.data.Close, bars) for bars in (FAST, SLOW))
 
         def next(self) -> None:
+            if at_each_bar:
+                closes = self.data.Close
+                if len(closes) <= SLOW:  # Without indicators, backtesting.py waits for no history.
+                    return
+                is_above = closes[-FAST:].mean() > closes[-SLOW:].mean()
+            else:
+                is_above = self.fast[-1] > self.slow[-1]
             step = self.step = self.step + 1
-            side = 0 if step >= last_step else 1 if self.fast[-1] > self.slow[-1] else -1
+            side = 0 if step >= last_step else 1 if is_above else -1
             if side != self.side:
                 self.side = side
                 change = side * quantity(self.equity, self.data.Close[-1]) - self.position.size

@@ -75,6 +75,10 @@ def test_an_ohlc_file_trades_as_in_backtesting_py(fill: FillRule, tmp_path: Path
     (frame,) = frames_of(ours.data, ours.period.first)
     theirs = run_peer(frame, lambda equity, close: int(0.5 * equity / close), fill, CASH, FEE_BPS)
     assert_same(ours, [theirs])
+    at_each_bar = run_peer(
+        frame, lambda equity, close: int(0.5 * equity / close), fill, CASH, FEE_BPS, at_each_bar=True
+    )
+    assert at_each_bar.orders == theirs.orders
     curve = theirs.statistics["_equity_curve"]["Equity"].to_numpy()
     assert ours.curve.equity == pytest.approx(curve[-len(ours.curve.equity) :], rel=1e-6)
 
@@ -96,7 +100,9 @@ def test_the_benchmark_compares_and_measures_memory(
         said(capsys, monkeypatch, "bench", "backtest", "--bars", "1000", "--years", "0.01", "--json", str(file))[0] == 0
     )
     rows = {row["name"]: row for row in json.loads(file.read_text(encoding="utf-8"))["rows"]}
-    cases = ["cross", "rebalanced", "vectorised", *["vectorised.vectorbt"] * bool(find_spec("vectorbt"))]
+    assert rows["backtest.cross.instruments.1"]["against"] == "backtesting.py, averages at each bar"
+    assert rows["backtest.vectorised.instruments.1"]["against"] == "backtesting.py, averages beforehand"
+    cases = ["cross", "vectorised", *["vectorised.vectorbt"] * bool(find_spec("vectorbt"))]
     assert [name for name, row in rows.items() if row["ratio"]] == [
         f"backtest.{case}.instruments.{count}" for count in (1, 20) for case in cases
     ]
