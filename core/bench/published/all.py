@@ -18,13 +18,14 @@ from typing import Any
 import uvloop
 from rich.console import Console
 
+from core.bench.backtest.measure import bench_backtest
 from core.bench.consensus.measure import bench_consensus
 from core.bench.harness import Rows, Run, collect, timestamp
 from core.bench.latency.measure import OpenVenue, bench_latency
 from core.bench.published.comparisons import library_rows, run_task
 from core.bench.published.document import FILE_BYTES_MAX
-from core.bench.published.plan import tasks_of
-from core.bench.published.toggles import KEYS, bench_toggles
+from core.bench.published.plan import BACKTEST_BARS, tasks_of
+from core.bench.published.toggles import ALL_ON, KEYS, bench_toggles
 from core.bench.rows import ROUNDS_MIN, Row
 from core.bench.speed.calls import bench_calls
 from core.bench.speed.delays import mode_rows
@@ -111,6 +112,7 @@ def parts_of(short: bool, open_venue: OpenVenue) -> dict[str, Part]:
     latency = partial(bench_latency, quiet, open_venue, ROUNDS_MIN, 4 if short else 20, None, "", None)
     live = partial(live_rows, quiet, plan=SHORT if short else FULL, open_venue=open_venue)
     libraries = PATTERNS[:-1] if short else PATTERNS
+    keys = [key for key in KEYS if key != ALL_ON]  # The first task compares all on with all off.
     return {
         **{task.name: Part(partial(run_task, task), task.settings) for task in tasks_of(short)},
         **{f"pattern libraries, {count:,}": Part(partial(library_rows, count)) for count in libraries},
@@ -118,7 +120,8 @@ def parts_of(short: bool, open_venue: OpenVenue) -> dict[str, Part]:
         **{f"live delays, {mode}": Part(partial(live, mode)) for mode in TOGGLES},
         "order latency": Part(latency),
         "consensus beside others": Part(consensus),
-        **{f"toggle {key} under its condition": Part(partial(bench_toggles, quiet, [key], short)) for key in KEYS},
+        **{f"toggle {key} under its condition": Part(partial(bench_toggles, quiet, [key], short)) for key in keys},
+        "backtests": Part(partial(bench_backtest, quiet, BACKTEST_BARS, ROUNDS_MIN, ())),
         "Python calls": Part(partial(bench_calls, quiet, [20], 60, 0, None)),
     }
 
@@ -168,7 +171,7 @@ def bench_all(short: bool, json_file: Path, only: str, console: Console, parts: 
             for name, entry in done.items()
         },
         "missing": [name for name in parts if name not in done],
-        "interval": "95 %: typical values of replicates A B B A; of consensus, order statistics over rounds",
+        "interval": "95 %: means of replicates A B B A; of consensus, order statistics over rounds",
     }
     run.report([Row(**row) for entry in done.values() for row in entry["rows"]], json_file)
     if len(done) == len(parts):

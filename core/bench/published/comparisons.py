@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from dataclasses import replace
 from typing import Final
 
 import numpy as np
@@ -15,7 +16,7 @@ from core.analysis.designs import pair_design
 from core.analysis.experiment_run import run_experiment
 from core.analysis.interleaved import InterleavedExperiment, Result
 from core.bench.harness import Rows, alternate, scratch, timed
-from core.bench.published.plan import RATE_UNIT, Comparison, Task
+from core.bench.published.plan import RATE_UNIT, TIME_UNIT, Comparison, Task
 from core.bench.resampled import SEED, with_resampled, write_library
 from core.bench.rows import ROUNDS_MIN, Row, agree, row_of_pairs
 from core.bench.swarm import trading_swarm
@@ -47,7 +48,8 @@ async def run_task(task: Task) -> Rows:
 
 async def _compare(client: SwarmClient, task: Task, comparison: Comparison) -> Result:
     """Run a comparison until its confidence interval is narrow enough, or time is up and it has an interval."""
-    experiment = InterleavedExperiment(pair_design(comparison.first, comparison.second), task.plan, SEED)
+    plan = replace(task.plan, by_means=True)
+    experiment = InterleavedExperiment(pair_design(comparison.first, comparison.second), plan, SEED)
     # Ignore a failure to restore the toggles: the next comparison sets its own.
     work = asyncio.create_task(run_experiment(client, experiment, lambda _: None))
     deadline_s = time.monotonic() + task.seconds_max
@@ -72,22 +74,22 @@ async def _compare(client: SwarmClient, task: Task, comparison: Comparison) -> R
 def rows_of(task: Task, comparison: Comparison, result: Result) -> list[Row]:
     """Return a comparison's rows: the cycle time or, if `comparison.spans`, the cycle rate and four span times.
 
-    A rate row has a name such as `all.cycles_per_s.3ms`. Its value is 1,000 ÷ the median cycle's time in ms
-    (`core.analysis.interleaved.Result`), whereas `tradetui run` divides cycles by wall time, including slow cycles.
+    A rate row has a name such as `all.cycles_per_s.3ms`. Its value is 1,000 ÷ the mean cycle's time in ms, whereas
+    `tradetui run` divides cycles by wall time, including the time between cycles.
     """
     first, second = result.cell_ms
     latency_ms = task.settings.get("venue_latency_ms", 0.0)
     against = f"{comparison.against}; {result.cycles} cycles" + (f"; venue {latency_ms:g} ms" if latency_ms else "")
     head, _, rest = comparison.row.partition(".")
     if not comparison.spans:
-        return [_row(comparison.row, "ms a cycle", second, against, first, result.main.ratio)]
+        return [_row(comparison.row, TIME_UNIT, second, against, first, result.main.ratio)]
     rates = (1e3 / second, 1e3 / first)
     rows = [_row(f"{head}.cycles_per_s.{rest}", RATE_UNIT, rates[0], against, rates[1], result.main.ratio)]
     spans = {span.name: span for span in result.spans}
     for name, span_name in SPAN_ROWS:
         span = spans[span_name]
         times = (span.second_whole_ms, span.first_whole_ms)
-        rows.append(_row(f"{head}.{name}.{rest}", "ms a cycle", times[0], against, times[1], span.whole_ratio))
+        rows.append(_row(f"{head}.{name}.{rest}", TIME_UNIT, times[0], against, times[1], span.whole_ratio))
     return rows
 
 

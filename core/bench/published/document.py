@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from core.bench.published.gains import gains_of
+from core.bench.published.medians import with_medians_marked
 from core.bench.published.page import MixedRunsError, sections_of
 from core.bench.rows import Row
 from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
@@ -26,13 +27,13 @@ _METHOD = """\
 - A variant and its baseline alternate, so a change in the machine's speed affects both alike. Ratios are therefore more
   reliable than absolute times.
 - A row with a number of cycles comes from one swarm, which runs blocks of cycles with each setting in turn (A B B A).
-  Its values are geometric means of the blocks' medians, unless its section says that they are means. The swarm has four
-  nodes and trades the shipped data, unless the row says otherwise.
-- The other rows show medians over several repetitions. Their speed-up is the median of the repetitions' ratios, so it
-  can differ from the ratio of the two values.
-- A speed-up above 1 is faster than the baseline. The result is a gain if the whole 95 % interval is above 1, and a
-  loss if it is below 1.
-- Venue latency and link delay are injected, and only where a row or its section names them."""
+  Its values are means, as in the monitor, unless its unit names the median cycle. The swarm has four nodes and trades
+  the shipped data, unless the row says otherwise.
+- The other rows show medians over several repetitions. Their result is the median of the repetitions' ratios, so it can
+  differ from the ratio of the two values.
+- Parentheses hold 95 % intervals. If the interval of a ratio contains 1, the result is *unclear*, or *no difference* if
+  the interval is within about 2.5 % of its middle.
+- Venue latency, link delay and link rate are injected, and only where a row or its section names them."""
 
 
 class PublishError(ValueError):
@@ -105,14 +106,14 @@ def to_markdown(document: Mapping[str, Any]) -> str:
         f"## Machine\n\n{_conditions(document)}",
         *([f"Not measured: {'; '.join(missing)}."] if missing else []),
         f"## Method\n\n{_METHOD}",
-        *sections_of([Row(**row) for row in document["rows"]], document["settings"].get("added", {})),
+        *sections_of(_rows_of(document), document["settings"].get("added", {})),
     ]
     return "\n\n".join(parts) + "\n"
 
 
 def to_readme(document: Mapping[str, Any]) -> str:
     """Return the README's generated block, markers included: the table of gains, and the order latency."""
-    rows = {row.name: row for row in (Row(**row) for row in document["rows"])}
+    rows = {row.name: row for row in _rows_of(document)}
     paragraphs = gains_of(rows)
     latency = rows.get(LATENCY)
     if latency is not None and latency.theirs is not None:
@@ -120,6 +121,10 @@ def to_readme(document: Mapping[str, Any]) -> str:
     short = ", in the benchmarks' short form" if document["settings"]["form"] == "short" else ""
     paragraphs.append(f"{_machine(document)}{short}.")
     return "\n".join((BEGIN, "\n\n".join(paragraphs), END))
+
+
+def _rows_of(document: Mapping[str, Any]) -> list[Row]:
+    return with_medians_marked([Row(**row) for row in document["rows"]])
 
 
 def _latency_line(latency: Row) -> str:

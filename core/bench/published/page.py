@@ -5,10 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from math import inf
 
-from core.bench.published.plan import RATE_UNIT, VENUE_LATENCY_MS, tasks_of
+from core.analysis.bootstrap import PairedRatio
+from core.analysis.interleaved import HALF_WIDTH_MAX
+from core.analysis.ratios import change_text, ratio_text
+from core.bench.published.medians import MEDIAN_UNIT
+from core.bench.published.plan import BACKTEST_BARS, RATE_UNIT, TIME_UNIT, VENUE_LATENCY_MS
 from core.bench.rows import Row
-from core.model.toggles import differences
+from core.model.toggles import BASELINE, FIELD_OF_KEY, differences, pressed
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +35,9 @@ class Section:
         return None
 
 
-def _toggle_titles(pattern: str) -> dict[str, str]:
-    """Return titles such as `batching on` for the planned comparisons whose row name matches `pattern`."""
-    return {
-        re.escape(each.row): differences(each.second, each.first)[0]
-        for task in tasks_of(short=False)
-        for each in task.comparisons
-        if re.fullmatch(pattern, each.row)
-    }
+def _toggle_titles() -> dict[str, str]:
+    """Return titles such as `b: batching on` for the comparisons that start from all off."""
+    return {rf"toggle\.{key}": f"`{key}`: {differences(pressed(BASELINE, key), BASELINE)[0]}" for key in FIELD_OF_KEY}
 
 
 _STAGES = {
@@ -51,6 +51,8 @@ _DELAYS = {"0ms": "no injected delay", r"([1-9]\d*)ms": "venue latency {} ms", r
 _MODES = {"raft": "Raft", "auto": "auto mode", "bft": "Byzantine"}
 _UNITS = {
     "ms a cycle": "ms per cycle",
+    TIME_UNIT: "ms per cycle",
+    MEDIAN_UNIT: "ms per median cycle",
     "decisions/s": "decisions per second",
 }
 _BASELINES = {
@@ -75,9 +77,7 @@ _SWARM_FIGURES = {
     "cpu_ms": "CPU time of all processes",
     "cycles_per_cpu_s": "throughput per CPU time",
     "delays": "whole cycle",
-    r"delays\.(low|high)": "whole cycle, {} end of the 95 % interval",
     "fill_delays": "time to the fill",
-    r"fill_delays\.(low|high)": "time to the fill, {} end of the 95 % interval",
     "fill_ms": "time to the fill",
     "orders": "orders",
     "fills": "orders with a fill",
@@ -114,24 +114,21 @@ SECTIONS = (
         },
     ),
     Section(
-        "Each optimisation alone",
+        "Each optimisation from all off",
         "Each row switches on one optimisation, with all others off. The injected venue latency is "
         f"{VENUE_LATENCY_MS:g} ms.",
-        _toggle_titles(r"toggle\.\w"),
+        _toggle_titles(),
     ),
     Section(
-        "Each optimisation with all others on",
-        "Each row compares one optimisation on and off, with all others on. The injected venue latency is "
-        f"{VENUE_LATENCY_MS:g} ms.",
-        _toggle_titles(r"toggle\.\w\.others_on"),
-    ),
-    Section(
-        "Each optimisation under its own condition",
+        "Each optimisation with the others on",
         "Each row compares one optimisation on and off under "
         "[the condition that it is designed for](../internals/benchmarking.md#toggles-under-their-conditions), "
-        "with all others on. The key `9` compares all on with all off. Cycle times in this table are means, as in the "
-        "monitor.",
-        {r"([a-z9]): (.*)": "`{}`: {}"},
+        "with all others on. `x` and `z` are measured on bare links, without trading.",
+        {
+            r"([a-z]): (.*)": "`{}`: {}",
+            r"9: (.*)": "`9`, all on: {}",
+            r"toggle\.(\w)\.others_on": "`{}`: cycle, venue latency 3 ms",  # Releases up to 0.6 measured these.
+        },
     ),
     Section(
         "Message delays and the time to the fill",
@@ -197,7 +194,6 @@ SECTIONS = (
             r"probe\.fast_cycle": "a cycle of 10 µs with 4 spans, timed in bursts",
             r"probe\.overhead\.(\d+)ms\.threads(\d+)": "time added to a cycle of {} ms, idle threads: {}",
             r"probe\.overhead\.(\d+)ms\.threads(\d+)\.paced": "time added to a paced cycle of {} ms, idle threads: {}",
-            r"probe\.overhead\..+\.(low|high)": "the {} end of its 95 % interval",
         },
     ),
     Section(
@@ -208,6 +204,17 @@ SECTIONS = (
             r"calls\.instruments(\d+)\.all": "all processes, {} instruments",
             r"calls\.instruments(\d+)\.all\.net": "all processes, net of timers, {} instruments",
             r"calls\.instruments(\d+)\.([\w-]+)": "{1}, {0} instruments",
+        },
+    ),
+    Section(
+        "Backtests",
+        f"A moving-average cross trades generated minute bars, {BACKTEST_BARS:,} in `tradetui bench all`. Both sides "
+        "compute the averages in [the same way](../internals/benchmarking.md#backtests), and trade at the same bars. "
+        "backtesting.py runs once per instrument.",
+        {
+            r"backtest\.cross\.instruments\.(\d+)": "`signals`, instruments: {}",
+            r"backtest\.rebalanced\.instruments\.(\d+)": "`signals`, rebalanced at each bar, instruments: {}",
+            r"backtest\.vectorised(?:\.vectorbt)?\.instruments\.(\d+)": "`all_signals`, instruments: {}",
         },
     ),
     Section(
@@ -235,14 +242,14 @@ SECTIONS = (
 _OTHER = Section("Other results", "These rows are shown by their names in the JSON file.", {"(.*)": "`{}`"})
 
 
-def is_gain(row: Row) -> bool:
-    """Return whether ours is significantly better than the baseline: the ratio's whole interval is above 1."""
-    return row.ratio_lo is not None and row.ratio_lo > 1.0
-
-
-def is_loss(row: Row) -> bool:
-    """Return whether ours is significantly worse than the baseline: the ratio's whole interval is below 1."""
-    return row.ratio_hi is not None and row.ratio_hi < 1.0
+def speed_up_text(row: Row) -> str:
+    """Format the row's ratio in the monitor's words; "" if it has none."""
+    if row.ratio is None:
+        return ""
+    if row.ratio_lo is None or row.ratio_hi is None:
+        return f"{change_text(PairedRatio(row.ratio, 0.0, inf))} (no interval)"
+    ratio = PairedRatio(row.ratio, row.ratio_lo, row.ratio_hi)
+    return ratio_text(ratio, is_tight=ratio.half_width <= HALF_WIDTH_MAX)
 
 
 class MixedRunsError(Exception):
@@ -252,8 +259,14 @@ class MixedRunsError(Exception):
 def sections_of(rows: Sequence[Row], added: Mapping[str, str]) -> list[str]:
     """Return the Markdown of each section that has rows. Every row appears exactly once.
 
+    The rows `NAME.low` and `NAME.high` appear as the interval of the row `NAME`.
+
     `added` maps the name of each separately measured row to the id of its benchmark run. Raises MixedRunsError.
     """
+    by_name = {row.name: row for row in rows}
+    ends = {row.name: _ends_of(row, by_name) for row in rows}
+    folded = {end.name for pair in ends.values() for end in pair}
+    rows = [row for row in rows if row.name not in folded]
     sections = []
     for section in (*SECTIONS, _OTHER):
         titled = [(title, row) for row in rows if (title := section.title_of(row.name)) is not None]
@@ -264,9 +277,13 @@ def sections_of(rows: Sequence[Row], added: Mapping[str, str]) -> list[str]:
             raise MixedRunsError(f"the table {section.heading!r} would mix rows of different runs, such as {examples}")
         if titled:
             notes = [f"This table comes from {_run_name(run)}." for run in runs if run]
-            table = _table([_cells(title, row) for title, row in titled])
+            table = _table([_cells(title, row, ends[row.name]) for title, row in titled])
             sections.append("\n\n".join((f"## {section.heading}", section.text, table, *notes)))
     return sections
+
+
+def _ends_of(row: Row, by_name: Mapping[str, Row]) -> list[Row]:
+    return [by_name[name] for name in (f"{row.name}.low", f"{row.name}.high") if name in by_name]
 
 
 def _run_name(run: str | None) -> str:
@@ -275,40 +292,34 @@ def _run_name(run: str | None) -> str:
 
 def _table(lines: Sequence[Sequence[str]]) -> str:
     """Return a Markdown table without the columns that are empty."""
-    headings = (
-        "case",
-        "unit",
-        "measured",
-        "baseline",
-        "baseline value",
-        "speed-up",
-        "95 % interval",
-        "result",
-        "cycles",
-    )
-    aligns = ("---", "---", "--:", "---", "--:", "--:", "--:", "---", "--:")
+    headings = ("case", "unit", "measured", "baseline", "baseline value", "result", "cycles")
+    aligns = ("---", "---", "--:", "---", "--:", "---", "--:")
     columns = [column for column in zip(headings, aligns, *lines, strict=True) if any(column[2:])]
     return "\n".join(f"| {' | '.join(line)} |" for line in zip(*columns, strict=True))
 
 
-def _cells(title: str, row: Row) -> tuple[str, ...]:
+def _cells(title: str, row: Row, ends: Sequence[Row]) -> tuple[str, ...]:
     if row.unit == RATE_UNIT and row.theirs:
-        row = replace(row, unit="ms a cycle", ours=1e3 / row.ours, theirs=1e3 / row.theirs)
+        row = replace(row, unit=TIME_UNIT, ours=1e3 / row.ours, theirs=1e3 / row.theirs)
     # `against` holds the baseline, the number of cycles and the venue latency, separated by semicolons.
     baseline, _, details = (row.against or "").partition("; ")
     cycles = re.search(r"(\d+) cycles", details)
-    verdict = "gain" if is_gain(row) else "**loss**" if is_loss(row) else "no clear difference"
     return (
         title,
         _UNITS.get(row.unit, row.unit),
-        _value(row.ours),
+        _with_interval(row.ours, [end.ours for end in ends]),
         _BASELINES.get(baseline, baseline),
-        "" if row.theirs is None else _value(row.theirs),
-        "" if row.ratio is None else f"{row.ratio:,.2f}",
-        "" if row.ratio_lo is None else f"{row.ratio_lo:,.2f}–{row.ratio_hi:,.2f}",
-        "" if row.ratio_lo is None else verdict,
+        _with_interval(row.theirs, [end.theirs for end in ends]),
+        speed_up_text(row),
         cycles[1] if cycles else "",
     )
+
+
+def _with_interval(value: float | None, ends: Sequence[float | None]) -> str:
+    if value is None:
+        return ""
+    interval = "–".join(_value(end) for end in ends if end is not None)
+    return f"{_value(value)} ({interval})" if interval else _value(value)
 
 
 def _value(value: float) -> str:

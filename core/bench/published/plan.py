@@ -1,7 +1,8 @@
 """The swarms of `tradetui bench all`: one swarm per task, which runs interleaved comparisons of two sets of toggles.
 
-Each comparison runs blocks of cycles in A B B A order on one swarm. The short form has the same tasks with fewer
-cycles, and so wider intervals; it omits the largest swarm and the largest market.
+Each comparison runs blocks of cycles in A B B A order on one swarm, and compares their means, as the monitor does.
+The short form has the same tasks with fewer cycles, and so wider intervals; it omits the largest swarm and the largest
+market.
 """
 
 from __future__ import annotations
@@ -14,7 +15,9 @@ from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, DtwKernel, Tog
 
 VENUE_LATENCY_MS = 3.0
 LINK_DELAY_MS = 4
-RATE_UNIT = "1,000 ÷ ms of a median cycle"
+BACKTEST_BARS = 20_000
+TIME_UNIT = "ms of a mean cycle"
+RATE_UNIT = "1,000 ÷ ms of a mean cycle"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +75,6 @@ def tasks_of(short: bool) -> tuple[Task, ...]:
     nodes, markets = ((7,), (64,)) if short else ((7, 10), (64, 256))
     return (
         Task("all 3 ms", (_all("all.3ms", spans=True),), venue, plan=plan, seconds_max=2 * seconds),
-        Task("toggles from all on", _from_optimised(), venue, plan=plan, seconds_max=seconds),
         Task("toggles from all off", _from_baseline(), venue, plan=ALONE if short else plan, seconds_max=seconds),
         Task("all 0 ms", (_all("all.0ms", spans=True),), plan=plan, seconds_max=2 * seconds),
         Task(f"all, links {link}", (links,), {"link": f"delay={link}"}, plan=slow, seconds_max=slow_seconds),
@@ -98,21 +100,6 @@ def _from_baseline() -> tuple[Comparison, ...]:
         Comparison(f"toggle.{key}", BASELINE, pressed(BASELINE, key), _word(BASELINE, name))
         for key, name in FIELD_OF_KEY.items()
     )
-
-
-def _from_optimised() -> tuple[Comparison, ...]:
-    """Return a comparison for each toggle: all toggles on, against all on except that toggle.
-
-    The DTW kernel (`d`) has no off value, so the optimised kernel is compared with the next kernel instead.
-    """
-    found = []
-    for key, name in FIELD_OF_KEY.items():
-        if key == "d":
-            first, second = OPTIMISED, pressed(OPTIMISED, "d")
-        else:
-            first, second = replace(OPTIMISED, **{name: getattr(BASELINE, name)}), OPTIMISED
-        found.append(Comparison(f"toggle.{key}.others_on", first, second, _word(first, name)))
-    return tuple(found)
 
 
 def _word(toggles: Toggles, name: str) -> str:

@@ -11,6 +11,7 @@ from core.bench.published.comparisons import run_task
 from core.bench.published.plan import FULL, QUICK, VENUE_LATENCY_MS, Comparison, Task
 from core.bench.quic.measure import BAD_LINK, PACED_PER_S, multiplexing, reconnects
 from core.bench.rows import ROUNDS_MIN
+from core.model import conditions
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, DtwKernel, Toggles, differences, key_of
 from core.runtime.settings import ConfigError
 
@@ -26,9 +27,10 @@ class Condition:
     toggles: Toggles = OPTIMISED
 
 
+_NARROW_MBIT_PER_S: Final = conditions.Condition.NARROW_LINK.effect.rate_mbit_per_s
 IN_A_SWARM: Final = {
     "b": Condition("20 instruments"),
-    "s": Condition("500 instruments", instruments=500),
+    "s": Condition(f"link rate {_NARROW_MBIT_PER_S:g} Mbit/s", {"link": f"rate={_NARROW_MBIT_PER_S:g}Mbit"}),
     "m": Condition("link delay 4 ms", {"link": "delay=4ms"}),
     "o": Condition("link delay 4 ms", {"link": "delay=4ms"}),
     "p": Condition("venue latency 20 ms", {"venue_latency_ms": 20.0}),
@@ -45,8 +47,8 @@ ROUNDS_FULL: Final = 11
 
 
 def task_of(key: str, short: bool) -> Task:
-    """Return the task for `ALL_ON` or a key of `IN_A_SWARM`. It compares mean cycle times, as the monitor does."""
-    plan = replace(QUICK if short else FULL, by_means=True)
+    """Return the task for `ALL_ON` or a key of `IN_A_SWARM`."""
+    plan = QUICK if short else FULL
     seconds_max = 8.0 if short else 45.0
     if key == ALL_ON:
         title = f"{key}: cycle, venue latency {VENUE_LATENCY_MS:g} ms"
@@ -75,7 +77,7 @@ async def bench_toggles(run: Run, keys: Sequence[str], short: bool) -> Rows:
     if unknown := [key for key in keys if key_of(key) not in KEYS]:
         raise ConfigError(f"bench toggles: {unknown[0]!r} is not the key of a toggle; choose from {' '.join(KEYS)}")
     keys, rounds = list(dict.fromkeys(map(key_of, keys or KEYS))), ROUNDS_MIN if short else ROUNDS_FULL
-    run.title = "Speed-up of each toggle (above 1: faster when on); delays and loss are injected"
+    run.title = "Speed-up of each toggle (above 1: faster when on); delays, loss and rates are injected"
     run.settings = {"form": "short" if short else "full", "keys": keys}
     for key in keys:
         run.say(f"measuring toggle {key}")

@@ -158,18 +158,17 @@ def test_delays_are_the_slope_between_the_two_links() -> None:
 def test_a_case_shows_its_gain_on_the_page_and_has_no_interval_with_too_few_pairs(case: str) -> None:
     (section,) = sections_of(list(compare(case).values()), {})
     assert section.startswith("## Against another installation")
-    assert "| gain |" in section
-    assert "loss" not in section
+    assert "× faster (" in section
+    assert "slower" not in section
     (section,) = sections_of(list(compare(case, pairs=2).values()), {})
-    assert "speed-up" in section
-    assert "interval" not in section
+    assert section.count("× faster (no interval)") == section.count("× faster") > 0
 
 
 @pytest.mark.usefixtures("synthetic")
 @pytest.mark.parametrize(("mode", "title"), [("raft", "Raft"), ("auto", "auto mode"), ("bft", "Byzantine")])
 def test_the_page_has_the_delays_and_the_time_to_the_fill_of_each_mode(mode: str, title: str) -> None:
     (section,) = sections_of(asyncio.run(collect(delays.mode_rows(mode, short=True), [])), {})
-    assert f"| {title}: whole cycle | message delays | 3 | optimistic execution off | 6 |" in section
+    assert f"| {title}: whole cycle | message delays | 3 (3–3) | optimistic execution off | 6 (6–6) |" in section
     assert f"| {title}: time to the fill, link delay 20 ms | ms | 100 | optimistic execution off | 160 |" in section
 
 
@@ -180,8 +179,7 @@ def test_the_page_has_the_live_delays_and_counts_missed_steps(
 ) -> None:
     rows = live_delays.live_rows(Run(Console(quiet=True)), "bft", plan=plan, open_venue=Mock())
     (section,) = sections_of(asyncio.run(collect(rows, [])), {})
-    assert "| Byzantine: time to the fill | message delays | 4 |" in section
-    assert "| Byzantine: time to the fill, high end of the 95 % interval | message delays | 4 |" in section
+    assert "| Byzantine: time to the fill | message delays | 4 (4–4) |" in section
     assert "| Byzantine: time to the fill, link delay 70 ms | ms | 300 |" in section
     assert f"| Byzantine: orders with a fill | orders per bar | {orders} |" in section
     assert f"| Byzantine: steps that took one round | % | {share} |" in section

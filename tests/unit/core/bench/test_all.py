@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
@@ -17,10 +18,12 @@ from core.analysis.designs import pair_design
 from core.analysis.interleaved import InterleavedExperiment, Plan
 from core.bench.harness import Rows, collect
 from core.bench.published import all as all_module
+from core.bench.published import comparisons
 from core.bench.published.all import Part, bench_all, parts_of
 from core.bench.published.comparisons import library_rows, rows_of
 from core.bench.published.document import BEGIN, END, PublishError, read_document, to_markdown, to_readme, write_readme
-from core.bench.published.plan import Comparison, tasks_of
+from core.bench.published.medians import with_medians_marked
+from core.bench.published.plan import TIME_UNIT, Comparison, tasks_of
 from core.bench.published.toggles import ALL_ON, IN_A_SWARM, KEYS, task_of
 from core.bench.resampled import STEPS, write_library, write_market
 from core.bench.rows import Row
@@ -46,7 +49,9 @@ def finished(comparison: Comparison):
     """A result of the recorded sitting's cycles, played in turn to whichever setting is wanted."""
     cycles = {toggles: [r for r in load()[0].cycles if r.toggles == toggles] for toggles in (BASELINE, OPTIMISED)}
     experiment = InterleavedExperiment(
-        pair_design(comparison.first, comparison.second), Plan(2, 1, replicates_min=6, replicates_max=6), 1
+        pair_design(comparison.first, comparison.second),
+        Plan(2, 1, replicates_min=6, replicates_max=6, by_means=True),
+        1,
     )
     number = 0
     while not experiment.finished:
@@ -85,12 +90,13 @@ def test_every_planned_setting_is_a_valid_one():
 
 
 def test_toggles_are_compared_alone():
-    """From both ends a comparison changes the one field that its row names."""
+    """A comparison from all off changes the one field that its row names."""
+    off = BASELINE.as_dict()
     by_row = {c.row: c for task in tasks_of(True) for c in task.comparisons}
     for key, name in FIELD_OF_KEY.items():
-        for row in (f"toggle.{key}", f"toggle.{key}.others_on"):
-            first, second = by_row[row].first.as_dict(), by_row[row].second.as_dict()
-            assert [field for field in first if first[field] != second[field]] == [name], row
+        comparison = by_row[f"toggle.{key}"]
+        assert comparison.first == BASELINE
+        assert [field for field, value in comparison.second.as_dict().items() if value != off[field]] == [name], key
 
 
 def test_rows_say_how_many_times_better_the_second_is():
@@ -106,7 +112,7 @@ def test_rows_say_how_many_times_better_the_second_is():
     assert rate.theirs is not None
     assert rate.ratio is not None
     assert rate.ours / rate.theirs == pytest.approx(rate.ratio, rel=1e-9)
-    assert "median" in rate.unit, "it is no throughput"
+    assert "mean cycle" in rate.unit, "it is no throughput"
     assert rate.ratio > 5
     quic = rows["all.quic_ms_per_cycle.3ms"]
     assert quic.theirs is not None
@@ -201,15 +207,18 @@ def document_of(tmp_path: Path) -> Path:
 def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
     document = read_document(document_of(tmp_path))
     measured = [(row_of_key("9"), 13.52, 12.96), (row_of_key("b"), 2.94, 2.34), (row_of_key("o"), 1.06, 0.97)]
+    measured.append(("toggle.b", 1.8, 1.5))
     document["rows"] = [asdict(Row(name, "ms", 1.0, "off", 2.0, ratio, low, 20.0)) for name, ratio, low in measured]
     readme = tmp_path / "README.md"
     readme.write_text(f"# before\n{BEGIN}\nold\n{END}\nafter\n", encoding="utf-8")
     write_readme(readme, document)
     text = readme.read_text(encoding="utf-8")
     assert text == f"# before\n{to_readme(document)}\nafter\n"
-    assert "| `9` all on, against all off | **13.5×** (13.0–20.0) |" in text
-    assert "| `b` batching | **2.9×** (2.3–20.0) | many proposals (20 instruments) |" in text
-    assert "| `o` optimistic execution | no clear difference: 1.06× (0.97–20.00) |" in text
+    assert "| `9` all on, for nodes that you trust | 13.5× faster (13.0–20.0) |" in text
+    assert (
+        "| `b` batching | 1.8× faster (1.5–20.0) | 2.9× faster (2.3–20.0) | many proposals (20 instruments) |" in text
+    )
+    assert "| `o` optimistic execution | not measured | unclear (0.97–20.00) |" in text
     assert document["machine"]["processor"] in text
     assert document["settings"]["taken"][:10] in text
     write_readme(readme, document)
@@ -219,31 +228,35 @@ def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
         write_readme(readme, document)
 
 
-@pytest.mark.parametrize(("low", "is_credited"), [(1.5, True), (0.9, False)])
-def test_the_readme_credits_batching_only_if_the_results_do(tmp_path, low, is_credited):
+@pytest.mark.parametrize(
+    ("ratio", "text"),
+    [
+        ((2.0, 1.5, 3.0), "2.0× faster (1.5–3.0)"),
+        ((2.0, 0.9, 3.0), "unclear (0.90–3.00)"),
+        ((1.0, 0.99, 1.01), "no difference (0.99–1.01)"),
+        ((0.5, None, None), "2.00× slower (no interval)"),
+    ],
+)
+def test_the_page_and_the_readme_use_the_monitors_words(tmp_path, ratio, text):
     document = read_document(document_of(tmp_path))
-    document["rows"] = [asdict(Row(row_of_key("b"), "ms", 1.0, "off", 2.0, 2.0, low, 3.0))]
-    assert ("batching | **2.0×**" in to_readme(document)) is is_credited
+    document["rows"] = [asdict(Row(row_of_key("b"), "ms", 1.0, "off", 2.0, *ratio))]
+    assert f"| {text} |" in to_readme(document)
+    assert f"| {text} |" in to_markdown(document)
 
 
-def test_the_readme_says_whom_all_optimisations_trust_and_what_that_gains(tmp_path):
+def test_an_earlier_releases_median_is_labelled_and_yields_to_a_mean(tmp_path):
     document = read_document(document_of(tmp_path))
-    document["rows"] = [asdict(Row(row_of_key(key), "ms", 1.0, "off", 2.0, 1.7, 1.5, 1.9)) for key in "m9"]
-    assert to_readme(document).count("| **1.70×** (1.50–1.90) | nodes that you trust") == 2
+    names = ("toggle.b", "toggle.b.others_on")
+    document["rows"] = [asdict(Row(name, "ms a cycle", 1.0, "off", 7.0, 7.0, 6.0, 8.0)) for name in names]
+    assert "| 7.0× faster (6.0–8.0), median cycle |" in to_readme(document)
+    assert to_markdown(document).count("| ms per median cycle |") == 2
+    document["rows"].append(asdict(Row(row_of_key("b"), "ms a cycle", 1.0, "off", 5.0, 5.0, 4.0, 6.0)))
+    assert ", median cycle | 5.0× faster (4.0–6.0) |" in to_readme(document)
+    assert to_markdown(document).count("| ms per median cycle |") == 1
 
 
-def test_the_readme_labels_a_median_and_prefers_the_mean(tmp_path):
-    document = read_document(document_of(tmp_path))
-    document["rows"] = [asdict(Row("toggle.b.others_on", "ms", 1.0, "off", 7.0, 7.0, 6.0, 8.0))]
-    assert "| **7.0×** (6.0–8.0), median cycle |" in to_readme(document)
-    document["rows"].append(asdict(Row(row_of_key("b"), "ms", 1.0, "off", 5.0, 5.0, 4.0, 6.0)))
-    assert "| **5.0×** (4.0–6.0) |" in to_readme(document)
-    assert "median cycle" not in to_readme(document)
-
-
-@pytest.mark.parametrize("key", [*IN_A_SWARM, ALL_ON])
-def test_every_gain_of_a_cycle_is_measured_by_means_and_published(tmp_path, key):
-    assert task_of(key, short=True).plan.by_means
+@pytest.mark.parametrize("key", IN_A_SWARM)
+def test_every_gain_under_a_condition_is_planned_and_published(tmp_path, key):
     assert f"toggle {key} under its condition" in parts_of(True, Mock())
     document = read_document(document_of(tmp_path))
     document["rows"] = [asdict(Row(row_of_key(key), "ms", 1.0, "off", 2.0, 2.0, 1.5, 2.5))]
@@ -251,9 +264,45 @@ def test_every_gain_of_a_cycle_is_measured_by_means_and_published(tmp_path, key)
     assert f"| `{key}`: cycle" in to_markdown(document)
 
 
+def test_no_comparison_is_measured_twice():
+    parts = parts_of(True, Mock())
+    keys = [key for key in (*IN_A_SWARM, ALL_ON) if f"toggle {key} under its condition" in parts]
+    measured = [
+        (each.first, each.second, Settings(**task.settings | {"toggles": "baseline"}), task.instruments, task.patterns)
+        for task in (*tasks_of(True), *(task_of(key, short=True) for key in keys))
+        for each in task.comparisons
+    ]
+    assert [each for each in measured if measured.count(each) > 1] == []
+
+
+def test_a_rare_slow_cycle_counts_as_in_the_monitor(monkeypatch):
+    """With batching, every third cycle takes 7 ms instead of 1 ms. Medians would show a gain of 6, and not of 2."""
+    task = task_of("b", short=True)
+    (comparison,) = task.comparisons
+    recorded = load()[0].cycles[-1]
+
+    async def run_experiment(client, experiment, on_error):
+        for number in itertools.takewhile(lambda _: not experiment.finished, itertools.count(1)):
+            wall_ms = 6.0 if not experiment.wanted.batching else 1.0 if number % 3 else 7.0
+            times = {name: 0 * getattr(recorded, name) + wall_ms for name in ("inclusive_ms", "exclusive_ms")}
+            experiment.observe(replace(recorded, cycle=number, toggles=experiment.wanted, wall_ms=wall_ms, **times))
+
+    monkeypatch.setattr(comparisons, "run_experiment", run_experiment)
+    (row,) = rows_of(task, comparison, asyncio.run(comparisons._compare(Mock(), task, comparison)))
+    assert (row.theirs, row.ours, row.ratio) == pytest.approx((6.0, 3.0, 2.0))
+
+
+def test_the_ends_of_an_interval_stand_beside_their_figure(tmp_path):
+    document = read_document(document_of(tmp_path))
+    values = {"mode.raft.delays": 2.0, "mode.raft.delays.low": 1.9, "mode.raft.delays.high": 2.1}
+    document["rows"] = [asdict(Row(name, "message delays", value, "off", 2 * value)) for name, value in values.items()]
+    assert to_markdown(document).endswith("| Raft: whole cycle | message delays | 2 (1.9–2.1) | off | 4 (3.8–4.2) |\n")
+
+
 def test_the_stored_results_have_a_gain_for_every_key():
     block = to_readme(read_document(REPOSITORY / "docs" / "reference" / "bench.json"))
     assert [key for key in KEYS if f"| `{key}` " not in block] == []
+    assert "not measured" not in block
 
 
 def test_the_readme_compares_the_order_latency_only_if_a_baseline_was_measured(tmp_path):
@@ -266,10 +315,10 @@ def test_the_readme_compares_the_order_latency_only_if_a_baseline_was_measured(t
 
 def test_a_loss_is_reported_as_a_loss(tmp_path):
     document = read_document(document_of(tmp_path))
-    document["rows"] = [asdict(Row("toggle.x", "ms a cycle", 393.2, "off; 72 cycles", 349.7, 0.889, 0.854, 0.919))]
+    document["rows"] = [asdict(Row("toggle.x", TIME_UNIT, 393.2, "off; 72 cycles", 349.7, 0.889, 0.854, 0.919))]
     document["rows"].append(document["rows"][0] | {"name": row_of_key("o")})
-    assert "| `o` optimistic execution | a loss: 0.89× (0.85–0.92) |" in to_readme(document)
-    row = "| stream multiplexing on | ms per cycle | 393.2 | off | 349.7 | 0.89 | 0.85–0.92 | **loss** | 72 |"
+    assert "| `o` optimistic execution | not measured | 1.12× slower (1.09–1.17) |" in to_readme(document)
+    row = "| `x`: stream multiplexing on | ms per cycle | 393.2 | off | 349.7 | 1.12× slower (1.09–1.17) | 72 |"
     assert row in to_markdown(document)
 
 
@@ -278,12 +327,14 @@ def test_the_benchmark_page_is_generated_from_the_stored_results_with_a_title_fo
     page = (REPOSITORY / "docs" / "reference" / "bench.md").read_text(encoding="utf-8")
     assert page == to_markdown(document)
     assert "## Other results" not in page
-    assert page.count("\n| ") - 2 * page.count("\n| case |") == len(document["rows"])
+    rows = with_medians_marked([Row(**row) for row in document["rows"]])
+    shown = [row for row in rows if not row.name.endswith((".low", ".high"))]
+    assert page.count("\n| ") - 2 * page.count("\n| case |") == len(shown)
 
 
 def test_the_whole_table_has_every_row(tmp_path):
     text = to_markdown(read_document(document_of(tmp_path)))
-    assert "| `all.two.3ms` | ms | 1 | all off | 2 | 2.00 | 1.50–2.50 | gain |" in text
+    assert "| `all.two.3ms` | ms | 1 | all off | 2 | 2.0× faster (1.5–2.5) |" in text
     assert "short form" in text
 
 
