@@ -38,6 +38,15 @@ NO_DEADLINES: Final = (
 )
 
 
+def may_precede_sync(request: OrderRequest, *, venue_enforces_deadlines: bool) -> bool:
+    """Return whether an order may be sent before its row in the journal is synced.
+
+    A power cut can then lose the row, so a missing row does not show that the order was never sent. That is harmless
+    only if the doubt ends by itself. Elsewhere, a takeover would need an operator for every order that never left.
+    """
+    return venue_enforces_deadlines and request.deadline_ms > 0 and not request.trigger_ticks
+
+
 class Sender(Protocol):
     """The part of the gateway that sends orders and looks them up (`Placement`)."""
 

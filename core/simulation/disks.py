@@ -1,4 +1,4 @@
-"""The folders of simulated gateways. They hold real journals, which are copied, lost and damaged."""
+"""The folders of simulated gateways. They hold real journals, which are copied, lost, cut short and damaged."""
 
 from __future__ import annotations
 
@@ -9,6 +9,9 @@ from contextlib import closing
 from pathlib import Path
 
 from core.gateway.journal import JOURNAL_NAME
+
+JournalFiles = dict[str, bytes]
+"""The contents of a journal's database and of its write-ahead log, by file name."""
 
 
 class Disks:
@@ -31,6 +34,17 @@ class Disks:
             if file.is_file() and file.suffix not in (".sqlite-shm", ".lock"):
                 shutil.copyfile(file, folder / file.name)
         return folder
+
+    def copy_with(self, journal: JournalFiles, source: Path) -> Path:
+        """Return a copy of `source` whose journal is an earlier version."""
+        folder = self.copy(source)
+        for name, data in journal.items():
+            (folder / name).write_bytes(data)
+        return folder
+
+
+def read_journal_files(folder: Path) -> JournalFiles:
+    return {name: (folder / name).read_bytes() for name in (JOURNAL_NAME, f"{JOURNAL_NAME}-wal")}
 
 
 def damage(folder: Path, chance: random.Random) -> str:

@@ -226,8 +226,20 @@ class Faults:
         return gateway
 
     def _crash(self, duration_s: float | None = None) -> None:
-        if gateway := self._running_victim("gateway crashes"):
+        if self._world.disk_chance.random() < 0.5:
+            self._cut_power(duration_s)
+        elif gateway := self._running_victim("gateway crashes"):
             self._restart(gateway, self._disks.copy, duration_s=duration_s)
+
+    def _cut_power(self, duration_s: float | None = None) -> None:
+        """Kill a gateway, and lose one or more of the last writes to its journal if they are not synced yet."""
+        if (gateway := self._running_victim("power cuts")) is None:
+            return
+        disk: Callable[[Path], Path] = self._disks.copy
+        if gateway.before_unsynced:
+            self._world.fault("lost last writes", gateway.name)
+            disk = partial(self._disks.copy_with, self._world.disk_chance.choice(gateway.before_unsynced))
+        self._restart(gateway, disk, duration_s=duration_s)
 
     def _lose_journal(self) -> None:
         if gateway := self._running_victim("lost journals"):

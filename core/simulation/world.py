@@ -102,6 +102,8 @@ class World:
         """A separate generator for latencies and nonces, so that extra messages do not change a seed's faults."""
         self.market_chance = random.Random(str(self.noise.getstate()[1][:4]))
         """A separate generator for prices, fees and the actions of the account's owner."""
+        self.disk_chance = random.Random(str(self.noise.getstate()[1][4:8]))
+        """A separate generator for what a crash leaves on the disk."""
         self.network = Network(self.scheduler, self.noise)
         self.judge = Judge(LIMIT_LOTS)
         exchange_type = StopExchange if self.spec.is_live else Exchange

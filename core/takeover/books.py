@@ -22,6 +22,7 @@ from numpy.typing import NDArray
 from core.accounting.node_book import NodeBook
 from core.accounting.orders.sources import OrderSources, Report, order_sources, settled_reports, terms_of
 from core.gateway.connector import VenueTrade, VenueUpdate
+from core.gateway.doubts import may_precede_sync
 from core.gateway.guard import GuardError, requests_in
 from core.gateway.holdings import Holdings
 from core.gateway.in_force import TradingGate
@@ -109,8 +110,8 @@ class FinalBooks:
         self._last_fill_step = 0
         self._changed_ms: dict[int, int] = {}
         """By instrument, `Position.changed_ms`."""
-        self.unsent: set[str] = set()
-        """The open orders that never reached the journal, into which a gateway writes each order before sending it."""
+        self.unjournalled: set[str] = set()
+        """The open orders that the journal lacks. They were never sent, unless they `may_precede_sync`."""
         self.last_filled: OrderRequest | None = None
         self.last_filled_venue_id = 0
         self.last_fill_ms = 0
@@ -156,19 +157,25 @@ class FinalBooks:
     def _read_journal(self, sources: OrderSources) -> list[OrderRequest]:
         """Read the orders' states. Return one order of each entry that the log does not mark as committed."""
         journal = sources.current
+        unmarked = self._unmarked_orders(sources.books)
         if journal is None:
-            self._doubt_unmarked_entries(sources.books)
+            self.open_orders |= unmarked
             return []
         self._fractions = Holdings(journal.reader.value("rests", ()))
         self._seen_trades = dict(journal.reader.value("seen_trades", ()))
         self._balanced_at = journal.reader.value(BALANCED_AT, [])
         decisions = self._state.open_decisions
-        self.unsent = {name for name, each in decisions.items() if each.generation >= journal.first_generation}
+        self.unjournalled = {name for name, each in decisions.items() if each.generation >= journal.first_generation}
+        for name, request in unmarked.items():
+            # A power cut can lose both an entry's mark and the rows of its orders. The venue is not known here.
+            if may_precede_sync(request, venue_enforces_deadlines=True):
+                self.open_orders[name] = request
+                self.unjournalled.add(name)
         beyond_log: dict[int, OrderRequest] = {}
         for row in journal.reader.orders():
             order = order_of(row, ())
             request = order.request
-            self.unsent.discard(request.client_order_id)
+            self.unjournalled.discard(request.client_order_id)
             if order.state in FINAL:
                 self.open_orders.pop(request.client_order_id, None)
             else:
@@ -182,8 +189,9 @@ class FinalBooks:
                 beyond_log[request.index] = request
         return list(beyond_log.values())
 
-    def _doubt_unmarked_entries(self, logs: list[NodeBook]) -> None:
-        """Count the orders of the logs' last entries as open. A log marks an entry as committed only later."""
+    def _unmarked_orders(self, logs: list[NodeBook]) -> dict[str, OrderRequest]:
+        """Return the orders that the logs' last entries propose. A log marks an entry as committed only later."""
+        orders: dict[str, OrderRequest] = {}
         for log in logs:
             for (epoch, index), entries in log.undecided.items():
                 if index <= self._state.applied_index:
@@ -191,7 +199,8 @@ class FinalBooks:
                 for payload in (payload for entry in entries for payload in payloads_of(entry)):
                     with contextlib.suppress(GuardError):  # The payload holds no decisions.
                         requests = requests_in(epoch, index, payload).values()
-                        self.open_orders |= {each.client_order_id: each for each in requests}
+                        orders |= {each.client_order_id: each for each in requests}
+        return orders
 
     def _replay(self, reports: Iterable[Report], unmarked: deque[Unmarked]) -> None:
         for report in reports:

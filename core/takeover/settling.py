@@ -24,7 +24,7 @@ from core.gateway.connector import (
     VenueUpdate,
     remember_stop_at,
 )
-from core.gateway.doubts import SETTLE_MS
+from core.gateway.doubts import SETTLE_MS, may_precede_sync
 from core.gateway.exits.pricing import band_ticks
 from core.gateway.settings import GatewaySettings
 from core.gateway.transfer_prices import TransferPrices
@@ -160,17 +160,19 @@ class OrderLookup:
         """Settle one order. If it reached the venue in time, queries find it from `visible_ms` on."""
         connector = self._connector
         remember_stop_at(connector, request, self._books.acknowledged.get(request.client_order_id, 0))
+        enforces_deadlines = isinstance(connector, VenueClock) and connector.enforces_deadlines
+        may_have_lost_row = may_precede_sync(request, venue_enforces_deadlines=enforces_deadlines)
+        is_unsent = request.client_order_id in self._books.unjournalled and not may_have_lost_row
         give_up_ms = max(visible_ms, self._clock.now_ms()) + PATIENCE_MS
         while (asked_ms := self._clock.now_ms()) < give_up_ms:
             update = await connector.query(request)
             if update is None:
-                if request.client_order_id in self._books.unsent:
+                if is_unsent:
                     self._end(request, None)
                     return
                 if asked_ms > visible_ms:
-                    cannot_arrive = isinstance(connector, VenueClock) and connector.enforces_deadlines
                     # A cancel by the owner replaces the id of a stop order that has rested.
-                    if cannot_arrive or request.client_order_id in self._books.acknowledged:
+                    if enforces_deadlines or request.client_order_id in self._books.acknowledged:
                         self._end(request, None)
                         return
                     break

@@ -17,8 +17,9 @@ import pytest
 from rich.console import Console
 
 from core.commands.research.sim.running import replay, simulate
+from core.simulation.faults import Faults
 from core.simulation.runs import GATEWAY_KINDS, run_gateway_seed, run_gateway_seeds
-from tests.support.simulation.gateway_mutations import MUTATIONS, STOPS, Mutation
+from tests.support.simulation.gateway_mutations import MUTATIONS, STOPS, Mutation, cut_power_after_next_order
 
 pytestmark = pytest.mark.slow
 
@@ -26,7 +27,7 @@ SEARCHED_KINDS = ("gateways, no standby", "gateways, a standby")
 RUNS_MAX = 300
 FAULTS = {
     *("lost journals", "restored journals", "damaged journals", "frozen gateways", "duplicate gateways"),
-    *("delayed requests", "wrong clocks", "kill switches", "upgrades"),
+    *("power cuts", "lost last writes", "delayed requests", "wrong clocks", "kill switches", "upgrades"),
     *("lying leaders", "leaders lost between commit and opinions", "forgotten opinions"),
     *("batches judged again", "fees in the base asset", "fees in a third asset", "deposits", "withdrawals"),
     *("trades by hand", "actions by hand during a halt", "actions by hand without a gateway"),
@@ -115,6 +116,26 @@ def test_many_seeds_keep_every_promise(kind: str) -> None:
     assert [(each.seed, each.error) for each in tally.violations] == []
     if kind == STOPS:
         assert [name for name in STOP_RACES | RARE_STOP_RACES if tally.counts[name] < 10] == []
+
+
+@pytest.mark.prove
+@pytest.mark.timeout(3_600)
+@pytest.mark.parametrize("kind", GATEWAY_KINDS)
+def test_power_cuts_between_an_order_and_its_sync_break_no_promise(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    inject = Faults.inject
+
+    def add_power_cut(faults: Faults, *, keeps_journals: bool) -> None:
+        cut_power_after_next_order(faults)
+        if faults._world.disk_chance.random() < 0.5:
+            inject(faults, keeps_journals=keeps_journals)
+        else:
+            faults._cut_power()
+
+    monkeypatch.setattr(Faults, "inject", add_power_cut)
+    tally = run_gateway_seeds(kind, 0, 300)
+    print({name: tally.counts[name] for name in ("power cuts", "lost last writes", "orders", "fills")})
+    assert [(each.seed, each.error) for each in tally.violations] == []
+    assert tally.counts["lost last writes"] >= 10
 
 
 @pytest.mark.parametrize("name", MUTATIONS)

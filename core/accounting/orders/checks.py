@@ -224,7 +224,9 @@ class OrderChecks:
             if theirs is not None and not name.startswith((PREFIX, STOP_PREFIX)):
                 self.counts["foreign orders"] += 1
             elif theirs is not None and (self._has_all_reports or self._state.rules <= RULES_OF_OWN_UNITS):
-                self._found("order is in the journal", name, "the venue accepted it, but it is not in the journal")
+                remedy = "after a power cut, start the session again so that its gateway queries the venue"
+                text = f"the venue accepted it, but it is not in the journal; {remedy}"
+                self._found("order is in the journal", name, text)
         elif self._is_in_doubt(ours, theirs):
             self._in_doubt(name, ours, theirs)
         elif theirs is None:

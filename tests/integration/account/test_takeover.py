@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import itertools
 import json
 import os
 import shutil
@@ -18,7 +19,9 @@ from rich.console import Console
 
 from core.accounting.verify import verify
 from core.commands.other_swarms import confirm_shared_restart
+from core.gateway.adapters.binance.connector import BinanceConnector
 from core.gateway.adapters.preflight import ExchangeLook
+from core.gateway.journal import OrderJournal
 from core.gateway.order_desk import OrderDesk
 from core.model.closed_trades import unpack_exits
 from core.protocols.credentials import load_credentials
@@ -34,6 +37,9 @@ from core.runtime.settings import parse_holdings
 from core.state.signed_changes import TradingState
 from core.takeover.recognition import recognise_account
 from core.takeover.settling import OrderLookup
+from net.storage.log import DurableLog
+from net.storage.records import decode_record
+from tests.support.agreement.rig import STRATEGY
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until
@@ -359,6 +365,65 @@ def test_an_order_whose_end_is_not_in_the_log_is_settled(tmp_path: Path, known_t
             assert taken(second) == about(bought)
 
     asyncio.run(trade())
+
+
+@pytest.mark.parametrize("is_marked", [False, True], ids=["entry not marked as committed", "history lags"])
+def test_an_order_that_a_power_cut_took_from_the_journal_is_settled(
+    tmp_path: Path, is_marked: bool, monkeypatch
+) -> None:
+    growing = tmp_path / "growing.py"
+    growing.write_text(STRATEGY.format("Targets(ones, sizes=0.1 if market.positions[0] else 0.05)"), encoding="utf-8")
+    write = OrderJournal.write
+    read_all = DurableLog.read_all
+    lost = []
+
+    def lose_unsynced(journal: OrderJournal, orders=(), *arguments, defers_sync: bool = False, **more) -> None:
+        if defers_sync:
+            lost.extend(orders)
+        else:
+            write(journal, orders, *arguments, **more)
+
+    def read_until_commit(log: DurableLog) -> list[bytes]:
+        def precedes_commit(record: bytes) -> bool:
+            return getattr(decode_record(record), "commit_index", 0) < lost[0].request.index
+
+        return list(itertools.takewhile(precedes_commit, read_all(log)))
+
+    async def trade() -> None:
+        async with account_with(tmp_path, (100,), "--latency", "300ms") as account:
+            # The first order of a term raises the fencing token, and so is synced.
+            first = await account.start(strategy=str(growing))
+            await account.trade_bars(first)
+            before = await account.balance("AAA") - KEPT
+            monkeypatch.setattr(OrderJournal, "write", lose_unsynced)
+            first.skip_to_close()
+            await until(lambda: first.snapshot().orders_sent_total == 2, what="the second order")
+            await account.crash(first)
+            assert len(lost) == 1
+
+            with monkeypatch.context() as patch:
+                if is_marked:
+                    patch.setattr(BinanceConnector, "query", missing_once(BinanceConnector.query))
+                else:
+                    patch.setattr(DurableLog, "read_all", read_until_commit)
+                second = await account.create()
+            bought = await account.balance("AAA") - KEPT
+            assert bought > before + 40
+            assert taken(second) == about(bought)
+
+    asyncio.run(trade())
+
+
+def missing_once(query):
+    """Return a `query` that does not find an order at its first attempt."""
+    seen = set()
+
+    async def lagging(connector, request):
+        is_visible = request.client_order_id in seen
+        seen.add(request.client_order_id)
+        return await query(connector, request) if is_visible else None
+
+    return lagging
 
 
 def test_a_position_in_a_dropped_symbol_waits_for_a_later_session(tmp_path: Path) -> None:

@@ -37,10 +37,10 @@ def update(state: OrderState, *trades: VenueTrade) -> VenueUpdate:
     return VenueUpdate("tt-1", 7, 0, state, cumulative_quantity=4, trades=trades, reason="", ts_ns=0)
 
 
-def booked(venue: VenueWithoutDeadlines, unsent: tuple[str, ...] = ()) -> list[VenueUpdate]:
+def booked(venue: VenueWithoutDeadlines, unjournalled: tuple[str, ...] = ()) -> list[VenueUpdate]:
     place = {"step": 0, "epoch": 1, "index": 1, "position": 0}
     request = OrderRequest("tt-1", 0, 1, 10, 100, TimeInForce.IOC, deadline_ms=int(time.time() * 1e3), **place)
-    books = mock.Mock(unsent=unsent, acknowledged={})
+    books = mock.Mock(unjournalled=unjournalled, acknowledged={})
     with mock.patch("core.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     return [call.args[1] for call in books.book.call_args_list]
@@ -54,7 +54,7 @@ def test_a_late_order_that_rests_is_cancelled_and_its_lagging_trades_are_awaited
 
 
 def test_an_unknown_order_prevents_the_start_unless_it_was_never_sent() -> None:
-    assert booked(VenueWithoutDeadlines(), unsent=("tt-1",)) == []
+    assert booked(VenueWithoutDeadlines(), unjournalled=("tt-1",)) == []
     with pytest.raises(SessionError, match="tradetui resolve"):
         booked(VenueWithoutDeadlines())
 
@@ -71,7 +71,7 @@ EXPIRED = update(OrderState.EXPIRED, TRADE)
 def test_a_stop_order_is_never_cancelled(responses, ends) -> None:
     venue = VenueWithoutDeadlines(*responses)
     request = OrderRequest("ts-1", 0, -1, 10, 0, TimeInForce.IOC, 0, 1, 1, 0, deadline_ms=1, trigger_ticks=95)
-    books = mock.Mock(unsent=(), acknowledged={"ts-1": 0})
+    books = mock.Mock(unjournalled=(), acknowledged={"ts-1": 0})
     with mock.patch("core.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     assert [call.args[1] for call in books.end_stop.call_args_list] == ends
