@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from core.client.remote.contacts import Contact
@@ -44,3 +45,12 @@ def member_status(contact: Contact, snapshot: SwarmSnapshot) -> MemberStatus:
     return MemberStatus(
         entry.id, entry.name, contact.role, contact.host, state, lag, contact.version or UNKNOWN, detail
     )
+
+
+def is_leader_beside_gateway(members: Sequence[MemberStatus]) -> bool | None:
+    """Return whether the addresses of the leader and the active gateway name one host; None if either is unknown."""
+    leader = next((each for each in members if each.state == "leader"), None)
+    gateway = next((each for each in members if each.state == "active"), None)
+    if leader is None or gateway is None:
+        return None
+    return leader.host.rpartition(":")[0] == gateway.host.rpartition(":")[0]

@@ -23,7 +23,7 @@ from tests.support.waiting import until
 
 ROLES = {"n": "node", "g": "gateway", "r": "recorder", "s": "operator", "l": "operator"}
 """By the first letter of a host's name."""
-EXAMPLES = {"node": "n0", "gateway": "g0", "recorder": "r0", "operator": "spare"}
+EXAMPLES = {"node": "n0", "gateway": "n0", "recorder": "r0", "operator": "spare"}
 """The host that the page uses for each role."""
 FIRST = ("n0", "n1", "n2", "n3", "g0", "g1", "r0", "r1", "spare")
 SUCCESSORS = dict(
@@ -35,7 +35,7 @@ ALERTS, NOTIFY = Path("/run/alerts"), Path("/run/notify")
 def admission(name: str) -> str:
     """Return the page's command that admits a host. `--role` stands in for comparing the fingerprints by eye."""
     role = ROLES[name[0]]
-    line = documented(f"ssh {EXAMPLES[role]} tradetui join - --role").replace(EXAMPLES[role], name)
+    line = documented(f"ssh {EXAMPLES[role]} tradetui join - --role {role}").replace(EXAMPLES[role], name)
     line = line.replace("/etc/venue.json", "venue-keys.json").replace("/usr/local/bin/notify", str(NOTIFY))
     return f"{line} --role {role}"
 
@@ -93,8 +93,9 @@ class Desk:
         for name in FIRST:
             self.rack(name)
             await self.admit(name, admission(name))
-        await self.type(documented("invite --found"))
-        await self.type(documented("$host tradetui start"))
+        for part in ("invite --found", "$host tradetui start"):
+            # Each gateway has a host of its own here, so that every member is lost and replaced by itself.
+            await self.type(documented(part).replace("n3", "n3 g0 g1"))
         await self.trades()
 
     def check_keys(self) -> None:
@@ -168,6 +169,7 @@ async def operate(logs: Path) -> list[judge.Order]:
         assert max(desk.ssh.logins().values()) <= 3, desk.ssh.logins()
         status = json.loads(await desk.type("tradetui status --json"))
         assert [each["name"] for each in status["members"] if each["state"] == "unknown"] == [], status
+        assert status["leader_beside_gateway"] is False, status
         desk.check_keys()
         for name in SUCCESSORS:
             print(f"{name} was replaced; the alert: {await desk.replace(name)}", flush=True)

@@ -19,7 +19,8 @@ from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.hosts.ssh import SSH_TOOLS, Ssh, pull_the_plug
 from tests.support.waiting import until
 
-HOSTS = {"n0": "node", "n1": "node", "n2": "node", "n3": "node", "g0": "gateway", "g1": "gateway"}
+HOSTS = ("n0", "n1", "n2", "n3")
+MEMBERS = [*((host, "node") for host in HOSTS), ("n0", "gateway"), ("n1", "gateway")]
 
 
 def write_files(folder: Path) -> None:
@@ -53,8 +54,8 @@ async def rehearse(logs: Path) -> list[judge.Order]:
     await run(f"exec > tunnels.log 2>&1; {documented('ssh -fN')}")
     await run(documented("umask 077"))
     await run(documented("tradetui init"))
-    for name, role in HOSTS.items():
-        line = documented(f"ssh {name[0]}0 tradetui join - --role").replace(f"{name[0]}0", name)
+    for name, role in MEMBERS:
+        line = documented(f"ssh n0 tradetui join - --role {role}").replace("n0", name)
         await run(f"{line.replace('/etc/venue.json', 'venue.json')} --role {role}")
     await run(documented("invite --found"))
     await run(documented("$host tradetui start"))
@@ -64,7 +65,7 @@ async def rehearse(logs: Path) -> list[judge.Order]:
         while not (gateways := await active_gateways()):  # On a busy machine, a gateway may respond too late.
             await asyncio.sleep(1)
     (active,) = gateways
-    pull_the_plug(hosts["g0" if active == "gateway" else "g1"])
+    pull_the_plug(hosts["n0" if active == "gateway" else "n1"])
     await asyncio.sleep(1)
     before = len(orders())
     await until(lambda: len(orders()) >= before + 4, 120, "orders from the standby")
@@ -84,3 +85,4 @@ def test_the_settings_file_is_valid_and_needs_no_permit(tmp_path: Path, monkeypa
     monkeypatch.chdir(tmp_path)
     settings = load_settings(**read_toml(tmp_path / "desk.toml"))
     assert (settings.position_notional_max, needs_leave(settings)) == (50_000, False)
+    assert (settings.toggles, settings.capital, settings.existing_holdings) == ("optimised,m=bft", 100_000, "keep")

@@ -11,9 +11,10 @@ from core.model.proposals import Veto
 from core.model.records import Fault
 from core.node.node import Node
 from core.node.optimistic.single_round import CLOCK_JUMP_MS
+from core.runtime.session import GATEWAY_ID
 from core.state.signed_changes import TradingState
 from core.strategy.trader import Trader
-from tests.support.agreement.rig import AUTO, BYZANTINE, RAFT, STRATEGY, Rig
+from tests.support.agreement.rig import AUTO, BYZANTINE, RAFT, STRATEGY, Rig, trading
 from tests.support.agreement.rounds import (
     CLOSES,
     RESIZES,
@@ -58,6 +59,25 @@ def test_the_link_delays_from_a_bar_to_its_fills(tmp_path: Path, toggles: str, r
                 return min([await time_to_fill_ms(rig) for _ in range(2)])
 
     slope = (asyncio.run(measure_ms(70)) - asyncio.run(measure_ms(10))) / 60
+    assert slope == pytest.approx(delays, abs=0.2)
+
+
+@FULL
+@pytest.mark.parametrize(("toggles", "delays"), [(AUTO, 2), (RAFT, 2), (BYZANTINE, 3)])
+@pytest.mark.events_max(60_000, "it compares two swarms")
+def test_a_gateway_beside_the_first_leader_saves_a_link_delay(tmp_path: Path, toggles: str, delays: int) -> None:
+    async def measure_ms(delay_ms: int) -> float:
+        folder = tmp_path / str(delay_ms)
+        folder.mkdir()
+        link = f"delay={delay_ms}ms;0-{GATEWAY_ID}:delay=0ms"
+        with pytest.MonkeyPatch.context() as patch:
+            async with trading(folder, patch, CLOSES, RESIZES, toggles, link=link) as rig:
+                await rig.trade_bars()
+                assert rig.leader == 0
+                return min([await time_to_fill_ms(rig) for _ in range(2)])
+
+    slope = (asyncio.run(measure_ms(70)) - asyncio.run(measure_ms(10))) / 60
+    print(f"{toggles}: {slope:.2f} link delays")
     assert slope == pytest.approx(delays, abs=0.2)
 
 
