@@ -7,7 +7,7 @@ in none. Their takeover therefore turns each refusal into a warning.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from core.gateway.adapters.live_venue import venue_address
@@ -30,9 +30,13 @@ class Readiness:
 
     refusals: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    remembered: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """`TrialResult.remembered`, for the takeover."""
 
     def __add__(self, other: Readiness) -> Readiness:
-        return Readiness(self.refusals + other.refusals, self.warnings + other.warnings)
+        return Readiness(
+            self.refusals + other.refusals, self.warnings + other.warnings, self.remembered | other.remembered
+        )
 
     def accept(self, *, has_stops: bool = False) -> tuple[str, ...]:
         """Return the warnings with which the session starts. Raises ConfigError if it must not start.

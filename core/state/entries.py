@@ -26,6 +26,7 @@ from core.runtime.session import GATEWAY_ID
 from core.state.generations import Candidacy, decode_candidacy, encode_candidacy
 from core.state.portfolio import ClosedTrade, Fill
 from core.state.record_timing import decode_records, encode_records
+from core.state.remembered import UNCHANGED, digest_of, unpack
 from core.state.signed_changes import (
     ConditionChange,
     LimitsChange,
@@ -90,6 +91,7 @@ _PLANNED_TAG: Final = b"p"  # optional, after the extremes; a uint64 follows
 _DISTANCES_TAG: Final = b"d"  # optional, after the planned index; `_DISTANCES` follows for each proposal
 _DISTANCES: Final = struct.Struct("<3d?")
 _LAST_REPORT_TAG: Final = b"r"  # optional, after the distances; a uint64 follows
+_REMEMBERED_TAG: Final = b"v"  # optional, after the last report; the values fill the rest of the payload
 _WITHDRAWAL: Final = struct.Struct("<BQQQ")  # kind, epoch, term, step; a uint16 per instrument follows
 
 
@@ -165,6 +167,8 @@ class DecisionBatch:
     """The exits of each row's position; empty if the strategy has changed none at this step."""
     last_report: int | None = None
     """The last execution report that the plan knew, if a stop could fire after it; otherwise None."""
+    remembered: bytes | None = None
+    """The strategies' packed values after this step, if this batch carries them (`core.state.remembered`)."""
 
     @property
     def decides_step(self) -> bool:
@@ -184,7 +188,7 @@ class DecisionBatch:
         """What opinions sign besides the proposals, the bars and the deadline."""
         if self.planned_index is None:
             return b""
-        return plan_terms(self.planned_index, self.missed, self.distances, self.last_report)
+        return plan_terms(self.planned_index, self.missed, self.distances, self.last_report, digest_of(self.remembered))
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,10 +267,20 @@ Payload = (
 
 
 def plan_terms(
-    planned_index: int, missed: tuple[int, ...], distances: tuple[Distances, ...], last_report: int | None
+    planned_index: int,
+    missed: tuple[int, ...],
+    distances: tuple[Distances, ...],
+    last_report: int | None,
+    remembered_digest: bytes | None,
 ) -> bytes:
     head = struct.pack(f"<QI{len(missed)}Q", planned_index, len(missed), *missed)
-    return head + _encode_distances(distances) + _encode_last_report(last_report)
+    return (
+        head + _encode_distances(distances) + _encode_last_report(last_report) + _encode_remembered(remembered_digest)
+    )
+
+
+def _encode_remembered(data: bytes | None) -> bytes:
+    return b"" if data is None else _REMEMBERED_TAG + data
 
 
 def _encode_last_report(last_report: int | None) -> bytes:
@@ -336,7 +350,7 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
         parts += [_PLANNED_TAG, struct.pack("<Q", batch.planned_index)]
     if batch.distances:
         parts += [_DISTANCES_TAG, _encode_distances(batch.distances)]
-    parts.append(_encode_last_report(batch.last_report))
+    parts += [_encode_last_report(batch.last_report), _encode_remembered(batch.remembered)]
     return b"".join(parts)
 
 
@@ -515,7 +529,12 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
     if payload.startswith(_LAST_REPORT_TAG, offset):
         (last_report,) = struct.unpack_from("<Q", payload, offset + 1)
         offset += 9
-    if offset != len(payload):
+    remembered = None
+    if payload.startswith(_REMEMBERED_TAG, offset):
+        remembered = payload[offset + 1 :]
+        if remembered != UNCHANGED:
+            unpack(remembered)
+    elif offset != len(payload):
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(
         step=step,
@@ -532,6 +551,7 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
         planned_index=planned_index,
         distances=distances,
         last_report=last_report,
+        remembered=remembered,
     )
 
 

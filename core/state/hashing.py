@@ -17,6 +17,7 @@ from core.state.generations import Generations
 from core.state.limits import Limits, limit_values
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
+from core.state.remembered import RememberedValues
 from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import TradingState, toggle_values
 from core.state.stops import StopOrders
@@ -43,6 +44,7 @@ class HashedState(Protocol):
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
     stops: StopOrders
+    remembered: RememberedValues
     venue_rules: VenueRules
     toggles: Toggles
     injected: InjectedCondition
@@ -93,6 +95,8 @@ def hash_state(state: HashedState) -> bytes:
         parts.append(repr(state.shortfalls.to_rows()).encode())
     if state.stops:
         parts.append(state.stops.to_bytes())
+    if state.remembered:
+        parts.append(state.remembered.to_bytes())
     if state.live_bars is not None:
         parts.append(repr((state.cycles_decided, state.live_bars.to_row())).encode())
     return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()

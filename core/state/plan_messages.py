@@ -12,6 +12,7 @@ from core.model.node_status import FitState
 from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
 from core.model.stops import Distances
 from core.state.entries import plan_terms
+from core.state.remembered import carries_values, digest_of
 
 
 class StepPlan(msgspec.Struct, frozen=True, array_like=True):
@@ -38,6 +39,8 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
     """See `DecisionBatch.last_report`."""
     is_held: bool = False
     """Whether the plan was made without the strategy's model, so that only stops and exits trade."""
+    remembered: bytes | None = None
+    """`DecisionBatch.remembered` for the batches that carry the values."""
 
     @property
     def proposals(self) -> NDArray[np.void]:
@@ -71,9 +74,15 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
             return ()
         return tuple(self.distances[row] for row in self._rows_of(proposals).tolist())
 
+    def remembered_of(self, proposals: NDArray[np.void]) -> bytes | None:
+        """Return `DecisionBatch.remembered` for some of this plan's rows."""
+        if self.remembered is None or not carries_values(proposals, len(self.bar_rows)):
+            return None
+        return self.remembered
+
     def contains(self, proposals: NDArray[np.void], bars: NDArray[np.void], claim: Claim) -> bool:
         """Return whether a batch with these rows, one bar per row, and this claim is a part of this plan."""
-        if claim.last_report != self.last_report:
+        if claim.last_report != self.last_report or claim.remembered_digest != digest_of(self.remembered_of(proposals)):
             return False
         if proposals.tobytes() == self.rows and bars.tobytes() == self.bars:
             return claim.missed == self.missed and claim.distances == self.distances
@@ -99,10 +108,20 @@ class Claim(msgspec.Struct, frozen=True, array_like=True):
     """Left out once a quorum has it, because a step can take hundreds of requests."""
     distances: tuple[Distances, ...] = ()
     last_report: int | None = None
+    remembered_digest: bytes | None = None
 
     @property
     def terms(self) -> bytes:
-        return plan_terms(self.index, self.missed, self.distances, self.last_report)
+        return plan_terms(self.index, self.missed, self.distances, self.last_report, self.remembered_digest)
+
+    def encode(self) -> bytes:
+        return msgspec.msgpack.encode(_fields_to_send(self))
+
+
+def _fields_to_send(message: Claim | StepPlan) -> list[object]:
+    """Return a message's fields without the last one if it is None, so that unused remembered values cost no byte."""
+    fields = [_fields_to_send(each) if type(each) is StepPlan else each for each in msgspec.structs.astuple(message)]
+    return fields[:-1] if fields[-1] is None else fields
 
 
 class Objection(IntEnum):

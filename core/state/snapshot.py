@@ -41,6 +41,7 @@ from core.state.machine import SwarmState
 from core.state.portfolio import Fill, Portfolio, TradingResults, cash_quanta
 from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure
+from core.state.remembered import RememberedValues
 from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import (
     TradingState,
@@ -119,6 +120,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["shortfalls"] = state.shortfalls.to_rows()
     if state.stops:
         values["stops"] = state.stops.to_bytes()
+    if state.remembered:
+        values["remembered"] = state.remembered.to_bytes()
     if state.live_bars is not None:
         values["live"] = (state.cycles_decided, state.live_bars.to_row())
     packed: bytes = msgpack.packb(values)
@@ -168,6 +171,7 @@ def _restore_positions(state: SwarmState, values: dict[str, Any]) -> None:
     state.exits = UnfinishedExits(values.get("exits", ()))
     state.shortfalls = Shortfalls(values.get("shortfalls", ()))
     state.kept_lots = dict(values.get("kept", ()))
+    state.remembered = RememberedValues.from_bytes(values.get("remembered", b""))
     state.recent = RecentExposure.from_rows(values["recent"], values["index"], instruments)
     state.results = TradingResults.from_row(values["results"])
     if state.live_bars is not None:
@@ -360,6 +364,7 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     state.shortfalls = Shortfalls(opening.shortfalls)
     state.kept_lots = dict(opening.kept_lots)
     state.stops = StopOrders.from_bytes(opening.stops)
+    state.remembered = RememberedValues.from_bytes(opening.remembered)
     if opening.limits_change:
         state.limits_change = decode_limits(opening.limits_change)
         state.limits = state.limits_change.limits

@@ -18,6 +18,7 @@ from core.model.rules import (
     RULES_OF_LOGGED_CUTS,
     RULES_OF_OWN_UNITS,
     RULES_OF_PLANS,
+    RULES_OF_REMEMBERED_VALUES,
     RULES_OF_SINGLE_ROUND,
     RULES_OF_STOPS,
     RULES_OF_URGENT_EXITS,
@@ -57,6 +58,8 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= value.condition.effect.rules
     if isinstance(value, ExitBatch):
         return rules >= (RULES_OF_STOPS if value.are_stops else RULES_OF_URGENT_EXITS)
+    if isinstance(value, DecisionBatch) and value.remembered is not None:
+        return rules >= RULES_OF_REMEMBERED_VALUES
     if isinstance(value, DecisionBatch) and (value.distances or value.last_report is not None):
         return rules >= RULES_OF_STOPS
     if isinstance(value, TradingChange) and value.cancels_stops:

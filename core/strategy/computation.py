@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.stops import Distances
+from core.state.remembered import UNCHANGED, ByStrategy, pack
 from core.strategy.ensemble import Said
 from core.strategy.inputs import StepPrices
 from core.strategy.step.basis import Basis
@@ -25,6 +26,17 @@ class StepInputs:
     prices: StepPrices
     states: Sequence[str]
     """Each instrument's `InstrumentState`; may be empty if all are trading."""
+    repeats_recording: bool = False
+    """Whether the step begins a recording's second or later lap."""
+
+    @property
+    def logged_values(self) -> ByStrategy:
+        return self.basis.remembered.before(self.books.step)
+
+    @property
+    def remembered(self) -> ByStrategy:
+        """The values from which the strategies start. Those of an earlier lap would come from the future."""
+        return {} if self.repeats_recording else self.logged_values
 
     def looks_like(self, other: StepInputs) -> bool:
         """Return whether a strategy cannot tell the two apart, so that one call serves both."""
@@ -34,6 +46,7 @@ class StepInputs:
             and self.states == other.states
             and self.basis.toggles == other.basis.toggles
             and self.basis.parameters == other.basis.parameters
+            and self.remembered == other.remembered
         )
 
 
@@ -43,6 +56,19 @@ class Computation:
     said: Said
     is_held: bool = False
     """Whether a fitted strategy was not called, on request or for lack of its model, so that it keeps its positions."""
+
+    @property
+    def remembered_values(self) -> ByStrategy:
+        """The values after this step. A strategy that gave no result keeps its own."""
+        return {**self.inputs.remembered, **(self.said.remembered or {})}
+
+    @property
+    def remembered(self) -> bytes | None:
+        """`StepPlan.remembered`: None if the step has nothing to do with any values."""
+        values = self.remembered_values
+        if values != self.inputs.logged_values:
+            return pack(values)
+        return UNCHANGED if self.said.remembered else None
 
     def changed_distances(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
         """Return `DecisionBatch.distances` for some of this step's proposals."""

@@ -53,6 +53,8 @@ class Said:
     """Whether no strategy gave a valid result at this step."""
     options: Options | None = None
     """The exits and the rebalancing rule that the strategy gave last; None if all have their defaults."""
+    remembered: Mapping[str, bytes] | None = None
+    """`Answer.remembered` of the strategies that have one at this step, by their labels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,7 @@ class Ensemble:
         self.agents_max = AGENTS_MAX if self.is_own else len(AGENTS)
         """Maximum number of columns of votes."""
         each = with_prefixes(sources)
+        self._labels = [source.label for source in sources]
         self._limit_s = limit_s
         self._event = event
         self._members: list[GuardedStrategy | FittedStrategy] = [
@@ -125,6 +128,11 @@ class Ensemble:
         """Make it an error for the strategy to return stops that act within the bar, unless `reason` is empty."""
         for member in self._members:
             member.rules.within_bar_refusal = reason
+
+    def refuse_remembered(self, reason: str) -> None:
+        """Make every step of a strategy with remembered values an error, unless `reason` is empty."""
+        for member in self._members:
+            member.rules.remembered_refusal = reason
 
     def restrict_weights(self, *, is_spot: bool, refusal: str = "") -> None:
         """Make it an error to return `Weights` that need credit on a spot account, or with a `refusal`, any."""
@@ -309,12 +317,15 @@ class Ensemble:
         n, shares = len(question.market), list(self._weights.values())
         signals, sizes, weights, limit_prices = [], [], [], np.full(n, np.nan)
         unheard: list[bool] = []
+        remembered: dict[str, bytes] = {}
         for at, member in enumerate(self._members):
             columns = max(1, len(member.agents))
             # A single strategy gets all the capital; the memory alone weights its agents.
             weight = shares[at] / columns if shares else 1.0
             if member.said is not None:
-                own, size, prices = member.said[:3]
+                own, size, prices, _, values = member.said
+                if values:
+                    remembered[self._labels[at]] = values
                 self._last[at] = own.reshape(n, columns), np.repeat(size[:, None], columns, axis=1)
                 if weight:
                     limit_prices = np.where(np.isnan(limit_prices), prices, limit_prices)
@@ -335,11 +346,12 @@ class Ensemble:
             limit_prices=_unless_all_nan(limit_prices),
             is_silent=all(member.said is None for member in self._members),
             options=self._options,
+            remembered=remembered,
         )
 
     def alone(self, answer: Answer) -> Said:
         """Convert the only strategy's result to `Said`. This is a fast path with the same outcome as `_together`."""
-        votes, size, prices, options, _ = answer
+        votes, size, prices, options, values = answer
         if votes.ndim == 1:
             votes = votes[:, None]
         n, columns = votes.shape
@@ -348,7 +360,8 @@ class Ensemble:
         none = unset(n)
         own_sizes = None if size is none else _unless_all_nan(sizes)
         own_prices = None if prices is none else _unless_all_nan(prices)
-        return Said(votes, constant(columns, 1.0), own_sizes, own_prices, False, options)
+        remembered = {self._labels[0]: values} if values else None
+        return Said(votes, constant(columns, 1.0), own_sizes, own_prices, False, options, remembered)
 
     def _keep(self, votes: NDArray[np.float64], sizes: NDArray[np.float64]) -> None:
         """Store each strategy's columns of `votes` and `sizes` as its last result."""

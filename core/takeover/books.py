@@ -51,6 +51,7 @@ from core.state.entries import DecisionBatch, Withdrawal
 from core.state.machine import SwarmState
 from core.state.order_requests import request_of
 from core.state.portfolio import Fill
+from core.state.remembered import RememberedValues
 from core.state.reports import book_transfer, value_deposits_at
 from core.state.shortfalls import Shortfall
 from core.state.signed_changes import MODE_OF, STRICTNESS, LimitsChange, TradingChange, TradingState
@@ -423,6 +424,20 @@ class FinalBooks:
     def kept(self) -> dict[str, Decimal]:
         """Return, by symbol, what the owner keeps aside. It is empty if that is not on record, or without `keep`."""
         return {self._symbols[at]: lots * self.scale.lots[at].step for at, lots in self._kept_lots.items()}
+
+    @property
+    def remembered(self) -> RememberedValues:
+        return self._state.remembered
+
+    @property
+    def remembered_ms(self) -> int:
+        """The closing time of the bar that has set `remembered`; 0 on a recording, or if this session has set none."""
+        step = self.remembered.step
+        return 0 if self._market is None or step < 0 else self._market.closing_ms(step)
+
+    @property
+    def symbols(self) -> tuple[str, ...]:
+        return tuple(self._symbols)
 
     def _position(self, at: int) -> Position:
         state = self._state

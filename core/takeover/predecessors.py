@@ -27,6 +27,7 @@ from core.runtime.registry.swarms import Activity, KnownSwarm, known_swarms
 from core.runtime.session import Session, SessionError
 from core.runtime.session.takeover import Cession, Position, is_pending, last_active_ns, read_handed_over, read_takeover
 from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_source import strategy_sources
 from core.state.signed_changes import TradingState
 from core.takeover.adoption import end_text, stop_text
 from core.takeover.books import FinalBooks, Restriction, day_of, read_books
@@ -400,6 +401,10 @@ class Predecessors:
             stops=tuple(books.open_stops(symbols)),
             fired=books.unreported_firings(symbols),
             first_rules=earlier.session.settings().rules,
+            remembered=books.remembered,
+            remembered_ms=books.remembered_ms,
+            strategies=len(strategy_sources(earlier.session.settings().strategy)),
+            symbols=books.symbols,
         )
         if read_handed_over(earlier.session).positions is not None:
             return replace(legacy, proceeds=sum((each.value - each.fee for each in books.ended_stops), Decimal(0)))

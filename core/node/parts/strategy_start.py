@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from core.model.records import Severity
+from core.runtime.plain_text import without_controls
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
 
@@ -32,6 +33,12 @@ class StrategyStart:
             self._task.result()
         else:
             self._event(Severity.INFO, STILL_STARTING)
+
+    def report_restored(self) -> None:
+        """Say which strategies continue from remembered values. Call it once the log has been replayed."""
+        if labels := without_controls(", ".join(self._state.remembered.latest)):
+            text = f"restored the remembered values of {labels}; to begin afresh, rename them and start a new session"
+            self._event(Severity.INFO, text)
 
     async def wait(self) -> None:
         """Wait until every strategy has started or failed."""

@@ -23,6 +23,7 @@ from core.node.opinions import bars_in, bars_of
 from core.node.optimistic.notices import Notices
 from core.node.plans.bases import RecentBases
 from core.node.plans.erratic import ErraticResults
+from core.node.plans.numbers import remembers_alike
 from core.node.plans.own_plans import OwnPlan, OwnPlans
 from core.node.plans.poll import Outcome
 from core.node.plans.polling import Polling
@@ -225,6 +226,9 @@ class PlanCheck:
         difference = describe_difference(plan.proposals, own.rows, self._state.spec)
         if own.has_failed:
             difference += f"; this node's strategy failed: {self._trader.strategies[0].fault}"
+        elif not remembers_alike(own.computation, plan.remembered):
+            other_values = "the leader's remembered values are not the strategy's"
+            return other_values if plan.rows == own.rows.tobytes() else f"{difference}; {other_values}"
         return difference
 
     def _oppose(self, leader: int, step: int, difference: str) -> None:

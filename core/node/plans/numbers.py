@@ -12,7 +12,10 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.state.remembered import UNCHANGED, unpack
+from core.strategy.computation import Computation
 from core.strategy.ensemble import Said
+from core.strategy.remembered.codec import split_floats
 
 RELATIVE_TOLERANCE: Final = 1e-5
 """About a hundred times the precision of float32, in which most models compute."""
@@ -20,6 +23,10 @@ SIGNAL_TOLERANCE: Final = 1e-6
 """An absolute tolerance for signals and sizes. A small one is often the difference of two large numbers."""
 WEIGHT_TOLERANCE: Final = 0.25e-6
 """The absolute tolerance for `Weights`. If a larger difference were logged, it would start another rebalance."""
+REMEMBERED_TOLERANCE: Final = 1e-9
+"""The absolute tolerance for a remembered float. It may be the price of a coin that costs a millionth."""
+KEPT_TOLERANCE: Final = 1e-12
+"""The whole, relative tolerance for a remembered float that a step has kept. A leader's changes of it would add up."""
 _EXITS: Final = ("stop_loss", "take_profit", "trailing_stop")
 
 
@@ -70,3 +77,29 @@ def with_numbers(own: Said, numbers: bytes) -> Said | None:
         limit_prices=adopted.get("limit_prices"),
         options=options,
     )
+
+
+def remembers_alike(own: Computation, packed: bytes | None) -> bool:
+    """Return whether another node's `StepPlan.remembered` has this node's values, but for the floats' last digits."""
+    own_packed = own.remembered
+    if packed is None or own_packed is None or packed == own_packed:
+        return packed == own_packed
+    before = own.inputs.logged_values
+    ours = own.remembered_values
+    try:
+        theirs = before if packed == UNCHANGED else unpack(packed)
+        return ours.keys() == theirs.keys() and all(
+            _are_alike(ours[label], theirs[label], before=before.get(label)) for label in ours
+        )
+    except ValueError:
+        return False
+
+
+def _are_alike(ours: bytes, theirs: bytes, *, before: bytes | None) -> bool:
+    own_rest, own = split_floats(ours)
+    other_rest, other = split_floats(theirs)
+    if own_rest != other_rest or not np.array_equal(np.sign(other), np.sign(own), equal_nan=True):
+        return False
+    is_kept = np.isin(own, split_floats(before)[1] if before else [])
+    is_close = np.isclose(other, own, rtol=RELATIVE_TOLERANCE, atol=REMEMBERED_TOLERANCE, equal_nan=True)
+    return bool(is_close.all()) and np.allclose(other[is_kept], own[is_kept], rtol=KEPT_TOLERANCE, atol=0.0)

@@ -18,7 +18,7 @@ from core.model.orders.weights import REBALANCE_REASONS
 from core.model.proposals import STOP_REASONS
 from core.node.orders.backlog import hold_entries
 from core.node.plans.bases import RecentBases
-from core.node.plans.numbers import numbers_of, with_numbers
+from core.node.plans.numbers import numbers_of, remembers_alike, with_numbers
 from core.node.prices import Prices, StepBars
 from core.state.machine import SwarmState
 from core.state.plan_messages import Poll, Stance, StepPlan
@@ -70,6 +70,7 @@ class OwnPlan:
             distances=self.computation.changed_distances(self.rows),
             last_report=inputs.basis.last_report,
             is_held=self.computation.is_held,
+            remembered=self.computation.remembered,
         )
 
 
@@ -165,6 +166,8 @@ class OwnPlans:
         if other.missed != extremes_of(inputs.books.missed, other.proposals):
             return False
         if other.holds_entries and not (inputs.basis.is_live and inputs.basis.awaits_orders_before(other.step)):
+            return False
+        if not remembers_alike(own.computation, other.remembered):
             return False
         if self._has_rows(own, other):
             return True

@@ -105,6 +105,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """Each instrument with the lots that the owner keeps aside; empty without `keep`, or before version 7."""
     limits_change: bytes = b""
     """An encoded change to the lower limits of an interrupted session, signed by this session's first operator."""
+    remembered: bytes = b""
+    """The strategies' remembered values, as encoded `core.state.remembered.RememberedValues`."""
 
 
 class Takeover(msgspec.Struct, frozen=True, kw_only=True):

@@ -50,7 +50,7 @@ class _Tag(IntEnum):
 
 
 _PLAIN: Final = frozenset({type(None), bool, int, float, str, bytes})
-_COLLECTIONS: Final = {list: _Tag.LIST, tuple: _Tag.TUPLE, set: _Tag.SET, frozenset: _Tag.FROZENSET}
+_COLLECTIONS: Final[dict[type, _Tag]] = {list: _Tag.LIST, tuple: _Tag.TUPLE, set: _Tag.SET, frozenset: _Tag.FROZENSET}
 _WRITTEN_AS_TEXT: Final = {
     datetime.datetime: _Tag.DATETIME,
     datetime.date: _Tag.DATE,
@@ -63,7 +63,15 @@ _TOO_LARGE: Final = (
     " value from `market`"
 )
 _TOO_DEEP: Final = f"is nested more than {DEPTH_MAX} levels deep, or contains itself; use a flatter form"
-_MALFORMED: Final = (ValueError, TypeError, LookupError, ArithmeticError, RecursionError, ImportError)
+_MALFORMED: Final = (
+    ValueError,
+    TypeError,
+    LookupError,
+    ArithmeticError,
+    RecursionError,
+    ImportError,
+    msgspec.MsgspecError,
+)
 
 
 def encode_values(values: Mapping[str, object]) -> bytes:

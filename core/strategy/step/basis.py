@@ -19,6 +19,7 @@ from core.state.limits import Limits
 from core.state.machine import SwarmState
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
+from core.state.remembered import RememberedValues
 from core.state.shortfalls import Shortfall
 from core.state.stops import BarLoss
 from core.strategy.step.books import Books, books_at
@@ -47,6 +48,7 @@ class Basis:
     grids: Sequence[OrderGrid]
     toggles: Toggles
     parameters: Mapping[str, float]
+    remembered: RememberedValues
     closing: tuple[int, ...]
     """The instruments that `flatten` is closing."""
     last_report: int | None = None
@@ -75,6 +77,7 @@ class Basis:
             grids=state.venue_rules.grids,
             toggles=state.toggles,
             parameters=state.parameters,
+            remembered=state.remembered,
             closing=state.trading_change.closing if state.trading_change else (),
             last_report=state.last_report if state.has_stops_within_bar else None,
             bar_losses=tuple(state.stops.losses.values()),

@@ -20,6 +20,7 @@ from core.strategy.api import Market, Strategy
 from core.strategy.checks import check_classes, check_toggle_keys
 from core.strategy.fits.schedule import fit_terms
 from core.strategy.load import StrategyError, history_need, load_strategy, with_prefixes
+from core.strategy.remembered.attributes import remembered_names
 from core.strategy.runner import Question, StrategyRunner
 from core.strategy.trial.messages import Inputs, Report, Request, Sample, Stage
 from core.strategy.user.history import BarHistory, market_before
@@ -60,6 +61,8 @@ class Calls:
             return False
         self._report.needs = list(map(_need_of, self._classes))
         self._report.extras = [tuple(each.needs) for each in self._classes]
+        for source, kind in zip(self._sources, self._classes, strict=True):
+            self._report.remembered[source.label] = remembered_names(kind)
         self._enter(Stage.LOADED, 0)
         return True
 

@@ -14,7 +14,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -55,6 +55,8 @@ class TrialResult:
     warnings: tuple[str, ...] = ()
     copied: str = ""
     """Which other files the session copies; empty if there are none."""
+    remembered: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The names that each strategy declares with `remembered`, by its label; empty if an import failed."""
 
 
 class Trial:
@@ -104,6 +106,7 @@ class Trial:
             refusals=tuple(map(mask_text, (*self._refusals, *report.refusals))),
             warnings=tuple(map(mask_text, dict.fromkeys(warnings))),
             copied=self._project.summary(),
+            remembered=report.remembered,
         )
 
     def _run(self, market: MarketData | OpenedMarket | None) -> None:

@@ -76,6 +76,8 @@ class Report(msgspec.Struct, kw_only=True):
     needs: list[HistoryNeed] = []
     extras: list[tuple[str, ...]] = []
     """Each strategy's `Strategy.needs`."""
+    remembered: dict[str, tuple[str, ...]] = {}
+    """The names that each strategy declares with `remembered`, by its label."""
     mistake: str = ""
     """Why no session may run with these settings, not even to keep its stops."""
     refusals: list[str] = []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import struct
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, fields
@@ -59,6 +60,8 @@ class Stage(StrEnum):
     """Any other payload."""
     CONSENSUS = auto()
     HANDOVER = auto()
+    VALUES = auto()
+    """The remembered values of `Script.members`, which are changed, or left as they were before the step."""
 
 
 class Action(StrEnum):
@@ -86,12 +89,14 @@ class Trick:
         return f"rate {self.rate}, delay {self.delay_s} s, sparing {self.spared}"
 
     @classmethod
-    def draw(cls, chance: Random) -> Trick:
-        stage = chance.choice([*Stage, Stage.PLAN, Stage.BATCH, Stage.ENTRY, Stage.ENTRY, Stage.HANDOVER])
+    def draw(cls, chance: Random, stage: Stage | None = None) -> Trick:
+        usual = [each for each in Stage if each is not Stage.VALUES]
+        stage = stage or chance.choice([*usual, Stage.PLAN, Stage.BATCH, Stage.ENTRY, Stage.ENTRY, Stage.HANDOVER])
         is_change = stage is Stage.SIGNALS or chance.random() < 0.4
+        actions = [Action.CHANGE, Action.DROP] if stage is Stage.VALUES else list(Action)
         return cls(
             stage=stage,
-            action=Action.CHANGE if is_change else chance.choice(list(Action)),
+            action=Action.CHANGE if is_change else chance.choice(actions),
             seed=chance.getrandbits(32),
             rate=chance.choice([1.0, 1.0, 0.5]),
             delay_s=chance.choice(DELAYS_S),
@@ -188,7 +193,13 @@ class Liar:
     # From the strategy to the request
 
     def _signals(self, signals: Callable, market: Any) -> Any:
+        strategy = self.node._trader._ensemble.only.strategy
+        before = copy.copy(getattr(strategy, "memory", None))
         result = signals(market)
+        if trick := self._strike(Stage.VALUES, Action.CHANGE):
+            strategy.memory = self._changed(trick, strategy.memory)
+        elif self._strike(Stage.VALUES, Action.DROP):
+            strategy.memory = before
         trick = self._strike(Stage.SIGNALS, Action.CHANGE)
         return result if trick is None else self._changed(trick, result)
 
@@ -214,6 +225,7 @@ class Liar:
             patch.setattr(prices, "question", lambda rows: plan.bar_rows.take(rows["instrument"], mode="clip"))
             patch.setattr(prices, "question_of_step", lambda step: plan.bar_rows)
             patch.setattr(prices, "missed_extremes", lambda step, rows: plan.missed_of(rows))
+            patch.setattr(self.node._trader, "logged_remembered", plan.remembered_of)
             yield
 
     async def _decide_batch(self, decide: Callable, step: int, rows: np.ndarray, *args: Any, **keywords: Any) -> Any:

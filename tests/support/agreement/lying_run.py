@@ -10,17 +10,22 @@ from random import Random
 
 import pytest
 
+from core.strategy.remembered.codec import decode_values
 from tests.support.agreement.checks import PlanChecks
-from tests.support.agreement.liar import Liar, Trick
+from tests.support.agreement.liar import Liar, Stage, Trick
+from tests.support.agreement.remembering import write_strategy
 from tests.support.agreement.rig import DELIVERY_S, HEALTHY_BARS, PATIENCE_S, Rig, trading
-from tests.support.agreement.script import EXIT_WITHIN_S, Exit, Script, ScriptOracle
+from tests.support.agreement.script import EXIT_WITHIN_S, SIZE, Exit, Script, ScriptOracle
 from tests.support.faulty_leader.leader import insist_on_one_round
 from tests.support.waiting import until
 
 FAULTY_BARS = 4
 KEEP_UP_RATE = 0.25
 """How often tricks that did no harm are kept for the next bar. Tricks that held up an order always are."""
+VALUES_RATE = 0.6
+"""How often the first trick is aimed at the remembered values, if the strategy has some."""
 POLL_S = 0.1
+FALSE_VALUES = "has false remembered values"
 STRAY_FILL = "no decision"
 VARIANTS = {
     "one-round": "b,s,o,x,p,c",
@@ -44,10 +49,11 @@ class Scenario:
     def script(self) -> Script:
         """Any 40 consecutive seeds combine each script with each variant."""
         way_out = list(Exit)[(self.seed + 1) // 2 % len(Exit)]
-        return Script(seed=self.seed, has_weights=self.seed % 2 == 1, exit=way_out)
+        return Script(seed=self.seed, has_weights=self.seed % 2 == 1, exit=way_out, remembers=self.seed % 3 == 2)
 
     def __str__(self) -> str:
-        return f"{self.seed}-{self.variant}-{'weights' if self.script.has_weights else 'targets'}-{self.script.exit}"
+        name = f"{self.seed}-{self.variant}-{'weights' if self.script.has_weights else 'targets'}-{self.script.exit}"
+        return f"{name}-remembered" if self.script.remembers else name
 
 
 def find_violations(scenario: Scenario, folder: Path, patch: pytest.MonkeyPatch) -> list[str]:
@@ -56,9 +62,13 @@ def find_violations(scenario: Scenario, folder: Path, patch: pytest.MonkeyPatch)
     flags = {"toggles": VARIANTS[scenario.variant], "fast_path": scenario.variant == "fast-path"}
     if not flags["fast_path"]:
         flags["recording_mb_max"] = 0  # The recorder costs CPU time, and only the fast path needs its alerts.
+    returns = script.returns
+    if script.remembers:
+        flags["strategy"] = write_strategy(folder, script.members)
+        returns = None
 
     async def trade() -> list[str]:
-        async with trading(folder, patch, script.closes, script.returns, **flags) as rig:
+        async with trading(folder, patch, script.closes, returns, **flags) as rig:
             try:
                 return await _Trial(scenario, rig, PlanChecks(patch)).run()
             finally:
@@ -88,6 +98,8 @@ class _Trial:
                 await self._return_leadership()
                 if not tricks or self._chance.random() > KEEP_UP_RATE:
                     tricks = [Trick.draw(self._chance) for _ in range(self._chance.choice([1, 2]))]
+                    if self._scenario.script.remembers and self._chance.random() < VALUES_RATE:
+                        tricks[0] = Trick.draw(self._chance, Stage.VALUES)
             self._liar.play(tricks)
             await self._trade(bar)
             strikes += len(self._liar.strikes)
@@ -153,6 +165,16 @@ class _Trial:
         found += [f"{name} checked only the limits" for name in sorted(honest)]
         processes = [self._rig.swarm.machine.processes[pid] for pid in self._pids]
         found += [f"{each.name} has crashed" for each in processes if each.returncode is not None]
+        return found + self._false_values()
+
+    def _false_values(self) -> list[str]:
+        """Compare the values in the nodes' states with those that the script has at their latest step."""
+        found = []
+        for number, node in self._rig.nodes.items() if self._scenario.script.remembers else ():
+            size, delays, step = decode_values(node._state.remembered.latest["mine"])["memory"]
+            is_current = node._state.decided_step.min() <= step == node._state.remembered.step
+            if not (is_current and size == pytest.approx(SIZE, rel=1e-10) and delays.tolist() == [0, 1, 2, 3]):
+                found.append(f"node {number} {FALSE_VALUES}: {size}, {delays}, {step}")
         return found
 
     def _has_unbooked_order(self) -> bool:

@@ -35,6 +35,16 @@ TWICE = "more than one order"
 LATE_EXIT = "no exit within a minute"
 LATE_ENTRY = "the entry is more than one bar late"
 
+_REMEMBERING = """\
+    memory = remembered([{size}, np.arange(4), -1])
+
+    def signals(self, market):
+        ones = np.ones(len(market))
+        size, delays, _ = self.memory
+        self.memory[2] = market.step
+        return {returns}
+"""
+
 
 class Phase(IntEnum):
     ENTER = 0
@@ -61,17 +71,25 @@ class Script:
     seed: int
     has_weights: bool
     exit: Exit
+    remembers: bool = False
 
     @property
     def returns(self) -> str:
         """The strategy's expression, for `rig.trading`."""
-        age = "(market.step - np.arange(4))"
+        return self._expression(age="(market.step - np.arange(4))", size=str(SIZE))
+
+    @property
+    def members(self) -> str:
+        """The body of a class that sends the same orders, but takes their terms from a remembered value."""
+        return _REMEMBERING.format(size=SIZE, returns=self._expression(age="(market.step - delays)", size="size"))
+
+    def _expression(self, *, age: str, size: str) -> str:
         last_phase = Phase.HOLD if self.exit is Exit.SIGNAL else Phase.EXIT
         signals = f"ones * ({age} >= 0) * ({age} % 4 <= {last_phase.value})"
         stop = "" if self.exit is Exit.SIGNAL else f", {self.exit}={STOP_FRACTION}"
         if self.has_weights:
-            return f"Weights({SIZE} * {signals}{stop})"
-        return f"Targets({signals}, sizes={SIZE}, rebalance=False{stop})"
+            return f"Weights({size} * {signals}{stop})"
+        return f"Targets({signals}, sizes={size}, rebalance=False{stop})"
 
     @property
     def closes(self) -> dict[str, Callable[[int], float]]:

@@ -14,6 +14,8 @@ from core.node.opinions import OpinionKind
 from core.state.entries import DecisionBatch, SignedOpinions, decode, encode_late_opinions
 from core.state.order_messages import PriceExits
 from core.state.plan_messages import Claim
+from core.state.remembered import UNCHANGED, digest_of, pack
+from core.strategy.remembered.codec import encode_values
 from net.consensus.certificate import entry_digest, signed_bytes
 from net.consensus.payload_batch import contents_of
 from net.messages import Application, CertificateNotice, Channel, Entry, EntryKind, Phase, Propose, Vote
@@ -221,6 +223,17 @@ class SwapsBatch(_ProposesFalseBatch):
         return await self.node._agreement.agree([*extras, self.encode(batch)], None)
 
 
+class SwapsValues(SwapsBatch):
+    """Has its plan judged, and then logs other remembered values, the earlier ones, or none."""
+
+    needs_bars = True
+
+    async def falsify(self, batch):
+        await self.ask_everybody(batch)
+        false = pack({"restless": encode_values({"last_step": -5})})
+        return replace(batch, remembered=self.chance.choice([false, UNCHANGED, None]))
+
+
 class FalsifiesBars(_ProposesFalseBatch):
     needs_bars = True
 
@@ -248,7 +261,12 @@ class RecallsFarStep(SwapsBatch):
         claim = None
         if far.planned_index is not None:
             claim = Claim(
-                OpinionKind.RECALL, far.planned_index, far.missed, distances=far.distances, last_report=far.last_report
+                OpinionKind.RECALL,
+                far.planned_index,
+                far.missed,
+                distances=far.distances,
+                last_report=far.last_report,
+                remembered_digest=digest_of(far.remembered),
             )
         request = opinions._open(OpinionKind.RECALL, far.step, far.proposals, far.bars, far.deadline_ms, 0, claim)
         opinions._send(request, self.peers)
@@ -388,4 +406,5 @@ BEHAVIOURS: tuple[type[FaultyLeader], ...] = (
     DiesAfterNotarizing,
     DiesAfterCommitting,
     DiesAfterHandingOver,
+    SwapsValues,
 )

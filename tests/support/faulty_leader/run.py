@@ -15,6 +15,7 @@ import pytest
 
 from core.model.proposals import Reason
 from core.state.entries import ExitBatch
+from core.strategy.remembered.codec import decode_values
 from net.consensus.payload_batch import payloads_of
 from net.messages import Committed
 from tests.support.chaos import judge
@@ -43,11 +44,14 @@ STOPPED = 0
 STOP_BAR = 1
 STRATEGY = """\
 import numpy as np
-from tradetui import Strategy, Targets
+from tradetui import Strategy, Targets, remembered
 
 
 class Restless(Strategy):
+    last_step = remembered(-1)
+
     def signals(self, market):
+        self.last_step = market.step
         return Targets(np.ones(len(market)), sizes=0.01 + 0.004 * (market.step % 17), stop_loss=0.02)
 """
 
@@ -248,4 +252,7 @@ class Trial:
             books = judge.Books(filled_lots={}, positions=portfolio.positions.tolist(), cash=portfolio.cash)
             differences = judge.differences(self._account(), books)
             assert not differences, differences
+            values = self._evidence.nodes[peer]._state.remembered
+            if self._market is not Market.RECORDED:
+                assert decode_values(values.latest["restless"]) == {"last_step": values.step}
             assert not (portfolio.reserved_buy + portfolio.reserved_sell).any(), "exposure is still reserved"

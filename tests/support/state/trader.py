@@ -15,6 +15,7 @@ from core.state.generations import Generations
 from core.state.limits import limits_for_equity
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
+from core.state.remembered import RememberedValues
 from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import TradingState
 from core.state.stops import StopOrders
@@ -34,6 +35,7 @@ def state_of(instruments: int) -> Any:
         limits=limits,
         toggles=BASELINE,
         parameters={},
+        remembered=RememberedValues(),
         rules=NEWEST_RULES,
         trading=TradingState.ACTIVE,
         trading_change=None,

@@ -22,7 +22,7 @@ from core.gateway.sending.sent_steps import SentSteps
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.plans.check import PlanCheck, Verdict
 from core.node.watch.step_watch import StepWatch
-from tests.support.agreement.lying_run import Scenario, find_violations
+from tests.support.agreement.lying_run import FALSE_VALUES, Scenario, find_violations
 from tests.support.agreement.script import LATE_EXIT, TWICE, UNASKED
 from tests.support.virtual.stand_ins import virtual_machine
 
@@ -31,7 +31,7 @@ SEARCHED_SEEDS = 40
 
 
 @pytest.mark.virtual
-@pytest.mark.parametrize("scenario", [Scenario(0), Scenario(1)], ids=str)
+@pytest.mark.parametrize("scenario", [Scenario(0), Scenario(1), Scenario(2)], ids=str)
 @pytest.mark.ci_cases("0-one-round-targets-signal")
 @pytest.mark.events_max(100_000, "some tricks end only at a deadline")
 def test_the_exchange_receives_the_orders_of_the_strategy(scenario, tmp_path, monkeypatch):
@@ -61,7 +61,16 @@ def sign_any_plan(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(PlanCheck, "check", sign)
 
 
-HARMS = {allow_duplicates: TWICE, forgive_undecided_steps: LATE_EXIT, sign_any_plan: UNASKED}
+def sign_any_values(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr("core.node.plans.own_plans.remembers_alike", lambda *args: True)
+
+
+HARMS = {
+    allow_duplicates: TWICE,
+    forgive_undecided_steps: LATE_EXIT,
+    sign_any_plan: UNASKED,
+    sign_any_values: FALSE_VALUES,
+}
 
 
 @pytest.mark.full

@@ -34,7 +34,7 @@ def test_a_false_plan_costs_only_its_own_leader_the_view(leader_after_poll, give
     own = Mock(has_failed=False, rows=proposals(0, (0, Side.HOLD, 0, 5_000)))
     check._own.compare = AsyncMock(return_value=Mock(is_same=False, own=own))
     check.polling.run = poll
-    false_plan = Mock(step=0, index=0, is_held=False, proposals=proposals(0, (0, Side.BUY, 10, 5_000)))
+    false_plan = Mock(step=0, index=0, is_held=False, remembered=None, proposals=proposals(0, (0, Side.BUY, 10, 5_000)))
     claim = Mock(plan=false_plan, index=0)
     request = Mock(body=bytes(8 + BAR_DTYPE.itemsize))
     verdict = asyncio.run(check.check(LEADER, request, claim, check.plan_behind(LEADER, 0, claim)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -14,6 +15,7 @@ from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import OwnPlans
 from core.node.prices import RecordedPrices
 from core.state.plan_messages import Claim, Poll, Stance, StepPlan
+from core.state.remembered import digest_of
 from core.state.signed_changes import TradingState
 from tests.support.state.desk import Desk
 
@@ -23,11 +25,11 @@ HOLD = "Targets(ones, sizes={}, rebalance=False, stop_loss={})"
 class Pair:
     """A leader and a follower that have applied the same decisions, except those of the last close."""
 
-    def __init__(self, folder, leaders: str, followers: str, closes) -> None:
+    def __init__(self, folder, leaders: str, followers: str, closes, members: str = "") -> None:
         desks = []
         for name, answer in (("leader", leaders), ("follower", followers)):
             (folder / name).mkdir()
-            desks.append(Desk(folder / name, answer, closes))
+            desks.append(Desk(folder / name, answer, closes, members=members))
         self.leader, self.follower = desks
         self.step = len(closes) - 1
         for step in range(self.step):
@@ -36,6 +38,7 @@ class Pair:
                 desk.decide(rows)
                 desk.fill()
         state = self.follower.state
+        self.leader.state.remembered = state.remembered
         self._prices = RecordedPrices(state, self.follower.trader, has_strategy=True)
         bases = RecentBases(state, self._prices, is_needed=lambda: True)
         self.plans = OwnPlans(state, self.follower.trader, self._prices, bases, leads=lambda: False)
@@ -51,6 +54,7 @@ class Pair:
             numbers=numbers_of(self.leader.trader.computation.said),
             distances=self.leader.trader.logged_distances(rows),
             history_checksum=0,
+            remembered=self.leader.trader.computation.remembered,
         )
 
     def accepts(self, plan: StepPlan) -> bool:
@@ -140,3 +144,44 @@ def test_a_poll_waits_for_the_leaders_request_instead_of_calling_the_strategy(tm
         return await stance
 
     assert asyncio.run(poll()) == Stance(shares_leaders=True, shares_pollers=False, has_pollers_prices=True)
+
+
+@pytest.mark.parametrize(
+    ("leaders", "is_accepted"),
+    [
+        pytest.param("[0.7, close / 3 * (1 + 9e-6), 1, 0.0 * close]", True, id="last digits"),
+        pytest.param("[0.7 + 1e-16, close / 3, 1, 0.0 * close]", True, id="the last digit of a kept float"),
+        pytest.param("[0.7 + 1e-7, close / 3, 1, 0.0 * close]", False, id="a kept float"),
+        pytest.param("[0.7, close / 3 * (1 + 2e-5), 1, 0.0 * close]", False, id="a new float"),
+        pytest.param("[0.7, close / 3, 1, 1e-15 * close]", False, id="a sign"),
+        pytest.param("[0.7, close / 3, 2, 0.0 * close]", False, id="an integer"),
+        pytest.param("[0.7, close / 3, 1.0, 0.0 * close]", False, id="a type"),
+        pytest.param("self.kept", False, id="no change"),
+    ],
+)
+def test_remembered_floats_may_differ_in_their_last_digits(leaders, is_accepted, tmp_path):
+    answer = "(close := market.closes[:, -1]) is None or setattr(self, 'kept', {}) or ones"
+    followers = answer.format("[0.7, close / 3, 1, 0.0 * close]")
+    pair = Pair(tmp_path, answer.format(leaders), followers, [100, 101], members="kept = remembered(None)")
+    plan = pair.plan()
+    assert pair.accepts(plan) is is_accepted
+    assert not any(pair.accepts(replace(plan, remembered=other)) for other in (None, b"\x80", b"\xc1"))
+
+
+def test_a_batch_with_an_order_must_carry_its_plans_values_and_signs_them(tmp_path):
+    plan = Pair(
+        tmp_path, "Targets([1, 0, 0], sizes=0.1)", "ones", [[100, 50, 20]], members="kept = remembered(1)"
+    ).plan()
+    without = Claim(kind=0, index=0, missed=())
+    claim = replace(without, remembered_digest=digest_of(plan.remembered))
+    rows = [(plan.proposals[at : at + 1], plan.bar_rows[at : at + 1]) for at in range(3)]
+    assert [plan.contains(*each, claim) for each in rows] == [True, False, True]
+    assert [plan.contains(*each, without) for each in rows] == [False, True, False]
+    assert claim.terms != without.terms
+
+
+def test_a_claim_without_remembered_values_has_no_field_for_them(tmp_path):
+    claim = Claim(kind=0, index=0, missed=(), plan=Pair(tmp_path, "ones", "ones", [100]).plan())
+    fields = msgspec.msgpack.decode(claim.encode())
+    assert (len(fields), len(fields[3])) == (6, 11)  # as in release 0.6
+    assert msgspec.msgpack.decode(claim.encode(), type=Claim) == claim
