@@ -21,3 +21,14 @@ def test_blocks_that_are_in_the_file_are_not_cached(tmp_path: Path) -> None:
             orders = tuple(replace(snapshot.orders[0], reason=source.randbytes(1_000).hex()) for _ in range(2_000))
             recording.append([Moment(snapshot, orders=orders)])
         assert recording._one("SELECT sum(memory_usage_bytes) FROM duckdb_memory()") < 4_000_000
+
+
+def test_a_checkpoint_does_not_rewrite_the_rows_of_earlier_ones(tmp_path: Path) -> None:
+    snapshot = FakeSession(cycles=3).snapshot()
+    sizes = []
+    for _ in range(4):
+        with closing(SessionRecording(tmp_path / "recording.duckdb")) as recording:
+            recording.append([Moment(snapshot)] * 10)
+            recording._db.execute("CHECKPOINT")
+            sizes.append(recording._one("SELECT max(count) FROM pragma_storage_info('states')"))
+    assert sizes == [10] * 4
