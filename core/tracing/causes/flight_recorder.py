@@ -28,6 +28,7 @@ from core.tracing.causes.loop_watch import LoopWatch
 from net.storage.files import SYNC_OBSERVERS
 
 EVENT_BYTES_MAX: Final = 2 << 20
+DROP_INTERVAL_NS: Final = 1_000_000_000
 EXCERPT_BYTES_MAX: Final = 256 << 10
 KEPT_BYTES_MAX: Final = 2 << 20
 """Memory for requested excerpts, which a monitor that attaches later gets too."""
@@ -95,6 +96,7 @@ class FlightRecorder:
         self._is_idle = False
         self._events = bytearray()
         self._events_since_ns = 0
+        self._next_drop_ns = 0
         self._kept: OrderedDict[int, bytes] = OrderedDict()
         self._kept_bytes = 0
         self._available: dict[str, bool] = {}
@@ -153,6 +155,17 @@ class FlightRecorder:
             if len(self._events) > EVENT_BYTES_MAX:
                 del self._events[: len(self._events) // (4 * EVENT.size) * EVENT.size]
                 self._events_since_ns = EVENT.unpack_from(self._events)[0]
+            if end_ns >= self._next_drop_ns:
+                self._next_drop_ns = end_ns + DROP_INTERVAL_NS
+                self._drop_unusable()
+
+    def _drop_unusable(self) -> None:
+        """Drop the events and intervals that ended before the oldest reading, where the earliest excerpt begins."""
+        oldest_ns = self._watch.readings[0][0] - DISORDER_MAX_NS
+        del self._events[: self._events_before(oldest_ns) * EVENT.size]
+        intervals = self._watch.intervals
+        while intervals and intervals[0][0] < oldest_ns:
+            intervals.popleft()
 
     def sent(self, start_ns: int, keys: list[int]) -> None:
         for key in keys:
@@ -273,19 +286,19 @@ class FlightRecorder:
         A sender often loses its processor to the receiver that it wakes. The transmission of a cycle's last message may
         therefore end long after the cycle, and without it the critical path cannot reach the sender.
         """
-
-        def event_end_ns(offset: int) -> int:
-            return int(EVENT.unpack_from(self._events, offset)[0])
-
-        offsets = range(0, len(self._events), EVENT.size)
-        first = bisect_left(offsets, start_ns, key=event_end_ns)
-        last = bisect_left(offsets, end_ns, key=event_end_ns)
-        for offset in offsets[last:]:
+        first = self._events_before(start_ns)
+        last = self._events_before(end_ns)
+        for offset in range(last * EVENT.size, len(self._events), EVENT.size):
             _, began_ns, _, _, kind = EVENT.unpack_from(self._events, offset)
             if kind != _SENT or began_ns >= end_ns:
                 break
             last += 1
         return bytes(self._events[first * EVENT.size : last * EVENT.size])
+
+    def _events_before(self, time_ns: int) -> int:
+        """Return the number of kept events that ended before `time_ns`."""
+        offsets = range(0, len(self._events), EVENT.size)
+        return bisect_left(offsets, time_ns, key=lambda offset: EVENT.unpack_from(self._events, offset)[0])
 
 
 def _newest(rows: deque[_Row], is_old_enough: Callable[[_Row], bool]) -> list[_Row]:

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+from collections import deque
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -67,3 +69,26 @@ def test_an_excerpt_has_rows_that_were_recorded_out_of_order_and_collections_tha
     excerpt = msgspec.msgpack.decode(packed, type=Excerpt)
     assert [each.time_ns // MS for each in excerpt.readings] == [10, 15, 30, 60]
     assert [each.kind for each in excerpt.intervals] == [Pause.DISK, Pause.COLLECTION]
+
+
+def test_evidence_is_kept_only_as_far_back_as_an_excerpt_can_begin(monkeypatch):
+    second_ns = 1_000 * MS
+    recorder = flight_recorder.FlightRecorder()
+    watch = recorder._watch
+    watch.readings = deque(maxlen=10)
+    loop = SimpleNamespace(id=1, read_ns=0, read=lambda: 0, last=(0,) * 6)
+    recorder._loop = loop
+    recorder._alarm = Mock()
+    for second in range(1, 101):
+        now_ns = second * second_ns
+        monkeypatch.setattr(flight_recorder, "perf_counter_ns", lambda now_ns=now_ns: now_ns)
+        watch.readings.append((now_ns, 1, 0, 0, 0, 0))
+        watch.intervals.append((now_ns, now_ns - MS, Pause.DISK, 1))
+        recorder.received(now_ns, 0, second)
+    assert len(recorder._events) // EVENT.size == len(watch.intervals) == 12
+
+    loop.read_ns = 100 * second_ns
+    (packed,) = recorder.excerpts([(1, 91 * second_ns + 1, 100 * second_ns)])
+    excerpt = msgspec.msgpack.decode(packed, type=Excerpt)
+    assert [key for _, _, key, _, _ in EVENT.iter_unpack(excerpt.events)] == list(range(92, 100))
+    assert [each.end_ns // second_ns for each in excerpt.intervals] == list(range(92, 101))
