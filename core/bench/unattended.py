@@ -1,18 +1,21 @@
-"""`tradetui bench idle` and `bench memory`: what a swarm costs that is left to trade at a local exchange.
+"""`tradetui bench idle` and `bench memory`: what a swarm costs that is left to trade.
 
-The exchange runs in the benchmark's own process, and is not counted.
+A local exchange runs in the benchmark's own process, and is not counted.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import fmean, median
 from typing import Final
+
+import psutil
 
 from core.bench.harness import Rows, Run, scratch
 from core.bench.installation import Installation, python_of
@@ -20,18 +23,22 @@ from core.bench.latency.measure import OpenVenue, client_environment
 from core.bench.overhead.monitor import Screen
 from core.bench.rows import Figure, Row
 from core.bench.speed.against import check_same_python
+from core.bench.speed.start import DRAWN_CYCLE
 from core.bench.swarm import START_TIMEOUT_S, process_ids, running_swarm, wait_for
 from core.client.link import SwarmLink
+from core.market.pace import parse_pace
 from core.model.records import SwarmSnapshot, VenueState
 from core.runtime.process_care import processor_s, resident_bytes
+from core.runtime.registry.stranded import stop_swarm
 from core.runtime.session import Session, SessionError
+from core.runtime.settings import ConfigError
 from core.runtime.waiting import wait_until
 from net.transport.loopback import host_port
 
 SETTLE_S: Final = 12.0
 """Time for the work that follows a start, such as building the monitor's screens."""
 MEMORY_SAMPLES: Final = 12
-READINGS_PER_SAMPLE: Final = 15
+READING_INTERVAL_S: Final = 1.0
 _HERE: Final = Path(__file__).parent
 _CPU_UNIT: Final = "% of a core"
 
@@ -47,6 +54,32 @@ class _Swarm:
 
     def memory_mb(self) -> dict[str, float]:
         return {name: resident_bytes(pid) / 1e6 for name, pid in self.pids.items()}
+
+    def total_mb(self) -> dict[str, float]:
+        """Return the PSS of all processes (`swarm`), and its `anonymous` part. Empty if the system reports no PSS.
+
+        PSS divides a page among the processes that share it. The benchmark shares the libraries, so its part is added.
+        """
+        own = _pss_mb("self")
+        if "Pss_Anon" not in own:
+            return {}
+        pids = set(self.pids.values())
+        with suppress(psutil.Error):
+            pids.update(child.pid for child in psutil.Process(self.pids["supervisor"]).children(recursive=True))
+        parts = [_pss_mb(pid) for pid in pids]
+        return {
+            "swarm": own["Pss_File"] + sum(each.get("Pss", 0.0) for each in parts),
+            "anonymous": sum(each.get("Pss_Anon", 0.0) for each in parts),
+        }
+
+
+def _pss_mb(pid: int | str) -> dict[str, float]:
+    """Return Linux's totals of a process's memory by name. Empty if it has exited, and on other systems."""
+    try:
+        lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()[1:]
+    except OSError:
+        return {}
+    return {name.removesuffix(":"): int(kib) * 1024 / 1e6 for name, kib, _ in map(str.split, lines)}
 
 
 async def _ready_snapshot(session: Session) -> SwarmSnapshot:
@@ -79,6 +112,15 @@ async def _started_process_ids(session: Session) -> dict[str, int]:
     return process_ids(session)
 
 
+async def _started_swarm(session: Session) -> _Swarm:
+    """Wait until the swarm trades and all its processes run. Raises SessionError."""
+    await _ready_snapshot(session)
+    pids = await _started_process_ids(session)
+    if (state := session.running()) is not None:
+        pids["supervisor"] = state.supervisor_pid
+    return _Swarm(session, pids)
+
+
 @asynccontextmanager
 async def _live_swarm(
     installation: Installation, open_venue: OpenVenue, *, step: str, toggles: str, has_monitor: bool
@@ -100,18 +142,39 @@ async def _live_swarm(
         }
         session = Session(folder / "session")
         await stack.enter_async_context(running_swarm(installation, session, settings, client_environment()))
-        await _ready_snapshot(session)
-        pids = await _started_process_ids(session)
-        if (state := session.running()) is not None:
-            pids["supervisor"] = state.supervisor_pid
+        swarm = await _started_swarm(session)
         if has_monitor:
             screen = Screen(session, installation=installation)
             screen.start()
             stack.push_async_callback(screen.stop)
-            pids["monitor"] = screen.pid
-        yield _Swarm(session, pids)
-        if has_monitor and not resident_bytes(pids["monitor"]):
+            swarm.pids["monitor"] = screen.pid
+        yield swarm
+        if has_monitor and not resident_bytes(swarm.pids["monitor"]):
             raise SessionError(f"the monitor of {installation.name} has ended; check `tradetui attach`")
+
+
+@asynccontextmanager
+async def _replaying_swarm(*, pace: str, toggles: str) -> AsyncIterator[_Swarm]:
+    """Run `tradetui monitor` on the bundled prices during the block. Raises ConfigError or SessionError."""
+    try:
+        parse_pace(pace)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    with scratch() as folder:
+        session = Session(folder / "session")
+        flags = (f"--session={session.directory}", f"--pace={pace}", f"--toggles={toggles}")
+        screen = Screen(session)
+        screen.start(screen.installation.command("tui.entry", "monitor", *flags))
+        try:
+            await screen.wait_for(DRAWN_CYCLE, START_TIMEOUT_S)
+            swarm = await _started_swarm(session)
+            swarm.pids["monitor"] = screen.pid
+            yield swarm
+            if not resident_bytes(screen.pid):
+                raise SessionError("the measured monitor has ended; check `tradetui monitor`")
+        finally:
+            await screen.stop()
+            await stop_swarm(session)
 
 
 async def _cpu_shares(swarm: _Swarm, rounds: int, seconds: float) -> list[dict[str, float]]:
@@ -164,35 +227,48 @@ async def bench_idle(
     yield rows
 
 
-async def _median_memory_mb(swarm: _Swarm, seconds: float) -> dict[str, float]:
-    """Return each process's median during `seconds`. A single reading could meet the recorder's periodic peak."""
+async def _memory_readings(swarm: _Swarm, seconds: float) -> list[dict[str, float]]:
+    """Return readings of each process's resident memory and of the swarm's totals, taken during `seconds`."""
+    count = math.ceil(seconds / READING_INTERVAL_S)
+    began_s = time.monotonic()
     readings = []
-    for _ in range(READINGS_PER_SAMPLE):
-        await asyncio.sleep(seconds / READINGS_PER_SAMPLE)
-        readings.append(swarm.memory_mb())
-    return {process: median(each[process] for each in readings) for process in swarm.pids}
+    for number in range(1, count + 1):
+        await asyncio.sleep(began_s + seconds * number / count - time.monotonic())
+        readings.append(swarm.total_mb() | swarm.memory_mb())
+    return readings
 
 
-async def bench_memory(run: Run, open_venue: OpenVenue, toggles: str, minutes: float) -> Rows:
-    run.title = f"Resident memory after {minutes / 2:g} and {minutes:g} minutes of one-second bars"
-    run.settings = {"toggles": toggles, "minutes": minutes}
+async def bench_memory(run: Run, open_venue: OpenVenue, toggles: str, minutes: float, pace: str | None) -> Rows:
+    prices = "one-second bars" if pace is None else f"recorded prices at pace {pace}"
+    run.title = f"Memory after {minutes / 2:g} and {minutes:g} minutes of {prices}: PSS in total, RSS by process"
+    run.settings = {"toggles": toggles, "minutes": minutes, "pace": pace}
     Installation().compile_kernels()
-    samples = []
-    async with _live_swarm(Installation(), open_venue, step="1s", toggles=toggles, has_monitor=True) as swarm:
+    if pace is None:
+        starting = _live_swarm(Installation(), open_venue, step="1s", toggles=toggles, has_monitor=True)
+    else:
+        starting = _replaying_swarm(pace=pace, toggles=toggles)
+    medians = []
+    peaks = []
+    async with starting as swarm:
         for number in range(1, MEMORY_SAMPLES + 1):
-            samples.append(await _median_memory_mb(swarm, 60 * minutes / MEMORY_SAMPLES))
-            sizes = ", ".join(f"{process} {mb:.1f}" for process, mb in samples[-1].items())
+            readings = await _memory_readings(swarm, 60 * minutes / MEMORY_SAMPLES)
+            medians.append({name: median(each[name] for each in readings) for name in readings[0]})
+            peaks.append({name: max(each[name] for each in readings) for name in readings[0]})
+            sizes = ", ".join(f"{name} {mb:.1f}" for name, mb in medians[-1].items())
             run.say(f"MB after {number * minutes / MEMORY_SAMPLES:.3g} minutes: {sizes}")
         snapshot = await _ready_snapshot(swarm.session)
     if snapshot.trading != "active":
         run.details.append(f"Trading was {snapshot.trading} at the end: {snapshot.trading_reason}")
+    if "swarm" not in medians[-1]:
+        run.details.append("The totals are missing, because this system does not report PSS.")
     rows = [
         Row("memory.cycles", "count", snapshot.cycles_total),
         Row("memory.filled_orders", "count", snapshot.orders_filled_total),
     ]
-    for process, end_mb in samples[-1].items():
-        middle_mb = samples[MEMORY_SAMPLES // 2 - 1][process]
-        rows.append(Row(f"memory.{process}.middle", "MB", middle_mb))
-        rows.append(Row(f"memory.{process}.end", "MB", end_mb))
-        rows.append(Row(f"memory.{process}.growth", "%", 100 * (end_mb / middle_mb - 1)))
+    for name, end_mb in medians[-1].items():
+        middle_mb = medians[MEMORY_SAMPLES // 2 - 1][name]
+        rows.append(Row(f"memory.{name}.middle", "MB", middle_mb))
+        rows.append(Row(f"memory.{name}.end", "MB", end_mb))
+        rows.append(Row(f"memory.{name}.peak", "MB", max(each[name] for each in peaks)))
+        rows.append(Row(f"memory.{name}.growth", "%", 100 * (end_mb / middle_mb - 1)))
     yield rows

@@ -226,10 +226,11 @@ def add_memory_bench(subjects: Commands) -> None:
     memory = add_command(
         subjects,
         "memory",
-        "trade one-second bars with a monitor attached, and measure the growth of each process's memory",
+        "trade one-second bars with a monitor attached, and measure the memory of the swarm and of each process",
         example="tradetui bench memory --minutes 10",
     )
     add_number(memory, "--minutes M", 60.0, "length of the run; memory is compared at its middle and its end", above=0)
+    memory.add_argument("--pace", help="trade the bundled prices at this pace instead, such as `3/s`")
     _add_toggles_flag(memory)
     measured_by(memory, "unattended:bench_memory", open_venue=lambda given: open_latency_exchange)
 

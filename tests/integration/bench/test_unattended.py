@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -37,8 +38,13 @@ def test_idle_reports_the_cpu_time_of_each_process(bench: Bench, monkeypatch: py
     assert sum(figures[f"idle.{process}"] for process in PROCESSES) > 0
 
 
-def test_memory_reports_the_growth_of_each_process(bench: Bench) -> None:
-    figures = bench("memory", "--minutes", "0.05")
+@pytest.mark.parametrize("flags", [(), ("--pace", "3/s")], ids=["live", "recorded"])
+def test_memory_reports_the_total_and_the_growth_of_each_process(bench: Bench, flags: tuple[str, ...]) -> None:
+    figures = bench("memory", "--minutes", "0.05", *flags)
+    if sys.platform == "linux":
+        resident_mb = [figures[f"memory.{process}.end"] for process in PROCESSES]
+        assert max(resident_mb) < figures["memory.anonymous.end"] < figures["memory.swarm.end"] < sum(resident_mb)
+        assert figures["memory.swarm.end"] <= figures["memory.swarm.peak"]
     for process in (*PROCESSES, "monitor"):
         middle_mb = figures[f"memory.{process}.middle"]
         end_mb = figures[f"memory.{process}.end"]
