@@ -28,7 +28,7 @@ def _last_traces(traced: tuple[TracedCycle, ...]) -> tuple[TracedCycle, ...]:
 class ViewHistory:
     """Keeps past views since the monitor opened, thinning out older ones to bound memory.
 
-    Views are stored compressed, about 15 kB each: as objects they would take much of the monitor's memory, and few are
+    Views are stored compressed, about 40 kB each: as objects they would take much of the monitor's memory, and few are
     ever viewed. Experiment results are shared between views and stay uncompressed, because packing 50 takes 30 ms.
     """
 

@@ -68,6 +68,7 @@ class LessonFile:
             self._connection.execute("PRAGMA journal_mode=WAL")
             self._connection.execute("PRAGMA synchronous=NORMAL")
             self._connection.execute("PRAGMA wal_autocheckpoint=0")
+            self._connection.execute("PRAGMA cache_size=-128")  # KiB. The rows are read only once, at the start.
             self._open_schema(capacity, dimensions, agents)
             # The trading thread uses this connection, and must not wait for another connection's lock.
             self._connection.execute("PRAGMA busy_timeout=0")

@@ -1,4 +1,4 @@
-"""Keeps a buffer of cycle records that is sized for full speed from filling for hours at one cycle per second."""
+"""Keeps a buffer of cycle records that is sized for full speed from filling for hours at a few cycles per second."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 from core.model.records import CycleRecord
 
 ALWAYS_KEPT: Final = 1_200
-AGE_MAX_NS: Final = 20 * 60 * 10**9
+AGE_MAX_NS: Final = 10 * 60 * 10**9
 
 
 def drop_old_records(records: deque[CycleRecord]) -> None:
