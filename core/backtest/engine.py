@@ -138,14 +138,22 @@ class Backtester:
         return choose_period(self.data, history, start, until, remedy)
 
     def run(
-        self, period: Period, parameters: Mapping[str, float] | None = None, progress: Progress | None = None
+        self,
+        period: Period,
+        parameters: Mapping[str, float] | None = None,
+        progress: Progress | None = None,
+        *,
+        is_sampled: bool = False,
     ) -> BacktestOutcome:
-        """Backtest one period; `parameters` override those of the settings. Raises StrategyError."""
+        """Backtest one period; `parameters` override those of the settings. Raises StrategyError.
+
+        With `is_sampled`, the outcome has the samples that the repeat check needs.
+        """
         values = {name: each.default for name, each in self.parameters.items()}
         values |= parse_parameters(self.settings.strategy_parameters) | dict(parameters or {})
         checked = {name: self.checked("--strategy-parameters", name, value) for name, value in values.items()}
         with FileWatch(self._files) as files:
-            outcome = _Run(self, period, checked).trade(progress, files)
+            outcome = _Run(self, period, checked, is_sampled).trade(progress, files)
         self._load_warnings += files.warnings()
         self._files = []  # Watching takes milliseconds, so a search watches only its first run.
         return replace(outcome, warnings=(*outcome.warnings, *self._load_warnings))
@@ -168,7 +176,7 @@ def _load(settings: Settings) -> MarketData:
 class _Run:
     """Runs one backtest and holds its changing state."""
 
-    def __init__(self, backtester: Backtester, period: Period, parameters: dict[str, float]) -> None:
+    def __init__(self, backtester: Backtester, period: Period, parameters: dict[str, float], is_sampled: bool) -> None:
         settings, spec = backtester.settings, backtester.data.spec
         self._backtester = backtester
         self._period = period
@@ -191,7 +199,9 @@ class _Run:
         self._planner.cash = CashRules(
             backtester.exchange.fees.taker_ppm, at_close=backtester.fill is FillRule.NEXT_OPEN
         )
-        self._signals = Signals(self._data, settings, backtester.sources, backtester.classes, parameters)
+        self._signals = Signals(
+            self._data, settings, backtester.sources, backtester.classes, parameters, is_sampled=is_sampled
+        )
 
     def trade(self, progress: Progress | None, files: FileWatch) -> BacktestOutcome:
         """Trade until the period ends or the account is bankrupt. Raises StrategyError."""
@@ -443,6 +453,7 @@ class _Run:
             cuts=frozenset(+self._cuts),
             start_bars=self._signals.start_bars(),
             fits_s=tuple(duration for each in self._signals.fits for duration in each.durations_s),
+            samples=self._signals.samples(),
         )
 
 

@@ -13,8 +13,7 @@ from typing import Any, Final, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from core.strategy.api import Targets, Weights
-from core.strategy.user.answers import Answer, AnswerError, Options, unset
+from core.strategy.user.answers import Answer, AnswerError, fields_of
 
 FADING_FACTOR: Final = 4
 """On this many times its history, a tolerated average has forgotten its start."""
@@ -97,8 +96,8 @@ class LookAheadCheck:
 
     def _is_shifted(self, row: int, in_swarm: Answer) -> bool:
         """Return whether each instrument's result in a swarm is the table's at `row` or at a neighbouring bar."""
-        recomputed = _values(in_swarm)
-        near = [_values(self._results.answer(at)) for at in (row - 1, row, row + 1) if at in self._results.rows]
+        recomputed = fields_of(in_swarm)
+        near = [fields_of(self._results.answer(at)) for at in (row - 1, row, row + 1) if at in self._results.rows]
         return near[0].keys() == recomputed.keys() and all(
             np.any([self._is_close(name, each[name], values, is_lenient=True) for each in near], axis=0).all()
             for name, values in recomputed.items()
@@ -110,8 +109,8 @@ class LookAheadCheck:
         # Constant fields are cached, so in most results only the signals are separate objects.
         if all(map(is_, in_table[1:], answer[1:])) and in_table.signals.tobytes() == answer.signals.tobytes():
             return ""
-        tabled = _values(in_table)
-        recomputed = _values(answer)
+        tabled = fields_of(in_table)
+        recomputed = fields_of(answer)
         if tabled.keys() != recomputed.keys():
             return f"the result is {'Weights' if 'weights' in tabled else 'Targets'} on all bars, but of another type"
         for name, whole in tabled.items():
@@ -131,16 +130,3 @@ class LookAheadCheck:
             floor = _SIGNAL_SCALE_MIN if name in ("signals", "weights") else 0.0
             absolute += _FADING_TOLERANCE * np.maximum(self._results.largest(name), floor)
         return np.asarray(np.isclose(whole, cut, rtol=relative, atol=absolute, equal_nan=True))
-
-
-def _values(answer: Answer) -> dict[str, Any]:
-    """Return the fields of the `Targets` or `Weights` behind `answer`, each as an array by instrument."""
-    none = unset(len(answer.signals))
-    options = answer.options or Options(none, none, none, np.ones(len(none), np.bool_))
-    within_bar = np.array(options.within_bar or [False] * len(none))
-    if options.rebalancing is None:
-        return Targets(*answer[:3], *options[:4], within_bar)._asdict()
-    is_requested, tolerances = options.rebalancing
-    requests = np.full(len(none), is_requested)
-    weights = answer.signals * answer.sizes
-    return Weights(weights, requests, np.array(tolerances or none), *options[:3], within_bar)._asdict()

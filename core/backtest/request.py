@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from contextlib import closing
+from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from core.backtest.investment.whole_account import lift_limits, mark_whole_accou
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import parse_time, time_text
 from core.backtest.presentation import Outputs
+from core.backtest.repeat import BacktestCheck
 from core.backtest.review import reviewed
 from core.market.files.summary import unaffordable
 from core.market.load import market_files
@@ -66,14 +68,17 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
         console.print(remarks[-1], style="dim")
     label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
     can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
-    with Progress(console=console, transient=True, disable=not can_draw) as bar:
+    with (
+        closing(BacktestCheck(backtester, request.strategy_class)) as check,
+        Progress(console=console, transient=True, disable=not can_draw) as bar,
+    ):
         task = bar.add_task(label, total=None)
 
         def progress(done: int, total: int) -> None:
             bar.update(task, completed=done, total=total)
 
         if grid is None:
-            outcome, found = backtester.run(period, progress=progress), None
+            outcome, found = backtester.run(period, progress=progress, is_sampled=True), None
         else:
             outcome, found = search(
                 *(backtester, period, grid),
@@ -82,6 +87,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
                 scheduler=request.scheduler,
                 progress=progress,
             )
+        outcome = replace(outcome, warnings=(*outcome.warnings, *check.warnings(outcome)), samples=())
     if found is not None and found.failed and found.failed[0].traceback:
         console.print(found.failed[0].traceback, soft_wrap=True)
     if request.whole_account:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
+from core.model.findings import Finding
 from core.model.toggles import OwnSwitch
 from core.model.verification import Verification
 from net.consensus.effects import ReplicaStatus
@@ -343,6 +344,8 @@ class NodeStatus:
     """Whether the node leads, and postpones a step until the model is ready."""
     awaits_start: bool = False
     """Whether the node leads, and postpones a step until a strategy without a model has started."""
+    findings: tuple[Finding, ...] = ()
+    """What the repeat check found in the session's trial."""
 
     @property
     def duty(self) -> Duty | None:
@@ -381,7 +384,14 @@ def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
     """Return the warnings about the user's strategies. For each strategy, use the node with the most warnings."""
     by_strategy = zip(*(node.strategies for node in nodes if node.strategies), strict=False)
     fullest = (max(statuses, key=lambda each: (len(each.warnings), each.steps)) for statuses in by_strategy)
-    return [warning for status in fullest for warning in status.warnings]
+    found = [each.text for each in strategy_findings(nodes)]
+    return [*found, *(warning for status in fullest for warning in status.warnings)]
+
+
+def strategy_findings(nodes: Sequence[NodeStatus]) -> tuple[Finding, ...]:
+    """Return the findings that most nodes report. A node of an earlier release reports none, and is not counted."""
+    reports = Counter(node.findings for node in nodes if node.findings)
+    return max(reports, key=reports.__getitem__, default=())
 
 
 def why_no_signals(leader: NodeStatus) -> str:

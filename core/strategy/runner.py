@@ -9,14 +9,13 @@ import dataclasses
 import gc
 import time
 import weakref
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from core.market.events import MarketData
 from core.model.node_status import OwnParameter
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
-from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Parameter, Strategy, Switch, Weights
 from core.strategy.fits.schedule import MODEL_ROUNDING, FitTerms, fit_terms, ignored_attributes
@@ -37,7 +36,6 @@ from core.strategy.user.answers import Answer, AnswerError, checked_answer
 from core.strategy.user.history import market_for_start, strict_window
 from core.strategy.user.listings.late_listings import LateListings, late_listings
 from core.strategy.user.result_watch import ResultWatch
-from core.strategy.user.state_watch import StateWatch, state_warning
 from net.frozen import dataclass
 
 PARTS_MAX: Final = 1_000
@@ -76,6 +74,12 @@ class ResultRules:
     """Why no values can be remembered; empty if they can."""
     is_spot: bool = False
     """Whether the account has no credit, so that `Weights` that need some are an error."""
+
+
+class Sampler(Protocol):
+    """Keeps some of a runner's calls for the repeat check."""
+
+    def call(self, runner: StrategyRunner, market: Market, signals: Callable[[Market], Any]) -> Any: ...
 
 
 class StrategyRunner:
@@ -121,7 +125,7 @@ class StrategyRunner:
         self._values: dict[str, float] = {}
         """Parameter values used at the last step."""
         self._results = ResultWatch()
-        self._watch = StateWatch()
+        self.sampler: Sampler | None = None
         self._ignored: tuple[str, ...] = ()
         """The fit attributes that the strategy uses for something else."""
 
@@ -166,7 +170,6 @@ class StrategyRunner:
         except RememberedError as error:
             raise StrategyError(sentence(self.source, None, str(error))) from None
         self._ignored = tuple(ignored_attributes(strategy))
-        self._watch.follow(strategy)
         self.strategy = strategy
 
     def _started(self, parameters: Mapping[str, float], market: Market) -> Strategy:
@@ -183,7 +186,6 @@ class StrategyRunner:
         instance = weakref.ref(self.strategy)
         self.strategy = None
         self._attributes = None
-        self._watch.follow(None)
         if instance() is not None:  # a reference cycle, such as a lambda that uses `self`
             gc.collect()
 
@@ -236,8 +238,8 @@ class StrategyRunner:
         return answer
 
     def check_history(self, markets: Iterable[Market]) -> None:
-        """Try the strategy on longer versions of `markets`, unless it keeps state, which that would disturb."""
-        if self.strategy is not None and not self._watch.changed:
+        """Try the strategy on longer versions of `markets`, unless the extra calls could leave a trace."""
+        if self.strategy is not None:
             self._results.check_history(self.strategy, self.listings, markets)
 
     def checked(self, result: Any, symbols: Sequence[str]) -> Answer:
@@ -252,16 +254,16 @@ class StrategyRunner:
 
     def call(self, market: Market) -> Any:
         """Return the unchecked result of `signals`, without time limits or handling of errors."""
+        return self._call(market) if self.sampler is None else self.sampler.call(self, market, self._call)
+
+    def _call(self, market: Market) -> Any:
         assert self.strategy is not None
         self.strategy.__dict__.pop("_parts", None)
         if self.remembers:
-            result = self._call_remembering(market)
-        elif self.listings is None:
-            result = self.strategy.signals(market)
-        else:
-            result = self.listings.call(self.strategy.signals, market, self.strategy.agents)
-        self._watch.look()
-        return result
+            return self._call_remembering(market)
+        if self.listings is None:
+            return self.strategy.signals(market)
+        return self.listings.call(self.strategy.signals, market, self.strategy.agents)
 
     def _call_remembering(self, market: Market) -> Any:
         assert self._attributes is not None
@@ -323,8 +325,6 @@ class StrategyRunner:
                 f"{name} has a `{attribute}` that is not a plain number in its class, so it does not affect when or on"
                 f" which bars start() is called; write it like `{attribute} = 500`, or rename it"
             )
-        if self._watch.changed:
-            yield state_warning(name, without_controls(self._watch.changed)[:60])
         if self.listings is not None:
             yield from self.listings.warnings(name)
         yield from self._results.warnings(name)

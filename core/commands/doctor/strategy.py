@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
+from typing import Final
 
 from rich.console import Console
 
@@ -15,12 +16,15 @@ from core.runtime.settings import ConfigError, Settings
 from core.strategy.trial.check import Trial
 from core.strategy.trial.patience import Patience
 
+CHECK_MAX_S: Final = 3_600.0
+"""No session waits for the doctor, so its repeat check has time for slow fits."""
+
 
 def strategy_findings(settings: Settings, console: Console) -> list[Finding]:
     """Return the results of the trial. Its progress and any traceback are printed."""
     say = partial(remarks(console).print, style="dim", soft_wrap=True)
     try:
-        with contextlib.closing(Trial(settings, Patience(say))) as trial:
+        with contextlib.closing(Trial(settings, Patience(say), check_max_s=CHECK_MAX_S)) as trial:
             result = trial.finish(checked_market(settings))
     except ConfigError as error:
         return [("strategy", False, str(error))]

@@ -14,6 +14,7 @@ from core.market.shipped import SHIPPED_MARKETS
 from core.runtime.masking import mask_url
 from core.runtime.project.sharing import SharedFiles, shared_files
 from core.runtime.session import Session, SessionError
+from core.runtime.session.findings import FINDINGS
 from core.runtime.session.takeover import TAKEOVER
 from core.runtime.settings import URL_SETTINGS, Settings
 from net.bounded import MIB, size_text
@@ -28,7 +29,7 @@ INVITATION_BYTES_MAX: Final = 512 * MIB
 _MAGIC: Final = b"tradetui invitation 1\n"
 _BANNER_BYTES_MAX: Final = 65_536
 """Maximum length of text before the invitation, such as a login banner printed by `ssh HOST tradetui invite`."""
-SESSION_FILES: Final = ("instruments.json", "strategy", "market", TAKEOVER)
+SESSION_FILES: Final = ("instruments.json", "strategy", "market", TAKEOVER, FINDINGS)
 
 
 class Input(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from importlib import machinery
 from pathlib import Path
-from types import CodeType
+from types import CodeType, ModuleType
 from typing import Final
 
 from core.own_packages import NAMES, root
@@ -109,6 +109,11 @@ def _is_outdated(name: str, folders: Sequence[Path]) -> bool:
         return next(filter(os.path.isfile, rivals), file) != file or Path(file).read_bytes() != source
     except OSError:
         return True
+
+
+def project_modules() -> dict[str, ModuleType]:
+    """Return the modules that were imported from a strategy's project, by name."""
+    return {name: sys.modules[name] for name in list(_loaded) if name in sys.modules}
 
 
 def is_project_module(file: str) -> bool:

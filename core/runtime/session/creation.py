@@ -23,6 +23,7 @@ from core.runtime.machine import machine
 from core.runtime.project.origin import write_origin
 from core.runtime.project.project import Project, tried_project
 from core.runtime.session.directory import Session
+from core.runtime.session.findings import write_findings
 from core.runtime.session.members import (
     GATEWAY_ID,
     NODES_MAX,
@@ -96,6 +97,7 @@ def create_session(
             project.copy_to(session.folder("strategy"))
         if settings.strategy:
             write_origin(session.directory, in_place=project.usage.in_place, unused=project.names(project.unused))
+            write_findings(session.directory, settings.strategy)
     except OSError as error:
         if not was_there:  # a partial session would block the next attempt
             shutil.rmtree(directory, ignore_errors=True)

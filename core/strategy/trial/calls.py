@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import signal
-import threading
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
@@ -25,9 +23,9 @@ from core.strategy.runner import Question, StrategyRunner
 from core.strategy.trial.messages import Inputs, Report, Request, Sample, Stage
 from core.strategy.user.history import BarHistory, market_before
 from core.strategy.user.import_hook import around_imports
+from core.strategy.user.stopwatch import Stopwatch
 from core.strategy.user.tracebacks import user_traceback
 from core.strategy.user.trial import START_MAX_S
-from core.tracing.processor_time import run_queue_s
 
 
 class Calls:
@@ -89,11 +87,15 @@ class Calls:
         fit = inputs.samples[index].fit
         market = fit.market(inputs.cash) if fit else market_before(inputs.data, BarHistory(inputs.data), inputs.cash)
         self._enter(Stage.START, index)
+        watch = Stopwatch()
         try:
-            runner.start(market, self._parameters)
+            with around_imports(watch.paused):
+                runner.start(market, self._parameters)
         except (Exception, SystemExit) as error:
             self._report.refusals.append(f"--strategy: start() failed: {runner.described(error)}")
             self._report.tracebacks.append(user_traceback(error))
+        self._report.starts_s[index] = watch.elapsed_s()
+        self._report.switch_keys[index] = [each.key for each in runner.switches]
         if fit is None and runner.start_s > START_MAX_S:
             self._report.warnings.append(
                 f"{runner.source.name}: start() took {runner.start_s:.0f} s, and a node stops it after "
@@ -105,7 +107,7 @@ class Calls:
         name = runner.source.name
         question = Question(_market_at(inputs, inputs.samples[index]), inputs.toggles, self._parameters, leads=True)
         self._enter(Stage.SIGNALS, index)
-        watch = _Stopwatch()
+        watch = Stopwatch()
         try:
             with around_imports(watch.paused):
                 answer = runner.signals(question, [])
@@ -125,28 +127,6 @@ class Calls:
                 f"{inputs.signals_max_s:g} s; train and compile in start(), or raise strategy_time_max_ms"
             )
         report.results[index] = np.nan_to_num(np.append(answer.signals, answer.sizes)).tolist()
-
-
-class _Stopwatch:
-    """Measures elapsed time without waits for a free CPU, as a node's time limit does."""
-
-    def __init__(self) -> None:
-        self._began_s = self._now_s()
-
-    def elapsed_s(self) -> float:
-        return self._now_s() - self._began_s
-
-    @contextlib.contextmanager
-    def paused(self) -> Iterator[None]:
-        paused_s = self._now_s()
-        try:
-            yield
-        finally:
-            self._began_s += self._now_s() - paused_s
-
-    @staticmethod
-    def _now_s() -> float:
-        return time.monotonic() - run_queue_s(threading.get_native_id())
 
 
 @contextlib.contextmanager

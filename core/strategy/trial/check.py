@@ -1,7 +1,7 @@
 """Tries the strategies of a new session, and learns which files the session must copy.
 
-The strategies run from a copy like the session's. Unless they plainly use no other file and no random numbers, they
-first run in place. That shows what to copy, and gives a second result to compare with.
+The strategies run from a copy like the session's. Unless they plainly use no other file, they first run in place,
+which shows what to copy. The repeat check follows.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -22,18 +23,21 @@ import numpy as np
 
 from core.market.events import MarketData
 from core.market.live.history_need import HistoryNeed
+from core.model.findings import Dependence, Finding
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
 from core.runtime.project.project import find_project, is_self_contained, remember
+from core.runtime.session.findings import remember_findings
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from core.strategy.checks import check_classes, check_toggle_keys
 from core.strategy.fits.schedule import MODEL_ROUNDING
-from core.strategy.load import FILE_BYTES_MAX
+from core.strategy.repeat.wording import unchecked
 from core.strategy.trial.inputs import Sampler
 from core.strategy.trial.messages import Inputs, Report, Request, Stage
 from core.strategy.trial.patience import Patience, UrgentError
 from core.strategy.trial.process import TrialProcess
+from core.strategy.trial.repeat import TrialCheck, order_doubt
 from core.strategy.user import trial as limits
 
 if TYPE_CHECKING:
@@ -43,6 +47,8 @@ RECORDING_FACTOR: Final = 2
 """Recording the use of files slows Python code down, so it extends the limits on computing by this factor."""
 MARGIN_S: Final = 20.0
 """Time for the child's own imports, and for what the first call of `signals` imports or compiles."""
+CHECK_MAX_S: Final = 10.0
+"""The time limit of the repeat check. It usually takes well under a second, unless a fit is slow."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +63,8 @@ class TrialResult:
     """Which other files the session copies; empty if there are none."""
     remembered: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The names that each strategy declares with `remembered`, by its label; empty if an import failed."""
+    findings: tuple[Finding, ...] = ()
+    """What the repeat check has found. `warnings` includes their texts."""
 
 
 class Trial:
@@ -65,8 +73,13 @@ class Trial:
     The constructor and `finish` raise ConfigError if no session may run, not even to keep its stops.
     """
 
-    def __init__(self, settings: Settings, patience: Patience, toggle_keys: str = "") -> None:
-        """`settings` must name a strategy. Each key in `toggle_keys` must have a switch."""
+    def __init__(
+        self, settings: Settings, patience: Patience, toggle_keys: str = "", *, check_max_s: float = CHECK_MAX_S
+    ) -> None:
+        """`settings` must name a strategy. Each key in `toggle_keys` must have a switch.
+
+        `check_max_s` limits the repeat check; 0 leaves it out.
+        """
         self._settings = settings
         self._patience = patience
         self._toggle_keys = toggle_keys
@@ -74,15 +87,20 @@ class Trial:
         self._files = [each.file for each in self._sources if each.file is not None]
         self._refusals: list[str] = []
         self._warnings: list[str] = []
+        self._findings: list[Finding] = []
         self._needs: Sequence[HistoryNeed] = ()
         with _file_errors():
             self._project = find_project(self._files)
             self._records_files = not is_self_contained(self._files)
-            self._runs_twice = self._records_files or not all(map(_is_plain, self._files))
-            self._process = self._spawn(self._sources) if self._runs_twice else self._spawn_from_copy()
+            self._process = self._spawn(self._sources) if self._records_files else self._spawn_from_copy()
+        waiting = partial(patience.wait_for, "the repeat check")
+        self._check = TrialCheck(settings, check_max_s, waiting) if check_max_s else None
+        self._inputs: Inputs | None = None
 
     def close(self) -> None:
         self._process.close()
+        if self._check is not None:
+            self._check.close()
 
     def finish(self, market: MarketData | OpenedMarket | None) -> TrialResult:
         """Run `start` and `signals` on `market`; with None, only import the strategies.
@@ -97,30 +115,45 @@ class Trial:
             self._project = self._project.settled()
         if market is not None:
             remember(self._project)
+            remember_findings(self._settings.strategy, self._findings)
         report = self._process.report
         if report.tracebacks:
             self._show_details()
-        warnings = (*self._warnings, *report.warnings, *self._project.warnings())
+        if self._inputs is not None and (doubt := order_doubt(self._inputs, self._findings)):
+            self._warnings.append(doubt)
+        found = [] if self._refusals or report.refusals else [each.text for each in self._findings]
+        warnings = (*self._warnings, *report.warnings, *found, *self._project.warnings())
         return TrialResult(
             needs=self._needs,
             refusals=tuple(map(mask_text, (*self._refusals, *report.refusals))),
             warnings=tuple(map(mask_text, dict.fromkeys(warnings))),
             copied=self._project.summary(),
             remembered=report.remembered,
+            findings=tuple(self._findings),
         )
 
     def _run(self, market: MarketData | OpenedMarket | None) -> None:
-        inputs = None
         if (first := self._follow(until=Stage.LOADED)).stage is Stage.LOADED:
             self._needs = first.needs
-            inputs = None if market is None else self._inputs(market)
-            self._process.send(inputs)
+            self._inputs = None if market is None else self._sampled(market)
+            self._process.send(self._inputs)
             first = self._follow()
         self._learn_files()
-        if not self._runs_twice or first.refusals or self._refusals:
+        if first.refusals or self._refusals:
+            self._note_unchecked("it could not be started")
             return
+        differing = self._run_from_copy(first) if self._records_files else []
+        if not first.has_ended:
+            self._note_unchecked("its first step did not end")
+        elif self._check is not None and self._inputs is not None:
+            self._findings.extend(self._check.findings(self._inputs, first))
+        if not any(each.dependence.divides_nodes for each in self._findings):
+            self._findings += map(self._copy_differs, differing)
+
+    def _run_from_copy(self, first: Report) -> list[int]:
+        """Confirm the files to copy. Return the indices of the strategies whose results differ from the `first`."""
         self._process = self._spawn_from_copy()
-        self._process.send(inputs)
+        self._process.send(self._inputs)
         second = self._follow()
         if second.refusals or first.results.keys() - second.results.keys():
             self._patience.say(
@@ -129,9 +162,8 @@ class Trial:
             )
         elif second.usage is not None and second.has_ended:
             self._project = self._project.confirmed(second.usage, Path(self._process.request.copy_folder))
-        for index in sorted(first.results.keys() & second.results.keys()):
-            if not _are_equal(first.results[index], second.results[index]):
-                self._warnings.append(self._difference(index))
+        both = sorted(first.results.keys() & second.results.keys())
+        return [index for index in both if not _are_equal(first.results[index], second.results[index])]
 
     def _spawn(self, sources: Sequence[StrategySource], copy_folder: str = "") -> TrialProcess:
         request = Request(
@@ -157,7 +189,7 @@ class Trial:
             shutil.rmtree(folder, ignore_errors=True)
             raise
 
-    def _inputs(self, market: MarketData | OpenedMarket) -> Inputs:
+    def _sampled(self, market: MarketData | OpenedMarket) -> Inputs:
         sampler = Sampler(self._settings, market, lambda: self._patience.wait_for("to fetch the strategy's inputs"))
         inputs = sampler.inputs(self._process.report)
         self._refusals += sampler.refusals
@@ -194,7 +226,7 @@ class Trial:
 
     def _activity(self) -> str:
         report = self._process.report
-        where = " from the session's copy" if self._runs_twice and self._process.request.copy_folder else ""
+        where = " from the session's copy" if self._records_files and self._process.request.copy_folder else ""
         return f"{report.stage} of {self._sources[report.index].name}{where}"
 
     def _extended(self, limit_s: float) -> float:
@@ -243,6 +275,10 @@ class Trial:
         if self._records_files and not self._process.request.copy_folder:
             text += ". The session's copy may lack a file that the strategy opens later"
         self._warnings.append(text)
+        self._note_unchecked("the trial was cut short")
+
+    def _note_unchecked(self, reason: str) -> None:
+        self._findings.append(unchecked(", ".join(each.name for each in self._sources), reason))
 
     def _show_details(self) -> None:
         """Print the output and the tracebacks of a failed run, with paths relative to the copy, which is gone."""
@@ -251,22 +287,10 @@ class Trial:
             folder = process.request.copy_folder
             self._patience.say(mask_text(without_controls(text.replace(f"{folder}/", "") if folder else text)))
 
-    def _difference(self, index: int) -> str:
-        remedy = (
-            "Seed each generator of your own, as in np.random.default_rng(0), give an estimator that runs in workers "
-            "(n_jobs) random_state=0, and draw nothing in signals()"
-        )
-        if self._records_files:
-            remedy += ". If it looks for a file that the session's copy lacks, open that by its absolute path"
-        return (
-            f"{self._sources[index].name} gave different results in two runs on the same bars, so the nodes may differ "
-            f"from each other and from a backtest. {remedy}"
-        )
-
-
-def _is_plain(file: Path) -> bool:
-    """Return whether a self-contained strategy file is of a loadable size, and names no random generator."""
-    return file.stat().st_size <= FILE_BYTES_MAX and b"random" not in file.read_bytes()
+    def _copy_differs(self, index: int) -> Finding:
+        brief = f"{self._sources[index].name} gave different results in its own folder and from the session's copy"
+        remedy = "If it looks for a file that the copy lacks, open that by its absolute path; and seed each generator"
+        return Finding(Dependence.UNKNOWN, brief, f"{brief}. {remedy}")
 
 
 def _are_equal(first: list[float], second: list[float]) -> bool:
@@ -287,7 +311,7 @@ def check_strategies(settings: Settings, toggle_keys: str = "") -> Sequence[Hist
         check_classes((), (), settings.strategy_parameters)
         check_toggle_keys((), toggle_keys)
         return []
-    with contextlib.closing(Trial(settings, Patience(), toggle_keys)) as trial:
+    with contextlib.closing(Trial(settings, Patience(), toggle_keys, check_max_s=0.0)) as trial:
         result = trial.finish(None)
     if result.refusals:
         raise ConfigError("\n".join(result.refusals))

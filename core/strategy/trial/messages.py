@@ -86,4 +86,7 @@ class Report(msgspec.Struct, kw_only=True):
     tracebacks: list[str] = []
     results: dict[int, list[float]] = {}
     """The signals and sizes of each strategy that returned a valid result, by its index."""
+    starts_s: dict[int, float] = {}
+    """The duration of each `start`, without imports."""
+    switch_keys: dict[int, list[str]] = {}
     usage: Usage | None = None

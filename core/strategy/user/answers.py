@@ -93,6 +93,19 @@ def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = 
     )
 
 
+def fields_of(answer: Answer) -> dict[str, Any]:
+    """Return the fields of the `Targets` or `Weights` behind `answer`, each as an array by instrument."""
+    none = unset(len(answer.signals))
+    options = answer.options or Options(none, none, none, np.ones(len(none), np.bool_))
+    within_bar = np.array(options.within_bar or [False] * len(none))
+    if options.rebalancing is None:
+        return Targets(*answer[:3], *options[:4], within_bar)._asdict()
+    is_requested, tolerances = options.rebalancing
+    requests = np.full(len(none), is_requested)
+    weights = answer.signals * answer.sizes
+    return Weights(weights, requests, np.array(tolerances or none), *options[:3], within_bar)._asdict()
+
+
 def fingerprint(result: Any) -> object:
     """Return a value that is equal for two results of `signals` only if they give the same `Answer`."""
     kind = type(result)

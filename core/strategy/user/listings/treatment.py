@@ -22,7 +22,7 @@ from core.strategy.user.answers import checked_answer
 from core.strategy.user.listings.trial_markets import Sample
 from core.strategy.user.listings.views import View
 from core.strategy.user.side_effects import signals_have_effects, silenced
-from core.strategy.user.state_watch import StateWatch
+from core.strategy.user.variables import attributes
 
 ROUNDING: Final = 1e-9
 
@@ -61,11 +61,10 @@ def choose_treatment(strategy: Strategy, samples: Sequence[Sample], rounding: fl
     if signals_have_effects(strategy):
         return Treatment.FIRST_PRICE
     trial = _copy_of(strategy)
-    watch = StateWatch(trial)
+    before = attributes(trial)
     with silenced():
         treatment = _tried(trial, samples, rounding)
-    watch.look()
-    return Treatment.FIRST_PRICE if watch.changed else treatment
+    return treatment if attributes(trial) == before else Treatment.FIRST_PRICE
 
 
 def _tried(trial: Strategy, samples: Sequence[Sample], rounding: float) -> Treatment:

@@ -96,6 +96,7 @@ class _ViewedMarket(Market):
         self.symbols = view.symbols
         self.step = whole.step
         self.time = whole.time
+        self._wrap = whole._wrap
         self.closes = whole._wrap(closes)
 
     def _same(self, value: Any) -> Any:

@@ -1,0 +1,209 @@
+"""In a child: restarts the strategy and repeats its calls, with some of the conditions changed."""
+
+from __future__ import annotations
+
+import contextlib
+import pickle
+import sys
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Any, Final
+
+import numpy as np
+
+from core.market.events import MarketData
+from core.model.findings import Dependence
+from core.model.instrument_state import Cause
+from core.runtime.project.importing import project_modules
+from core.strategy.api import Market, Strategy
+from core.strategy.fits.schedule import MODEL_ROUNDING, FitSchedule, FitWindow
+from core.strategy.fits.window import fit_bars
+from core.strategy.load import load_strategy, signals_method
+from core.strategy.repeat.clock import Clock
+from core.strategy.repeat.confinement import Confinement
+from core.strategy.repeat.messages import Failure, Result, Run, Setup, Subject
+from core.strategy.repeat.sample import Call
+from core.strategy.runner import StrategyRunner
+from core.strategy.user.answers import fields_of
+from core.strategy.user.history import BarHistory, market_before, strict_window
+from core.strategy.user.listings.views import View
+
+VARIATIONS: Final = (
+    Dependence.SYMBOL_ORDER,
+    Dependence.STEP,
+    Dependence.CLOCK,
+    Dependence.START_ACCOUNT,
+    Dependence.START_BARS,
+)
+"""The conditions that one process can change. A restart is part of every repetition."""
+_CLOCK_SHIFT_NS: Final = 104_833 * 10**9
+"""How far the changed clock advances with each call: a day, 5 h, 7 min and 13 s, so it meets all hours and weekdays."""
+
+
+class Loader:
+    """Gives each start a freshly imported class, as a restarted node has."""
+
+    def __init__(self, subject: Subject) -> None:
+        self.subject = subject
+        self._module = ""
+        self._unused: type[Strategy] | None = None
+        with contextlib.suppress(Exception):  # The next attempt reports it.
+            self._unused = self.load()
+
+    def load(self) -> type[Strategy]:
+        kind = self._unused
+        self._unused = None
+        if kind is not None:
+            return kind
+        for name in (*project_modules(), self._module):
+            if name != "__main__":
+                sys.modules.pop(name, None)
+        subject = self.subject
+        kind = pickle.loads(subject.pickled_class) if subject.pickled_class else load_strategy(subject.source)
+        self._module = signals_method(kind).__module__
+        return kind
+
+
+class Replayer:
+    """Holds one started instance of the strategy at a time."""
+
+    def __init__(self, loader: Loader, setup: Setup, confinement: Confinement, clock: Clock) -> None:
+        self._loader = loader
+        self._setup = setup
+        self._bars = BarHistory(setup.data)
+        self._clock = clock
+        self._clock_shifts = 0
+        self._varied: Collection[Dependence] = ()
+        self._step_shift = 0
+        self._failure: Failure | None = None
+        """Why the latest start has failed."""
+        self.confinement = confinement
+        self.runner = StrategyRunner(loader.subject.source, loader.subject.prefix)
+
+    def repeat(
+        self, runs: list[Run], varied: Collection[Dependence] = (), symbols: tuple[str, ...] = ()
+    ) -> list[Result]:
+        """Return the results of all calls, after a restart for each run."""
+        results: list[Result] = []
+        for run in runs:
+            self.restart(run[0], varied, symbols)
+            results += map(self.call, run)
+        return results
+
+    def restart(self, first: Call, varied: Collection[Dependence] = (), symbols: tuple[str, ...] = ()) -> None:
+        """Start a new instance for the calls from `first` on. `symbols` is the order to use if that is `varied`."""
+        self._varied = varied
+        # A new session's first step is 0, and its later steps are shifted.
+        self._step_shift = (1 if first.row % 2 else -first.step) if Dependence.STEP in varied else 0
+        self._set_clock(first)
+        self.start(
+            first.row,
+            cash=(Dependence.START_ACCOUNT in varied and first.equity) or self._setup.cash,
+            is_new_session=Dependence.START_BARS in varied,
+            symbols=symbols if Dependence.SYMBOL_ORDER in varied else (),
+        )
+
+    def start(
+        self, row: int, *, cash: float, is_new_session: bool = False, symbols: tuple[str, ...] = ()
+    ) -> Failure | None:
+        """Start a new instance that serves `row`, and return its failure, if any."""
+        setup = self._setup
+        self.runner = runner = StrategyRunner(self.runner.source, self.runner.prefix)
+        self.confinement.discard_writes()
+        self.confinement.denied = ""
+        self._failure = None
+        try:
+            kind = self._loader.load()
+            runner.prepare(_reordered(kind, symbols) if symbols else kind, setup.data)
+            runner.assign_keys(iter(setup.switch_keys))
+            runner.start(self._start_market(row, cash, is_new_session), setup.parameters)
+            runner.set_switches(setup.toggles)
+        except (Exception, SystemExit) as error:
+            self._failure = self.failure(error)
+        return self._failure
+
+    def _start_market(self, row: int, cash: float, is_new_session: bool) -> Market:
+        data = self._setup.data
+        terms = self.runner.terms
+        if terms is None:
+            return market_before(starting_at(data, row) if is_new_session else data, self._bars, cash)
+        if is_new_session and not terms.every:
+            return fit_bars(data, FitWindow(max(0, row - terms.bars), row)).market(cash)
+        return (self._setup.fit or fit_bars(data, FitSchedule(terms, data).at_row(row))).market(cash)
+
+    def has_same_fit(self, one: Call, other: Call) -> bool:
+        if self.runner.terms is None or self._setup.fit is not None:
+            return True
+        schedule = FitSchedule(self.runner.terms, self._setup.data)
+        return schedule.at_row(one.row) == schedule.at_row(other.row)
+
+    def call(self, call: Call, *, remembers_own: bool = False) -> Result:
+        """Repeat a call with its sampled remembered values or, with `remembers_own`, with those of this instance."""
+        if self._failure is not None:
+            return self._failure
+        market = self.market(call.row, call.length, step=call.step + self._step_shift, **call.inputs)
+        self._set_clock(call)
+        self.confinement.denied = ""
+        if not remembers_own:
+            self.runner.remembered = call.remembered
+        try:
+            result = self.runner.call(market._for_strategy(0, strict_window) or market)
+            return fields_of(self.runner.checked(result, market.symbols))
+        except (Exception, SystemExit) as error:
+            return self.failure(error)
+
+    def market(self, row: int, length: int, **inputs: Any) -> Market:
+        data = self._setup.data
+        past = self._bars.at(row)
+        causes = [] if data.causes is None else data.causes[row].tolist()
+        states = [Cause(cause).state.value for cause in causes]
+        time_ns = data.time_ns(row) - data.date_offset_ns
+        return Market(past.closes(length), data.spec.symbols, time_ns=time_ns, past=past, states=states, **inputs)
+
+    def failure(self, error: BaseException) -> Failure:
+        return Failure(self.runner.described(error), self.confinement.denied)
+
+    def _set_clock(self, call: Call) -> None:
+        self._clock_shifts += 1
+        shift_ns = self._clock_shifts * _CLOCK_SHIFT_NS if Dependence.CLOCK in self._varied else 0
+        self._clock.set(call.clock_ns + shift_ns)
+
+
+def starting_at(data: MarketData, row: int) -> MarketData:
+    """Return `data` as a session sees it whose first step is at `row`."""
+    return replace(data, layout=replace(data.layout, library_rows=row - data.layout.history_rows))
+
+
+def _reordered(kind: Any, symbols: tuple[str, ...]) -> type[Strategy]:
+    """Return a subclass that sees its instruments in the order of `symbols`, and answers in the market's order."""
+    rank = {symbol: at for at, symbol in enumerate(symbols)}
+
+    def view_of(market: Market) -> View:
+        rows = np.argsort([rank[symbol] for symbol in market.symbols])
+        return View(market.symbols, np.ones(len(market), np.bool_), rows)
+
+    def start(self: Strategy, market: Market) -> None:
+        kind.start(self, view_of(market).of(market))
+
+    def signals(self: Strategy, market: Market) -> Any:
+        view = view_of(market)
+        return view.restored(kind.signals(self, view.of(market)), self.agents)
+
+    return type(kind.__name__, (kind,), {"start": start, "signals": signals})
+
+
+def change(expected: Result, found: Result, symbols: tuple[str, ...]) -> str:
+    """Describe how `found` differs from `expected` by more than a model's rounding; empty if it does not."""
+    if isinstance(found, Failure):
+        return "" if isinstance(expected, Failure) else f"it fails ({found.text})"
+    if isinstance(expected, Failure) or expected.keys() != found.keys():
+        return "it returns another kind of result"
+    for name, before in expected.items():
+        after = found[name]
+        if before.shape != after.shape:
+            return f"`{name}` has another shape"
+        if before.tobytes() != after.tobytes():
+            is_close = np.isclose(before, after, rtol=1e-6, atol=MODEL_ROUNDING, equal_nan=True)
+            for at in map(tuple, np.argwhere(~is_close)):
+                return f"`{name}` of {symbols[at[0]]} is {after[at] + 0.0:.6g} instead of {before[at] + 0.0:.6g}"
+    return ""
