@@ -31,18 +31,20 @@ class {name}(Strategy):
     def start(self, market: Market) -> None:
         """Called once, with up to 1,000 bars before the first step. Delete this method if you do not need it.
 
-        To fit a model here, set `fit_history` to its number of bars, and `refit_every` to fit it again.
+        To fit a model here, set `fit_history` and `refit_every`, so that every session fits on the same bars.
         """
 
     def signals(self, market: Market) -> Targets:
         """Return a signal from -1 (short) to +1 (long) for each instrument; 0 holds nothing.
 
-        `Targets` also takes sizes, limit prices and other exits. Do not change `self` here.
+        `Targets` also takes sizes, limit prices and other exits.
+        To keep a value for later steps, declare it in the class with `remembered`.
         """
         closes = market.closes  # one row per instrument; the last column is the current step
         with self.span("mean"):  # times these lines in the monitor and in reports
             mean = closes[:, -self.steps :].mean(axis=1)
-        signals = np.where(closes[:, -1] > mean, 1.0, -1.0)
+        # Name the instruments, because the order of the rows can differ between a backtest and a live market.
+        signals = dict(zip(market.symbols, np.where(closes[:, -1] > mean, 1.0, -1.0).tolist()))
         # Close a position as soon as it has lost 5 %, without waiting for the bar's close.
         return Targets(signals, stop_loss=0.05, within_bar=True)
 '''
@@ -58,10 +60,10 @@ from {module} import {name}
 
 def test_it_buys_what_rises_and_sells_what_falls() -> None:
     up = np.linspace(100.0, 130.0, 100)
-    market = Market([up, up[::-1]])
+    market = Market([up, up[::-1]], ["UP", "DOWN"])
     strategy = {name}()
     strategy.start(market)
-    assert strategy.signals(market).signals.tolist() == [1.0, -1.0]
+    assert strategy.signals(market).signals == {{"UP": 1.0, "DOWN": -1.0}}
 '''
 
 

@@ -519,9 +519,9 @@ class Targets(NamedTuple):
 
 
 class Weights(NamedTuple):
-    """`Weights` describe [a portfolio](../guides/strategy.md#weights): `Weights([0.6, 0.4])`. When a weight changes,
-    every position is traded to its weight; otherwise the positions drift. `tolerance` and the exits are one value for
-    all instruments, or one value per instrument.
+    """`Weights` describe [a portfolio](../guides/strategy.md#weights): `Weights({"KO": 0.6, "PG": 0.4})`. When a
+    weight changes, every position is traded to its weight; otherwise the positions drift. `tolerance` and the exits are
+    one value for all instruments, or one value per instrument.
     """
 
     weights: Any

@@ -120,21 +120,24 @@ class Confinement:
         raise PermissionError(errno.EACCES, f"the repeat check refuses a strategy that {action}")
 
 
+def landlock_version() -> int:
+    """Return the version of Landlock, or 0 if the system has none that can protect a file."""
+    version = _system_call(_CREATE_RULESET, None, 0, 1) if sys.platform == "linux" else 0
+    return version if version >= _LANDLOCK_VERSION_MIN else 0
+
+
 def _restrict_native_code(*writable: str) -> bool:
     """Let the system refuse TCP connections, and writes outside the `writable` folders. Return whether it does."""
-    if sys.platform != "linux":
-        return False
-    libc = ctypes.CDLL(None)
-
-    def system_call(*arguments: int | bytes | None) -> int:
-        return int(libc.syscall(*(ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)))
-
-    version = system_call(_CREATE_RULESET, None, 0, 1)
-    if version < _LANDLOCK_VERSION_MIN:
+    if not (version := landlock_version()):
         return False
     handled = struct.pack("=QQ", _ALL_WRITES, _CONNECT_TCP if version > _LANDLOCK_VERSION_MIN else 0)
-    ruleset = system_call(_CREATE_RULESET, handled, len(handled), 0)
+    ruleset = _system_call(_CREATE_RULESET, handled, len(handled), 0)
     for folder in writable:
-        system_call(_ADD_RULE, ruleset, 1, struct.pack("=Qi", _ALL_WRITES, os.open(folder, os.O_PATH)), 0)
-    libc.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
-    return system_call(_RESTRICT_SELF, ruleset, 0) == 0
+        _system_call(_ADD_RULE, ruleset, 1, struct.pack("=Qi", _ALL_WRITES, os.open(folder, os.O_RDONLY)), 0)
+    ctypes.CDLL(None).prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+    return _system_call(_RESTRICT_SELF, ruleset, 0) == 0
+
+
+def _system_call(*arguments: int | bytes | None) -> int:
+    converted = (ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)
+    return int(ctypes.CDLL(None).syscall(*converted))

@@ -170,7 +170,9 @@ class Diagnosis:
                 if not text or call.variables is None or replayer.runner.strategy is None:
                     continue
                 lost = {name: value for name, value in call.variables.items() if own.get(name) != value}
-                if lost and self._is_restored(call, own, lost):
+                # State elsewhere, such as in a file, could make one attempt succeed by chance.
+                attempts = (self._is_restored(call, own, each) == bool(each) for each in (lost, {}, lost))
+                if lost and all(attempts):
                     first = first or [Difference(Dependence.STATE, call.row, text)]
                     blamed |= dict.fromkeys(self._needed(call, own, lost))
                 break

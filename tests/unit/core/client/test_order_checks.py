@@ -10,6 +10,7 @@ from core.client.alerts import alerts, market_of
 from core.client.order_checks import Checked, order_checks
 from core.client.trading_verdict import Activity, trading_verdict
 from core.launch.run import CheckNotices
+from core.model.findings import Dependence, Finding
 from core.model.node_status import MarketStatus, StrategyStatus
 from core.model.records import EventRow, Severity
 from core.model.verification import Verification, refusal_prefix
@@ -102,3 +103,14 @@ def test_a_bar_is_overdue_if_two_of_four_nodes_say_so(reporters, is_overdue):
     snapshot = changed(snapshot, *reporters, market=replace(market, is_overdue=True))
     assert market_of(snapshot).is_overdue == is_overdue
     assert trading_verdict(snapshot).activity is (Activity.NO_CYCLES if is_overdue else Activity.TRADING)
+
+
+def test_a_finding_qualifies_every_wording_and_explains_a_differing_plan():
+    state = Finding(Dependence.STATE, "mine.py depends on self.count", "the whole warning")
+    step = Finding(Dependence.STEP, "mine.py depends on market.step", "another warning")
+    snapshot = changed(swarm(PLANS), 0, 1, findings=(state, step))  # The other nodes run an earlier release.
+    assert all(", but " in text for text in order_checks(snapshot).wordings)
+    assert "self.count" in order_checks(snapshot).text
+    texts = [each.text for each in alerts(changed(snapshot, 3, verification=Verification.OUTVOTED), snapshot.taken_ns)]
+    assert "node 3's plan differed from the other nodes': mine.py depends on self.count" in texts
+    assert "the whole warning" in texts

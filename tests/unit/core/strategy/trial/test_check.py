@@ -61,8 +61,8 @@ def recording() -> MarketData:
     return load_market(Settings().data)
 
 
-def tried(settings: Settings, waiting: Patience | None = None) -> TrialResult:
-    with contextlib.closing(Trial(settings, waiting or Patience())) as running:
+def tried(settings: Settings, waiting: Patience | None = None, check_max_s: float = 0.0) -> TrialResult:
+    with contextlib.closing(Trial(settings, waiting or Patience(), check_max_s=check_max_s)) as running:
         return running.finish(recording())
 
 
@@ -172,10 +172,12 @@ def test_waiting_positions_cut_a_fit_short_and_its_files_are_still_copied(
 
 
 def test_doctor_only_warns_of_failing_signals(tmp_path: Path) -> None:
-    started, warned = strategy_findings(strategy_with(tmp_path, signals="1 / 0"), Console(file=io.StringIO()))
+    settings = strategy_with(tmp_path, signals="1 / 0")
+    started, warned, unchecked = strategy_findings(settings, Console(file=io.StringIO()))
     assert started == ("strategy", True, "start() runs from a session's copy")
     assert warned[1]
     assert "mine.py, line 8: ZeroDivisionError" in warned[2]
+    assert "the repeat check of mine.py did not finish" in unchecked[2]
 
 
 @pytest.mark.parametrize(
@@ -198,9 +200,9 @@ def test_slow_signals_only_warn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
 def test_only_an_unseeded_generator_of_its_own_is_noticed(tmp_path: Path, draw: str, count: int) -> None:
     start = f"self.weights = np.random.{draw}(len(market))"
     settings = strategy_with(tmp_path, top="import numpy as np", start=start, signals="return self.weights")
-    warnings = tried(settings).warnings
+    warnings = tried(settings, check_max_s=check.CHECK_MAX_S).warnings
     assert len(warnings) == count
-    assert all("different results in two runs" in text and "random_state=0" in text for text in warnings)
+    assert all("depends on chance" in text and "random_state=0" in text for text in warnings)
 
 
 def test_a_fit_gets_its_window_and_signals_get_their_needs(tmp_path: Path) -> None:
