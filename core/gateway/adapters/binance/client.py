@@ -27,6 +27,9 @@ from core.protocols.websocket import PATH, WebSocketConnection
 from net.bounded import shorten
 from net.transport.loopback import host_port
 
+BEFORE_SALES: Final = frozenset({"account.status", "order.test", "order.amend.keepPriority"})
+BEFORE_SALES_SHARE: Final = 0.95
+"""A sale may wait for these requests, so they get more of the weight limit than other queries."""
 RENEW_AGAIN_S: Final = 2.0
 
 _CONNECT_WEIGHT: Final = 2
@@ -260,10 +263,11 @@ class BinanceClient:
         """
         # Queries are safe to repeat, and one lost request to an exchange does not show that the connection is dead.
         weight, tries = WEIGHTS.get(method, 1), 2 if self._has_limits and wire is None else 1
+        share = BEFORE_SALES_SHARE if method in BEFORE_SALES else QUESTIONS_SHARE
         while True:
             if wire is not None:
                 self._spend(weight, math.inf)
-            elif wait_s := self._paused_s() or self._spend(weight, QUESTIONS_SHARE):
+            elif wait_s := self._paused_s() or self._spend(weight, share):
                 await asyncio.sleep(wait_s)
                 continue
             chosen = wire or self._wire
