@@ -82,6 +82,16 @@ class VenueTrade:
 
 
 @dataclass(frozen=True, slots=True)
+class SaleTerms:
+    """What shows whose coins an order of the account's owner offers."""
+
+    lots: int
+    placed_ms: int
+    """When the order was placed, whatever has happened to it since; 0 if that is unknown."""
+    is_stop: bool
+
+
+@dataclass(frozen=True, slots=True)
 class VenueUpdate:
     """The venue's report on one order, from a response or the stream. It may arrive late, twice or out of order."""
 
@@ -99,8 +109,8 @@ class VenueUpdate:
     """Total value of the order's fills, if the venue reports no single trades. Each increase is booked as a fill."""
     stop_lots: int = 0
     """A stop order's quantity, which shows a reduction (`KeepsStops`); 0 for other orders, or if it is unknown."""
-    sale_lots: int = field(default=0, compare=False)
-    """A sale's quantity, in a list of open orders; 0 for a purchase, or if it is unknown."""
+    sale: SaleTerms | None = field(default=None, compare=False)
+    """The terms of a sale, in a list of open orders; None for a purchase."""
 
 
 @dataclass(frozen=True, slots=True)

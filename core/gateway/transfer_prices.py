@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 from core.gateway.connector import AccountTrade
 from core.market.live.source import Book
@@ -22,6 +22,8 @@ class TransferPrices:
         self._value_quanta: Counter[tuple[int, int]] = Counter()
         self._fee_quanta: Counter[int] = Counter()
         """The commissions of those trades, by instrument."""
+        self._sold_by_order: Counter[tuple[int, int]] = Counter()
+        """The lots that those trades have sold, by instrument and venue order id."""
 
     def traded_by_hand(self, found: AccountTrade) -> None:
         trade = found.trade
@@ -31,10 +33,16 @@ class TransferPrices:
         self._lots[found.instrument, found.side] += trade.quantity_lots
         self._value_quanta[found.instrument, found.side] += trade.quantity_lots * trade.price_ticks
         self._fee_quanta[found.instrument] += trade.fee_quanta
+        if found.side < 0:
+            self._sold_by_order[found.instrument, found.venue_order_id] += trade.quantity_lots
 
     def sold_lots(self, instrument: int) -> int:
         """Return how many more lots the owner has sold than bought since `forget_trades`; 0 if none."""
         return max(self._lots[instrument, -1] - self._lots[instrument, 1], 0)
+
+    def sold_by(self, instrument: int, orders: Container[tuple[int, int]]) -> int:
+        """Return the lots that these orders, each an instrument and a venue order id, have sold of an instrument."""
+        return sum(lots for order, lots in self._sold_by_order.items() if order[0] == instrument and order in orders)
 
     def last_trade_ids(self) -> dict[int, int]:
         """Return the newest trade's id for each instrument that the owner has traded since `forget_trades`."""
@@ -44,6 +52,7 @@ class TransferPrices:
         self._lots.clear()
         self._value_quanta.clear()
         self._fee_quanta.clear()
+        self._sold_by_order.clear()
 
     def price_ticks(self, instrument: int, lots: int) -> int:
         """Return the average price of a change by `lots`; 0 if it is unknown."""

@@ -43,6 +43,7 @@ class HashedState(Protocol):
     exits: UnfinishedExits
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
+    rested_steps: dict[int, int]
     stops: StopOrders
     remembered: RememberedValues
     venue_rules: VenueRules
@@ -80,7 +81,7 @@ def hash_state(state: HashedState) -> bytes:
     if state.rules >= RULES_OF_OWN_UNITS:
         parts += [state.units, repr((sorted(state.parameters.items()), state.parameters_signed_ns)).encode()]
     if state.kept_lots:
-        parts.append(repr(("kept", sorted(state.kept_lots.items()))).encode())
+        parts.append(repr(("kept", sorted(state.kept_lots.items()), sorted(state.rested_steps.items()))).encode())
     if tracks := state.tracks.to_row():
         parts.append(repr(tracks).encode())
     if state.rules >= RULES_OF_GENERATIONS:

@@ -37,6 +37,7 @@ class Books(StopBooks, Protocol):
     last_report: int
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
+    rested_steps: dict[int, int]
 
     @property
     def logs_stops(self) -> bool: ...
@@ -173,6 +174,8 @@ class _Booking:
             self._fire(Firing(fill.instrument, -fill.side, stop.reason, name, sequence))
         if trade_id:
             books.generations.count(name, trade_id, quantity, price)
+        if REPORT_STATES[code] is OrderState.ACCEPTED and (at := stop.request.instrument) in books.kept_lots:
+            books.rested_steps[at] = books.tracks.latest.steps[at]
         move_stop_order(books, stop, REPORT_STATES[code])
 
     def _fire(self, firing: Firing) -> None:

@@ -106,6 +106,7 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["parameters"] = (sorted(state.parameters.items()), state.parameters_signed_ns)
     if state.kept_lots:
         values["kept"] = sorted(state.kept_lots.items())
+        values["rested"] = sorted(state.rested_steps.items())
     if tracks := state.tracks.to_row():
         values["tracks"] = tracks
     if state.rules >= RULES_OF_GENERATIONS:
@@ -172,6 +173,7 @@ def _restore_positions(state: SwarmState, values: dict[str, Any]) -> None:
     state.shortfalls = Shortfalls(values.get("shortfalls", ()))
     state.kept_lots = dict(values.get("kept", ()))
     state.remembered = RememberedValues.from_bytes(values.get("remembered", b""))
+    state.rested_steps = dict(values.get("rested", ()))
     state.recent = RecentExposure.from_rows(values["recent"], values["index"], instruments)
     state.results = TradingResults.from_row(values["results"])
     if state.live_bars is not None:
@@ -363,6 +365,7 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     state.exits = UnfinishedExits(opening.exits)
     state.shortfalls = Shortfalls(opening.shortfalls)
     state.kept_lots = dict(opening.kept_lots)
+    state.rested_steps = dict.fromkeys(opening.rested, -1)
     state.stops = StopOrders.from_bytes(opening.stops)
     state.remembered = RememberedValues.from_bytes(opening.remembered)
     if opening.limits_change:

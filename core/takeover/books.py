@@ -132,6 +132,11 @@ class FinalBooks:
             self.day = day_of(self._market.closing_ms(max(self._last_steps) + 1))
             self._day_books = DayBooks(midnight_step=self._market.step_at(self.day * DAY_MS) - 1)
 
+        self._with_stop_order = {
+            each.request.instrument
+            for name, each in self._state.stops.orders.items()
+            if name in self.acknowledged or name not in self._state.open_decisions
+        }
         self._replay(sources.reports(), deque(unmarked))
         self._kept_lots = self._kept_in_journal(sources) | self._state.kept_lots
         for stop in sources.settled:
@@ -457,6 +462,7 @@ class FinalBooks:
             adopted=max(Decimal(0), min(adopted_lots * self.scale.lots[at].step, position.amount)),
             distances=position.distances if state.logs_stops else None,
             former_strength=state.tracks.former_strength(at),
+            has_rested=at in self._with_stop_order or state.has_rested(at),
         )
 
     def instrument_of(self, symbol: str) -> int:

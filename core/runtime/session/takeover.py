@@ -71,6 +71,8 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     """A time after which no fill or transfer has moved the entry price; 0 if unknown."""
     former_strength: int = 0
     """The `Distances.strength` before the last decision. No alert may have reported yet that it has fallen."""
+    has_rested: bool = False
+    """Whether the position is known to have had a stop order, for which a sale by the owner may stand in."""
 
     @property
     def stays_flat(self) -> bool:
@@ -103,6 +105,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The stop orders that rest at the venue, as encoded `core.state.stops.StopOrders`."""
     kept_lots: tuple[tuple[int, int], ...] = ()
     """Each instrument with the lots that the owner keeps aside; empty without `keep`, or before version 7."""
+    rested: tuple[int, ...] = ()
+    """The instruments of `kept_lots` with `Position.has_rested`."""
     limits_change: bytes = b""
     """An encoded change to the lower limits of an interrupted session, signed by this session's first operator."""
     remembered: bytes = b""

@@ -13,8 +13,8 @@ from core.gateway.placement import Placement
 from core.gateway.sending.kept_first import READING_TIMEOUT_S
 from core.gateway.stops.policy import OWNER_PAUSE_S
 from core.runtime.session.takeover import read_opening
-from tests.support.stops.exchange import CANCEL, PLACE
-from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, RESTS, SOLD, Situation, Stage
+from tests.support.stops.exchange import AMEND, CANCEL, PLACE
+from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, RESTS, SOLD, Situation, Stage, at_100
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
@@ -148,7 +148,15 @@ def test_a_sale_without_a_stop_order_checks_the_balances_first(stage: Stage, sol
 
 async def offer(swarm: Situation, coins: int) -> None:
     terms = {"side": "SELL", "type": "LIMIT", "timeInForce": "GTC", "quantity": str(coins), "price": "115"}
-    await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
+    await swarm.account.request(PLACE, symbol="AAAUSDT", newClientOrderId="offer", **terms)
+
+
+async def start_again(swarm: Situation, how: str) -> None:
+    if how == "new session":
+        await swarm.start_new_session()
+        swarm.sessions.pop(0)  # Only the new one can book a transfer.
+    elif how == "resumed":
+        await swarm.resume_session()
 
 
 @pytest.mark.ci_cases("raft-new session-400-False")
@@ -166,6 +174,8 @@ def test_an_old_sale_of_kept_coins_does_not_stand_in_for_the_stop(
             await swarm.enter()
             if offered == KEPT:  # This sale is newer than the position, but its size shows whose coins it offers.
                 await offer(swarm, offered)
+            else:  # An amendment does not make the sale new.
+                await swarm.account.request(AMEND, symbol="AAAUSDT", origClientOrderId="offer", newQty="350")
             await swarm.shown_as("resting")
             if then != "running":
                 await swarm.account.crash(swarm.rig.swarm)
@@ -173,11 +183,7 @@ def test_an_old_sale_of_kept_coins_does_not_stand_in_for_the_stop(
             if is_replaced:
                 terms = {"side": "SELL", "type": "STOP_LOSS", "quantity": "100", "stopPrice": "90"}
                 await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
-            if then == "new session":
-                await swarm.start_new_session()
-                swarm.sessions.pop(0)
-            elif then == "resumed":
-                await swarm.resume_session()
+            await start_again(swarm, then)
             if not is_replaced:
                 await swarm.expect(BOUGHT, CANCELLED, RESTS, within_s=OWNER_PAUSE_S + 10)
             swarm.exchange.move(93)
@@ -201,16 +207,87 @@ def test_the_owners_stop_stands_in_even_if_it_came_before_the_cancel(stage: Stag
             if then != "running":
                 await swarm.account.crash(swarm.rig.swarm)
             await cancel_stop(swarm)
-            if then == "new session":
-                await swarm.start_new_session()
-                swarm.sessions.pop(0)
-            elif then == "resumed":
-                await swarm.resume_session()
+            await start_again(swarm, then)
             swarm.exchange.move(93)
             await asyncio.sleep(OWNER_PAUSE_S + 5)
             swarm.exchange.move(89)
             await books_hold(swarm, position=0, kept=KEPT)
             await swarm.stays_flat(BOUGHT, CANCELLED)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft-new session-LIMIT")
+@pytest.mark.parametrize("kind", ["LIMIT", "STOP_LOSS"])
+@pytest.mark.parametrize("then", ["resumed", "new session"])
+def test_only_a_stop_of_the_owner_stands_in_for_one_that_has_never_rested(stage: Stage, then: str, kind: str) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=kind == "STOP_LOSS") as swarm:
+            await swarm.buy(stop_loss=0.22)  # The price band keeps this stop from resting.
+            await swarm.shown_as("watched")
+            await swarm.account.crash(swarm.rig.swarm)
+            if kind == "LIMIT":
+                await offer(swarm, 200)
+            else:
+                swarm.exchange.move(90)
+                terms = {"side": "SELL", "type": kind, "quantity": "100", "stopPrice": "75"}
+                await swarm.account.request(PLACE, symbol="AAAUSDT", **terms)
+            await start_again(swarm, then)
+            swarm.exchange.move(77)
+            await asyncio.sleep(5)
+            swarm.exchange.move(74)
+            await books_hold(swarm, position=0, kept=KEPT)
+            await swarm.stays_flat(*([BOUGHT, SOLD] if kind == "LIMIT" else [BOUGHT]))
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("then", ["resumed", "new session"])
+def test_a_limit_sale_stands_in_for_a_stop_that_was_cancelled_before_a_restart(stage: Stage, then: str) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.enter()
+            await cancel_stop(swarm)
+            await offer(swarm, 100)
+            await swarm.trade()
+            await swarm.account.crash(swarm.rig.swarm)
+            await start_again(swarm, then)
+            await asyncio.sleep(10)
+            await swarm.expect(BOUGHT, CANCELLED)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft")
+def test_the_fill_of_an_old_sale_leaves_the_position_with_its_stop(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation(has_transfers=True) as swarm:
+            await offer(swarm, 200)
+            await swarm.buy(within_bar=False)
+            await asyncio.sleep(BOOKING_S)
+            swarm.exchange.move(116)
+            await books_hold(swarm, position=100, kept=KEPT - 200)
+            swarm.exchange.move(100)
+            await swarm.trade(signals=0)
+            await swarm.expect(BOUGHT, SOLD)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft")
+def test_a_sale_that_awaits_the_balances_delays_no_other_stop(stage: Stage) -> None:
+    async def play() -> None:
+        never_rest = tuple(f"--inject=max-stops {asset}USDT 0" for asset in ("AAA", "BBB"))
+        async with stage.situation({"AAA": at_100, "BBB": at_100}, exchange=never_rest, has_transfers=True) as swarm:
+            await swarm.buy()
+            await swarm.shown_as("watched")
+            await swarm.account.trade_by_hand("AAAUSDT", -10)
+            swarm.exchange.move(93)
+            await asyncio.sleep(0.5)
+            swarm.exchange.move(93, asset="BBB")
+            await swarm.expect(BOUGHT, SOLD, asset="BBB")
+            await books_hold(swarm, position=0, kept=KEPT)
 
     asyncio.run(play())
 

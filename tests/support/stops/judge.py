@@ -63,7 +63,9 @@ class Position:
         self.balance = Fraction(0)
         """All coins in the account."""
         self.owned = Fraction(0)
-        """The swarm's part of the balance. Withdrawals and sales by hand take it first, unless its stop locks it."""
+        """The swarm's part of the balance. Withdrawals and sales by hand take it first, unless its stop locks it,
+        or the owner's order is older than the position."""
+        self._entered_s = 0.0
         self.orders: list[Order] = []
         """The swarm's orders, oldest first."""
         self._has_fired = False
@@ -102,9 +104,14 @@ class Position:
 
     def traded(self, order: Order, change: Fraction) -> None:
         if order.is_by_swarm:
+            if self.owned < 1:
+                self._entered_s = order.placed_s
             self.owned += change
             self.balance += change
             self._has_fired |= order.trigger_ticks > 0
+        elif order.placed_s < self._entered_s:
+            self.balance += change
+            self.owned = min(self.owned, self.balance)
         else:
             self.moved(change)
 

@@ -13,7 +13,7 @@ from core.gateway.adapters.binance.commission_rates import CommissionRates
 from core.gateway.adapters.binance.stop_lookup import cancelled_id
 from core.gateway.adapters.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
 from core.gateway.adapters.stop_rules import trigger_price
-from core.gateway.connector import AccountTrade, Balances, Settlement, VenueTrade, VenueUpdate, fee_quanta
+from core.gateway.connector import AccountTrade, Balances, SaleTerms, Settlement, VenueTrade, VenueUpdate, fee_quanta
 from core.gateway.holdings import in_steps, whole_lots
 from core.market.live.responses import decimal_of, integer_of
 from core.market.symbol_rules import SymbolRules
@@ -152,8 +152,15 @@ class BinanceMessages:
                 _reason(result["status"], result.get("expiryReason")),
                 _ts_ns(result["updateTime"]),
                 stop_lots=self._stop_lots(result["clientOrderId"], instrument, result.get("origQty")),
-                sale_lots=self._filled(instrument, result.get("origQty", "0")) if result.get("side") == "SELL" else 0,
+                sale=self._sale_terms(result, instrument) if result.get("side") == "SELL" else None,
             )
+        )
+
+    def _sale_terms(self, result: dict[str, Any], instrument: int) -> SaleTerms:
+        return SaleTerms(
+            lots=self._filled(instrument, result.get("origQty", "0")),
+            placed_ms=_ts_ns(result.get("time", 0)) // 1_000_000,
+            is_stop=result.get("type") not in ("LIMIT", "LIMIT_MAKER"),
         )
 
     def is_ours(self, symbol: str) -> bool:

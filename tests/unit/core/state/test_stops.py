@@ -190,10 +190,12 @@ def test_the_newest_booked_trade_by_hand_survives_a_snapshot():
 def test_the_next_gateway_learns_the_kept_lots_and_which_position_lacks_its_stop():
     position = Position()
     position.reported(KEPT, price=500)
-    holding = KeptHolding(0, 500, contested_lots=100, entry_step=position.state.decided_step.item(0))
+    holding = KeptHolding(0, 500, contested_lots=100, entry_step=position.state.decided_step.item(0), has_rested=False)
     assert decode_handover(encode_handover(position.state, 1)).kept == (holding,)
     position.rest_stop()
-    assert decode_handover(encode_handover(position.state, 1)).kept == (holding._replace(contested_lots=0),)
+    assert decode_handover(encode_handover(position.state, 1)).kept == (
+        holding._replace(contested_lots=0, has_rested=True),
+    )
 
 
 def test_under_rules_6_the_state_and_the_handover_have_no_kept_lots():
