@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import importlib
 import os
 import sys
@@ -112,8 +113,20 @@ def _is_outdated(name: str, folders: Sequence[Path]) -> bool:
 
 
 def project_modules() -> dict[str, ModuleType]:
-    """Return the modules that were imported from a strategy's project, by name."""
-    return {name: sys.modules[name] for name in list(_loaded) if name in sys.modules}
+    """Return the user's own modules that were imported from a strategy's project, by name.
+
+    Libraries that `pip install --target` has put into the project are left out.
+    """
+    return {
+        name: sys.modules[name]
+        for name, (file, _) in list(_loaded.items())
+        if name in sys.modules and not _holds_libraries(file.rpartition(f"/{name.replace('.', '/')}")[0])
+    }
+
+
+@functools.cache
+def _holds_libraries(folder: str) -> bool:
+    return any(Path(folder).glob("*.dist-info"))
 
 
 def is_project_module(file: str) -> bool:

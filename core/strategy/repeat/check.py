@@ -65,7 +65,8 @@ class RepeatCheck:
         runs, results = verdict.unexplained
         with contextlib.suppress(UncheckedError):
             if again := self._result(Retrial(setup=job.setup, limit_s=job.limit_s, runs=runs)):
-                return any(change(*pair, job.setup.data.spec.symbols) for pair in zip(results, again, strict=True))
+                pairs = (pair for pair in zip(results, again, strict=True) if Failure not in map(type, pair))
+                return any(change(one, other, job.setup.data.spec.symbols) for one, other in pairs)
         return False
 
     def _result(self, job: Rehearsal | Repetition | Retrial) -> Any:

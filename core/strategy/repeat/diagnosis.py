@@ -180,10 +180,14 @@ class Diagnosis:
 
     def _needed(self, call: Call, own: dict[str, bytes], lost: dict[str, bytes]) -> dict[str, bytes]:
         """Return `lost` without the variables, such as a counter for a log, that do not affect the result."""
-        for name in list(lost):
-            others = {other: value for other, value in lost.items() if other != name}
+        groups = [list(lost)]  # A notebook can have hundreds, so they are tried in halves.
+        while groups:
+            group = groups.pop()
+            others = {name: value for name, value in lost.items() if name not in group}
             if others and self._is_restored(call, own, others):
                 lost = others
+            elif len(group) > 1:
+                groups += (group[::2], group[1::2])
         return lost
 
     def _is_restored(self, call: Call, own: dict[str, bytes], sampled: dict[str, bytes]) -> bool:

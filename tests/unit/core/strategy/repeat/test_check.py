@@ -159,6 +159,17 @@ def test_a_class_from_a_notebook_is_checked_too():
     assert "its class cannot be passed to another process" in finding
 
 
+def test_a_helpers_state_is_found_and_a_library_in_the_project_is_imported_once(monkeypatch):
+    Path("libraries/once-1.0.dist-info").mkdir(parents=True)
+    Path("libraries/once.py").write_text("import sys\nassert not hasattr(sys, 'once')\nsys.once = 1", encoding="utf-8")
+    Path("counting.py").write_text("count = 0", encoding="utf-8")
+    monkeypatch.syspath_prepend(Path("libraries").resolve())
+    monkeypatch.setattr("sys.once", 0, raising=False)
+    monkeypatch.delattr("sys.once")
+    (finding,) = findings(write(signals="import counting, once; counting.count += 1; rises &= counting.count % 3 == 0"))
+    assert "depends on counting.count" in finding
+
+
 def test_a_search_checks_only_its_choice():
     strategy = write(declared="every = parameter(2)", signals="rises &= market.step % self.every == 0")
     assert len(findings(strategy, grid="every=2/3/4", processes=1)) == 1
