@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import time
 import weakref
-from pathlib import Path
 from typing import Final
 
 _SCHEDULER_STATISTICS: Final = "/proc/thread-self/schedstat"
@@ -16,7 +15,9 @@ _THREAD_STATISTICS: Final = "/proc/self/task/{}/schedstat"
 def run_queue_s(native_id: int | None) -> float:
     """Return how long a thread of this process has waited for a free processor; 0 where the system does not say."""
     try:
-        return int(Path(_THREAD_STATISTICS.format(native_id)).read_bytes().split()[1]) / 1e9
+        # This runs before each call of a strategy, so it avoids the cost of pathlib and of a buffer.
+        with open(_THREAD_STATISTICS.format(native_id), "rb", buffering=0) as file:
+            return int(file.read(96).split()[1]) / 1e9
     except OSError:
         return 0.0
 
