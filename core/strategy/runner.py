@@ -10,6 +10,7 @@ import gc
 import time
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any, Final, Protocol, TypeAlias
 
@@ -19,7 +20,7 @@ from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Parameter, Strategy, Switch, Weights
 from core.strategy.fits.schedule import MODEL_ROUNDING, FitTerms, fit_terms, ignored_attributes
-from core.strategy.fits.seeds import seeded
+from core.strategy.fits.seeds import generators_of, seeded
 from core.strategy.load import (
     StrategyError,
     described,
@@ -116,6 +117,7 @@ class StrategyRunner:
         self._first_step: float = 0
         """The first step at which every symbol of a live market is old enough for the strategy."""
         self._has_former_view = False
+        self._generators: Callable[[], AbstractContextManager[None]] = seeded
         self._waited = 0
         """Number of steps at which there were fewer bars than `history`."""
         self._switches: dict[str, tuple[str, Switch]] = {}
@@ -134,6 +136,7 @@ class StrategyRunner:
         self.kind = kind
         self.history = history_of(kind)
         self.terms = fit_terms(kind)
+        self._generators = generators_of(kind)
         self.remembers = bool(remembered_names(kind))
         self._parameters = parameters_of(kind, self.prefix)
         self._has_former_view = data is not None and data.has_former_view
@@ -156,7 +159,7 @@ class StrategyRunner:
         started = partial(self._started, parameters)
         if self.terms is None:
             if not self._has_former_view:
-                started = seeded()(started)  # Late listings may need two instances.
+                started = partial(self._started_with_seed, parameters)  # Late listings may need two instances.
                 market = market if market._past is None else market_for_start(market, self.history)
             strategy = self.listings.start(self.kind, started, market) if self.listings else started(market)
         else:
@@ -171,6 +174,10 @@ class StrategyRunner:
             raise StrategyError(sentence(self.source, None, str(error))) from None
         self._ignored = tuple(ignored_attributes(strategy))
         self.strategy = strategy
+
+    def _started_with_seed(self, parameters: Mapping[str, float], market: Market) -> Strategy:
+        with self._generators():
+            return self._started(parameters, market)
 
     def _started(self, parameters: Mapping[str, float], market: Market) -> Strategy:
         instance = self.kind()

@@ -2,18 +2,61 @@
 
 from __future__ import annotations
 
+import inspect
 import random
+import re
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any, Final
 
 import numpy as np
 
+from core.strategy.load import MODULE_PREFIX
 from core.strategy.user.import_hook import around_imports
 
 SEED: Final = 0
+_OWN_SEED: Final = re.compile(r"\b(random\.seed|manual_seed|set_seed|seed_everything)\(")
+
+
+def generators_of(kind: type) -> Callable[[], AbstractContextManager[None]]:
+    """Return the context for each `start` of a strategy that is not fitted. Call this right after its import.
+
+    A strategy that seeds the global generators itself keeps its seed, also for `signals`. Replacing that seed would
+    change its orders.
+    """
+    modules = (sys.modules.get(each.__module__) for each in kind.__mro__)
+    file = next((each for each in modules if each is not None and each.__name__.startswith(MODULE_PREFIX)), None)
+    source = ""
+    with suppress(OSError, SyntaxError, TypeError):
+        source = inspect.getsource(file or kind)
+    if not _OWN_SEED.search(source):
+        return seeded
+    if file is None:
+        return nullcontext
+    # A process may start many instances after one import, and each must begin as the first did.
+    return partial(_restored, vars(file).setdefault("__generator_states__", _current_states()))
+
+
+@contextmanager
+def _restored(setters: list[Callable[[], object]]) -> Iterator[None]:
+    for restore in setters:
+        restore()
+    yield
+
+
+def _current_states() -> list[Callable[[], object]]:
+    """Return functions that give the generators their current states."""
+    setters: list[Callable[[], object]] = [
+        partial(random.setstate, random.getstate()),
+        partial(np.random.set_state, np.random.get_state(legacy=False)),
+    ]
+    if torch := _torch():
+        setters.append(partial(torch.set_rng_state, torch.get_rng_state()))
+        if torch.cuda.is_initialized():
+            setters.append(partial(torch.cuda.set_rng_state_all, torch.cuda.get_rng_state_all()))
+    return setters
 
 
 @contextmanager
@@ -32,18 +75,15 @@ def seeded() -> Iterator[None]:
 @contextmanager
 def _states_kept(*, on_new_torch: Callable[[Any], object]) -> Iterator[None]:
     """Restore the generators after the block. If the block imports PyTorch, pass that module to `on_new_torch`."""
-    with ExitStack() as restore:
-        restore.callback(random.setstate, random.getstate())
-        restore.callback(np.random.set_state, np.random.get_state(legacy=False))
-        if torch := _torch():
-            restore.callback(torch.set_rng_state, torch.get_rng_state())
-            if torch.cuda.is_initialized():
-                restore.callback(torch.cuda.set_rng_state_all, torch.cuda.get_rng_state_all())
-        try:
-            yield
-        finally:
-            if not torch and (imported := _torch()):
-                on_new_torch(imported)
+    had_torch = _torch() is not None
+    setters = _current_states()
+    try:
+        yield
+    finally:
+        if not had_torch and (imported := _torch()):
+            on_new_torch(imported)
+        for restore in setters:
+            restore()
 
 
 def _torch() -> Any:

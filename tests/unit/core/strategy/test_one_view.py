@@ -102,6 +102,26 @@ def test_a_backtest_and_a_node_show_the_same(tmp_path, column, count, history, s
     assert f"start() got {start_bars:,} of " in result.text
 
 
+OWN_SEED = """
+    def start(self, market):
+        {in_start}
+        self.drawn = [random.random()]
+
+    def signals(self, market):
+        if market.step == 0:
+            Path(__file__).with_suffix(".json").write_text(json.dumps([*self.drawn, random.random()]))
+        return [0.0]
+"""
+
+
+@pytest.mark.parametrize(("at_top", "in_start"), [("random.seed(42)", "pass"), ("pass", "random.seed(42)")])
+def test_a_strategy_that_sets_a_seed_keeps_it(tmp_path, at_top, in_start) -> None:
+    strategy = write_strategy(tmp_path, OWN_SEED.format(in_start=in_start), f"{SEEN}{at_top}\n{HEAD}")
+    backtest(strategy, write_days(tmp_path, 100, "date"))
+    own = random.Random(42)
+    assert taken_notes(strategy) == [own.random(), own.random()]
+
+
 @pytest.mark.parametrize(("count", "start_bars", "step_bars"), [(600, 420, 180), (2_500, 1_252, 252)])
 def test_a_session_of_an_earlier_release_keeps_its_view(tmp_path, count, start_bars, step_bars) -> None:
     head = SEEN + "random.seed(42)\n" + HEAD
