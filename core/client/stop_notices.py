@@ -21,7 +21,7 @@ def stops_at_start(snapshot: SwarmSnapshot) -> list[str]:
     for symbol, each in protections(snapshot).items():
         if symbol in snapshot.stop_checks or each.cover is Cover.UNCONFIRMED:
             by_text.setdefault(_state_text(each), []).append(symbol)
-    fired = [f"since the last run, {each.text}" for each in fired_stops(snapshot)]
+    fired = [f"in or since the last run, {each.text}" for each in fired_stops(snapshot)]
     others = [each.text for each in (*lost_stops(snapshot), *unheld_positions(snapshot))]
     return [*fired, *_lines(by_text), *others]
 

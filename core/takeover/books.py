@@ -362,8 +362,9 @@ class FinalBooks:
             self._note_filled(request.instrument, request.side, unbooked_lots)
 
     def unreported_firings(self, symbols: Collection[str]) -> dict[str, int]:
-        """Return the `Reason` of each stop in `symbols` that has fired after the session's last log entry."""
-        fired = {self._symbols[at]: reason for at, reason in self._firings.fired.items()}
+        """Return the `Reason` of each stop in `symbols` that has fired, and may have had no alert."""
+        firings = self._firings.latest() if self.session.was_interrupted() else {}
+        fired = {self._symbols[at]: reason for at, reason in (firings | self._firings.fired).items()}
         return {symbol: reason for symbol, reason in fired.items() if symbol in symbols}
 
     def open_stops(self, symbols: Collection[str]) -> list[OpenStop]:

@@ -65,6 +65,12 @@ class StopFirings:
         self.fired[firing.instrument] = firing.reason
         fire(self._state, firing)
 
+    def latest(self) -> dict[int, int]:
+        """Return the `Reason` of each firing around the last close or after it. A crash may have preceded its alert."""
+        state = self._state
+        recent = (at for at, loss in state.stops.losses.items() if loss.after_step >= state.decided_step[at] - 1)
+        return {at: reason for at in recent if at in state.stops.fired and (reason := state.tracks.latest.stops[at])}
+
     def unfinished_reason(self, at: int) -> int:
         """Return the `Reason` of a fired stop that has not sold the whole position yet, or 0."""
         state = self._state

@@ -10,6 +10,7 @@ import pytest
 from core.client.stop_notices import stops_at_start
 from core.commands.hosts.status import read_status
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, RESTS, SOLD, Stage, at_100
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
 
@@ -66,13 +67,29 @@ def test_a_new_session_reports_a_stop_that_was_reached_while_no_swarm_ran(stage,
             await swarm.expect(BOUGHT, SOLD if stop == "watched" else FIRED)
             await swarm.check_books()
             assert stops_at_start(swarm.rig.swarm.snapshot()) == [
-                f"since the last run, {HAS_FIRED}",
+                f"in or since the last run, {HAS_FIRED}",
                 "the strategy wants AAAUSDT, but nothing is held: its stop loss was reached, and the signal has not "
                 "changed since",
             ]
             await swarm.account.crash(swarm.rig.swarm)
             await swarm.resume_session()
             assert not any(node.fired_stops for node in swarm.rig.swarm.snapshot().nodes)
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+def test_a_new_session_reports_a_stop_that_fired_just_before_a_crash(stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.enter()
+            swarm.exchange.move(94)
+            await until(lambda: all(node._state.stops.fired for node in swarm.rig.nodes.values()), every_s=0.01)
+            await asyncio.sleep(0.3)
+            await swarm.account.crash(swarm.rig.swarm)
+            swarm.rig.alerts.clear()
+            await swarm.start_new_session()
+            await swarm.alerted(HAS_FIRED)
 
     asyncio.run(play())
 

@@ -131,6 +131,7 @@ class SharedAccount:
         await self._rig.trade_bars()
         has_entered = await wait_until(lambda: self._judged().stop is not None, BOOKING_S, 0.1)
         self.judge.settle()
+        self.judge.alerted(self._heard)  # A gap at the close may have fired the new stop already.
         self._heard.clear()
         return has_entered
 

@@ -139,7 +139,7 @@ def test_each_cause_notifies_once(snapshots, expected):
 
 
 def test_a_start_names_the_stops_that_fired_or_are_off():
-    assert stops_at_start(fired(2))[0] == "since the last run, the stop loss of AAPL has fired"
+    assert stops_at_start(fired(2))[0] == "in or since the last run, the stop loss of AAPL has fired"
     off = protected_snapshot(AAPL=StopCheck(Cover.OFF, StopCause.NO_QUOTE))
     assert stops_at_start(off)[0] == "stops are off, because the venue has no fresh quote: AAPL"
     assert are_stops_settled(off)
