@@ -37,6 +37,7 @@ from core.strategy.user.answers import Answer, AnswerError, checked_answer
 from core.strategy.user.history import market_for_start, strict_window
 from core.strategy.user.listings.late_listings import LateListings, late_listings
 from core.strategy.user.result_watch import ResultWatch
+from core.strategy.user.variables import attributes
 from net.frozen import dataclass
 
 PARTS_MAX: Final = 1_000
@@ -128,6 +129,8 @@ class StrategyRunner:
         """Parameter values used at the last step."""
         self._results = ResultWatch()
         self.sampler: Sampler | None = None
+        self._after_start: dict[str, bytes] = {}
+        """The instance's attributes as `start` left them."""
         self._ignored: tuple[str, ...] = ()
         """The fit attributes that the strategy uses for something else."""
 
@@ -173,6 +176,7 @@ class StrategyRunner:
         except RememberedError as error:
             raise StrategyError(sentence(self.source, None, str(error))) from None
         self._ignored = tuple(ignored_attributes(strategy))
+        self._after_start = attributes(strategy)
         self.strategy = strategy
 
     def _started_with_seed(self, parameters: Mapping[str, float], market: Market) -> Strategy:
@@ -245,8 +249,8 @@ class StrategyRunner:
         return answer
 
     def check_history(self, markets: Iterable[Market]) -> None:
-        """Try the strategy on longer versions of `markets`, unless the extra calls could leave a trace."""
-        if self.strategy is not None:
+        """Try the strategy on longer versions of `markets`, unless it keeps state, which that would disturb."""
+        if self.strategy is not None and attributes(self.strategy) == self._after_start:
             self._results.check_history(self.strategy, self.listings, markets)
 
     def checked(self, result: Any, symbols: Sequence[str]) -> Answer:

@@ -23,8 +23,9 @@ class Forecaster(Strategy):
     def start(self, market: Market) -> None:
         """Train a new network. tradetui has seeded PyTorch, so every node draws the same weights and batches."""
         torch.set_num_threads(1)  # The order of a sum, and so its rounding, depends on the number of threads.
-        has_outcome = torch.tensor(market.known[:, LAGS + 1 :])  # False in a gap, and before a listing
-        samples = returns_of(market.closes).unfold(1, LAGS + 1, 1)[has_outcome]
+        by_name = np.argsort(market.symbols)  # A backtest and a live market then draw the same batches.
+        has_outcome = torch.tensor(market.known[by_name, LAGS + 1 :])  # False in a gap, and before a listing
+        samples = returns_of(market.closes[by_name]).unfold(1, LAGS + 1, 1)[has_outcome]
         features, outcomes = scaled(samples).split(LAGS, dim=1)
 
         # A batch rounds differently from a single row. In float64, that is far too little to change a forecast's sign.
