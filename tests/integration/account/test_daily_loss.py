@@ -9,6 +9,7 @@ import pytest
 
 from core.accounting.trading_record import performance_of
 from core.accounting.verify import verify
+from core.gateway.connector import HISTORY_LAG_MS_MAX
 from core.gateway.journal import set_aside
 from core.gateway.transfer_prices import TransferPrices
 from core.runtime.session.market import market_data
@@ -44,6 +45,8 @@ def test_a_withdrawal_blocks_no_purchase(tmp_path, monkeypatch, restarts):
     async def trade():
         async with trading(tmp_path, monkeypatch, {"AAA": steady}, BUYS_MORE, **FLAGS) as rig:
             held = await rig.held()
+            # Just after a connection, missing cash may be a loss that the history does not show yet.
+            await asyncio.sleep(HISTORY_LAG_MS_MAX / 1e3)
             await transfer(rig, "withdraw USDT 10000")
             if restarts:
                 await rig.account.crash(rig.swarm)
