@@ -21,8 +21,8 @@ PLACEMENT_WAIT_S: Final = 3.0
 async def finish_step(state: SwarmState, leader: LeaderLoop) -> None:
     """Start no further cycle, and wait up to `STEP_WAIT_S` until the orders of a recording's current step have ended.
 
-    A step's orders are sent only once all of it is decided. After a restart, the rest of the step would wait for a fit,
-    and the orders that were already decided would expire meanwhile.
+    A step's orders are sent only once all of it is decided. Those that are decided and not sent would expire before a
+    restart, and the strategy would then trade otherwise than in its backtest.
     """
 
     def is_finished() -> bool:

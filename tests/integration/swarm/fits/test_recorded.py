@@ -213,12 +213,23 @@ def test_a_failed_fit_holds_until_the_next_one(tmp_path: Path, monkeypatch: pyte
     assert max(steps) >= 3 + EVERY
 
 
-@pytest.mark.parametrize("decided", [1, 3])
+NOT_FITTED = """\
+import numpy as np
+from tradetui import Strategy
+class Momentum(Strategy):
+    def signals(self, market):
+        return np.sign(market.closes[:, -1] - market.closes[:, -2])
+"""
+
+
+@pytest.mark.parametrize(("decided", "is_fitted"), [(1, True), (3, True), (3, False)])
 @pytest.mark.full
-def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire_during_the_next_fit(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, decided: int
+def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, decided: int, is_fitted: bool
 ) -> None:
     settings = written(tmp_path)
+    if not is_fitted:
+        Path(settings["strategy"]).write_text(NOT_FITTED, encoding="utf-8")
     steps = EVERY + 1
     expected = backtest_orders(settings, steps, has_stops=False)
     last_step = max(step for step, instrument, *_ in expected if instrument == 0 and step < EVERY)
@@ -237,6 +248,7 @@ def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire_during_the_nex
         async with running_swarm(tmp_path, toggles=DEFAULT, cycles=steps, pace="2/s", **settings) as swarm:
             await until(lambda: is_partly_decided, what="a partly decided step")
         virtual_models(monkeypatch, fit_s=lambda node: 12.0)
+        await asyncio.sleep(0 if is_fitted else 12)
         async with running_session(swarm.session) as swarm:
             await until_last_step(swarm, steps)
         return swarm.session
