@@ -10,7 +10,6 @@ from core.launch.readiness import Readiness, market_readiness
 from core.launch.start import checked_market
 from core.market.events import MarketData
 from core.market.spec import Instruments
-from core.model.findings import Dependence
 from core.runtime.settings import Settings
 from core.strategy.trial.check import Trial, TrialResult, check_strategies
 from core.strategy.trial.patience import Patience
@@ -42,6 +41,5 @@ def check_new_session(
     if describe is not None and result.copied and not result.refusals:
         describe(result.copied)
     traded = market.spec.traded if isinstance(market, MarketData) else market
-    questions = tuple(each.text for each in result.findings if each.dependence is Dependence.SYMBOL_ORDER)
-    checks = Readiness(result.refusals, result.warnings, result.remembered, questions)
+    checks = Readiness(result.refusals, result.warnings, result.remembered, result.questions)
     return traded, market_readiness(settings, traded, result.needs) + checks

@@ -13,14 +13,15 @@ from typing import Any, Final
 
 import numpy as np
 
+from core.strategy.api import Strategy
 from core.strategy.load import MODULE_PREFIX
 from core.strategy.user.import_hook import around_imports
 
 SEED: Final = 0
-_OWN_SEED: Final = re.compile(r"\b(random\.seed|manual_seed|set_seed|seed_everything)\(")
+_OWN_SEED: Final = re.compile(r"\b(\w+_)?seed(_\w+)?\(")
 
 
-def generators_of(kind: type) -> Callable[[], AbstractContextManager[None]]:
+def generators_of(kind: type[Strategy]) -> Callable[[], AbstractContextManager[None]]:
     """Return the context for each `start` of a strategy that is not fitted. Call this right after its import.
 
     A strategy that seeds the global generators itself keeps its seed, also for `signals`. Replacing that seed would
@@ -30,7 +31,9 @@ def generators_of(kind: type) -> Callable[[], AbstractContextManager[None]]:
     file = next((each for each in modules if each is not None and each.__name__.startswith(MODULE_PREFIX)), None)
     source = ""
     with suppress(OSError, SyntaxError, TypeError):
-        source = inspect.getsource(file or kind)
+        source = inspect.getsource(kind.start)  # A notebook has no other source.
+    with suppress(OSError, TypeError, KeyError):
+        source += inspect.getsource(file or sys.modules[kind.__module__])
     if not _OWN_SEED.search(source):
         return seeded
     if file is None:

@@ -27,7 +27,7 @@ _COPY_BYTES_MAX: Final = 16 * MIB
 _WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
 _FILE_CHANGES: Final = {
     "os.link": 2, "os.mkdir": 1, "os.remove": 1, "os.rename": 2, "os.rmdir": 1, "os.symlink": 2, "os.truncate": 1,
-    "shutil.rmtree": 1,
+    "os.chmod": 1, "os.chown": 1, "os.removexattr": 1, "os.setxattr": 1, "os.utime": 1, "shutil.rmtree": 1,
 }  # fmt: skip
 """Audit events, with the number of their leading arguments that are paths."""
 _PROGRAMS: Final = ("subprocess.Popen", "os.system", "os.exec", "os.posix_spawn")

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import os
+import pickle
+import random
 from collections.abc import Iterator
 from typing import Final
+
+import numpy as np
 
 from core.model.findings import Dependence
 from core.strategy.repeat.messages import Difference, Failure, Repetition, Result, Run, Verdict
@@ -130,7 +134,11 @@ class Diagnosis:
             if chance := self._first(Dependence.CHANCE, restarted, replayer.repeat(self._runs)):
                 self._verdict.differences = chance  # Any variation would now seem to matter.
                 return
-            found += self._lost_state() or self._unexplained(restarted)
+            found += self._lost_state()
+            if not found and self._draws_random_numbers():
+                self._verdict.differences = self._first(Dependence.CHANCE, self._sampled(), restarted)
+                return
+            found = found or self._unexplained(restarted)
             self._verdict.differences = found
         if not self._first(Dependence.UNKNOWN, restarted, self._varied):
             return
@@ -143,6 +151,15 @@ class Diagnosis:
                 self._verdict.differences = found
                 if not self._first(variation, results, self._varied):
                     return
+
+    def _draws_random_numbers(self) -> bool:
+        """Return whether a call advances a global generator. With a seed, two restarts would not show that."""
+        call = self._runs[0][-1]
+        self._replayer.restart(call)
+        self._replayer.call(call)
+        before = pickle.dumps((random.getstate(), np.random.get_state()))
+        self._replayer.call(call)
+        return before != pickle.dumps((random.getstate(), np.random.get_state()))
 
     def _variables(self) -> dict[str, bytes]:
         runner = self._replayer.runner

@@ -23,8 +23,8 @@ _UNSAMPLED_STEPS: Final = 4
 """The steps in which the strategy gathers the state that a restart loses."""
 _USUAL_S: Final = 0.2
 _VOLATILITY: Final = 0.02
-_LOSS_PER_STEP: Final = 0.004
-"""The account loses about half of its equity in `STEPS` steps, so that a strategy's own loss limit takes effect."""
+_EQUITY_LEFT: Final = 0.5
+"""The account shrinks to this share by the last step, so that a strategy's own loss limit takes effect."""
 _DEFAULT_SIZE: Final = 0.1
 
 
@@ -52,10 +52,14 @@ def rehearse(job: Rehearsal, replayer: Replayer, watch: Stopwatch) -> list[Call]
     runner = replayer.runner
     runner.sampler = sampler = CallSampler(steps.stop, min(steps.start + _UNSAMPLED_STEPS, steps.stop - 1))
     account = _PaperAccount(len(setup.data.spec.symbols), setup.cash)
-    until_s = watch.elapsed_s() + _USUAL_S
-    for step in steps:
-        if step - steps.start >= _STEPS_MIN and watch.elapsed_s() > until_s:
+    began_s = watch.elapsed_s()
+    progress = 0.0
+    for count, step in enumerate(steps):
+        if progress >= 1:
             break
+        # A slow strategy gets fewer steps, but meets the same loss.
+        progress_before = progress
+        progress = max(count / len(steps), min((watch.elapsed_s() - began_s) / _USUAL_S, count / _STEPS_MIN))
         row = layout.row_of(step)
         length = min(setup.data.window_rows, row + 1 - setup.data.first_priced_row)
         market = replayer.market(row, length, step=step, **account.inputs(), **job.extras)
@@ -66,7 +70,7 @@ def rehearse(job: Rehearsal, replayer: Replayer, watch: Stopwatch) -> list[Call]
             failure = replayer.failure(error)
             continue
         if answer is not None:
-            account.trade(answer, market)
+            account.trade(answer, market, loss=1 - _EQUITY_LEFT ** (progress - progress_before))
     if failure is not None and (failure.denied or not sampler.calls):
         return failure
     return sampler.calls
@@ -88,14 +92,15 @@ class _PaperAccount:
         held = Held(self._entries, self._bars_held, best, worst)
         return {"positions": self._positions, "cash": self._cash, "held": held}
 
-    def trade(self, answer: Answer, market: Market) -> None:
+    def trade(self, answer: Answer, market: Market, *, loss: float) -> None:
+        """`loss` is the share of the equity that this step costs."""
         closes = market.closes[:, -1]
         signals = answer.signals.reshape(len(market), -1).mean(axis=1)
         targets = signals * np.nan_to_num(answer.sizes, nan=_DEFAULT_SIZE) * max(market.equity, 0.0) / closes
         positions = np.where(signals == self._signals, self._positions, targets)
         is_kept = positions * self._positions > 0
         opened = np.where(positions != 0, closes, np.nan)
-        self._cash -= float((positions - self._positions) @ closes) + _LOSS_PER_STEP * market.equity
+        self._cash -= float((positions - self._positions) @ closes) + loss * market.equity
         self._entries = np.where(is_kept, self._entries, opened)
         self._highs = np.where(is_kept, np.fmax(self._highs, closes), opened)
         self._lows = np.where(is_kept, np.fmin(self._lows, closes), opened)

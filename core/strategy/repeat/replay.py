@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import pickle
+import sqlite3
 import sys
 from collections.abc import Collection
 from dataclasses import replace
@@ -161,7 +162,11 @@ class Replayer:
         return Market(past.closes(length), data.spec.symbols, time_ns=time_ns, past=past, states=states, **inputs)
 
     def failure(self, error: BaseException) -> Failure:
-        return Failure(self.runner.described(error), self.confinement.denied)
+        denied = self.confinement.denied
+        # SQLite writes from native code, so only its error shows that the system has refused.
+        if getattr(error, "sqlite_errorcode", 0) & 0xFF in (sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN):
+            denied = denied or "writes to a database"
+        return Failure(self.runner.described(error), denied)
 
     def _set_clock(self, call: Call) -> None:
         self._clock_shifts += 1

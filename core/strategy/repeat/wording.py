@@ -82,7 +82,7 @@ class Wording:
         brief = f"{self.name} {action}, so its steps could not all be repeated"
         text = (
             f"{brief}: the repeat check allows no effects. If the signals depend on the outcome, they can differ"
-            " between the nodes and from a backtest. Otherwise catch OSError there, and the check can finish"
+            " between the nodes and from a backtest. Otherwise catch the error there, and the check can finish"
         )
         return _finding(Dependence.OUTSIDE, brief, text)
 

@@ -65,6 +65,8 @@ class TrialResult:
     """The names that each strategy declares with `remembered`, by its label; empty if an import failed."""
     findings: tuple[Finding, ...] = ()
     """What the repeat check has found. `warnings` includes their texts."""
+    questions: tuple[str, ...] = ()
+    """The warnings that the user must confirm in a terminal: the order of the symbols matters, or may matter."""
 
 
 class Trial:
@@ -119,12 +121,15 @@ class Trial:
         report = self._process.report
         if report.tracebacks:
             self._show_details()
+        questions = [each.text for each in self._findings if each.dependence is Dependence.SYMBOL_ORDER]
         if self._inputs is not None and (doubt := order_doubt(self._inputs, self._findings)):
             self._warnings.append(doubt)
+            questions.append(doubt)
         found = [] if self._refusals or report.refusals else [each.text for each in self._findings]
         warnings = (*self._warnings, *report.warnings, *found, *self._project.warnings())
         return TrialResult(
             needs=self._needs,
+            questions=tuple(questions),
             refusals=tuple(map(mask_text, (*self._refusals, *report.refusals))),
             warnings=tuple(map(mask_text, dict.fromkeys(warnings))),
             copied=self._project.summary(),

@@ -54,3 +54,47 @@ def test_the_start_asks_and_the_findings_outlast_a_resume(tmp_path, monkeypatch,
             assert FINDINGS in invitation_to(swarm.session, mock.MagicMock()).files
 
     asyncio.run(trade())
+
+
+SLOW_GUARD = """\
+import time
+from tradetui import Strategy, Targets
+class Mine(Strategy):
+    peak = 0.0
+    def signals(self, market):
+        time.sleep(0.02)
+        self.peak = max(self.peak, market.equity)
+        return Targets({"BTCUSDT": market.equity > 0.8 * self.peak}, sizes=0.1, rebalance=False)
+"""
+RUNS_A_PROGRAM = """\
+import os
+from tradetui import Strategy
+class Mine(Strategy):
+    def signals(self, market):
+        os.system("true")
+        return [1.0, 0.0]
+"""
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("code", "words", "asks"),
+    [(SLOW_GUARD, "depends on self.peak", False), (RUNS_A_PROGRAM, "it is unknown whether the strategy depends", True)],
+    ids=["a slow strategy meets its loss limit", "an open question is asked too"],
+)
+def test_what_the_start_says(tmp_path, monkeypatch, capsys, code, words, asks):
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+    (strategy := tmp_path / "mine.py").write_text(code, encoding="utf-8")
+    prices = write_prices(tmp_path / "prices.csv", dict.fromkeys(("ETHUSDT", "BTCUSDT"), lambda bar: 100 + bar % 2))
+    flags = {"market": "binance:ETHUSDT,BTCUSDT", "strategy": str(strategy)}
+    monkeypatch.setattr("core.commands.asking.can_ask", lambda: True)
+    monkeypatch.setattr("sys.stdin", answers := io.StringIO("y\n"))
+
+    async def start():
+        async with virtual_account(tmp_path, prices, "--balance", "USDT=100000", **flags) as account:
+            with mock.patch("core.launch.preflight.Trial", Trial):
+                await account.start()
+            assert words in account.printed + capsys.readouterr().err
+            assert bool(answers.tell()) == asks
+
+    asyncio.run(start())

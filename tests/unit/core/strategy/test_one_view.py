@@ -114,7 +114,10 @@ OWN_SEED = """
 """
 
 
-@pytest.mark.parametrize(("at_top", "in_start"), [("random.seed(42)", "pass"), ("pass", "random.seed(42)")])
+@pytest.mark.parametrize(
+    ("at_top", "in_start"),
+    [("random.seed(42)", "pass"), ("from random import seed; seed(42)", "pass"), ("pass", "random.seed(42)")],
+)
 def test_a_strategy_that_sets_a_seed_keeps_it(tmp_path, at_top, in_start) -> None:
     strategy = write_strategy(tmp_path, OWN_SEED.format(in_start=in_start), f"{SEEN}{at_top}\n{HEAD}")
     backtest(strategy, write_days(tmp_path, 100, "date"))

@@ -53,6 +53,7 @@ CAUSES = {
     "datetime": ({"signals": "rises &= datetime.datetime.now().hour < 12"}, "the computer's clock"),
     "time": ({"signals": "rises &= time.gmtime().tm_wday < 5"}, "the computer's clock"),
     "chance": ({"signals": "rises = np.random.rand(len(market)) > 0.5"}, "on chance"),
+    "seeded chance": ({"start": "np.random.seed(1)", "signals": "rises = np.random.rand(5) > 0.5"}, "on chance"),
     "set": (
         {"signals": "rises = np.array([name in list(set(market.symbols))[:2] for name in market.symbols])"},
         "the order of a set",
@@ -200,6 +201,21 @@ def test_the_check_writes_no_file_and_sends_no_message():
         receiver.recv(1)  # the backtest's own
         with pytest.raises(BlockingIOError):
             receiver.recv(1)
+
+
+def test_the_check_touches_no_file():
+    Path("stamp").touch()
+    os.utime("stamp", (0, 0))
+    (finding,) = findings(write(start="os.utime('stamp', (0, os.path.getmtime('stamp') + 1))"))
+    assert "mine.py changes stamp" in finding
+    assert os.path.getmtime("stamp") == 1
+
+
+def test_a_database_is_an_effect_and_no_dependence():
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        start = f"import sqlite3; sqlite3.connect('{folder}/log').execute('pragma user_version = 1')"
+        (finding,) = findings(write(start=start))
+    assert "so its steps could not all be repeated" in finding
 
 
 @pytest.mark.skipif(not landlock_version(), reason="needs Linux with Landlock")
