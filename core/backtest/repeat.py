@@ -54,7 +54,8 @@ class BacktestCheck:
         data = outcome.data
         symbols = data.spec.symbols
         elapsed_s = self._watch.elapsed_s()
-        running_share = elapsed_s / (time.monotonic() - self._began_s)  # On a busy machine, a start seems slower.
+        wall_s = time.monotonic() - self._began_s
+        running_share = elapsed_s / wall_s if wall_s else 1.0  # On a busy machine, a start seems slower.
         limit_s = max(LIMIT_MIN_S, LIMIT_SHARE * elapsed_s)
         for index, sample in enumerate(outcome.samples):
             wording = Wording(
