@@ -159,7 +159,7 @@ async def start_again(swarm: Situation, how: str) -> None:
         await swarm.resume_session()
 
 
-@pytest.mark.ci_cases("raft-new session-400-False")
+@pytest.mark.ci_cases("raft-new session-400-False", "raft-running-400-True")
 @pytest.mark.parametrize("is_replaced", [False, True])
 @pytest.mark.parametrize(
     ("then", "offered"), [("running", 400), ("resumed", 400), ("new session", 400), ("resumed", KEPT)]
