@@ -234,7 +234,7 @@ def test_a_live_trial_fetches_the_window_and_the_order_books(tmp_path: Path, mon
             _, readiness = await asyncio.to_thread(check_new_session, settings, Patience())
             return readiness
 
-    assert asyncio.run(check_live()) == Readiness()
+    assert asyncio.run(check_live()) == Readiness(remembered={"mine": ()})
 
 
 @pytest.mark.full
