@@ -11,6 +11,7 @@ import signal
 import socket
 import sys
 import threading
+import time
 from pathlib import Path
 from types import FrameType
 from typing import Any, Final
@@ -25,6 +26,7 @@ from core.strategy.user.process_exit import limited_exit, note_user_code
 
 UNWIND_MAX_S: Final = 2.0
 """Time that the main thread gets to leave the strategy at a stop. It is below the node's `STOP_MAX_S`."""
+_SIGNAL_AGAIN_S: Final = 0.1
 NICENESS: Final = 10
 """On a busy core, a node then gets about nine times as much time as a thread of a fit."""
 OOM_SCORE: Final = 1_000
@@ -69,18 +71,23 @@ class _Stopper:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self.is_exiting = False
+        self._has_unwound = False
         signal.signal(signal.SIGTERM, self._unwind)
         threading.Thread(target=self._watch, name="stop pipe", daemon=True).start()
 
     def _unwind(self, number: int, frame: FrameType | None) -> None:
         if not self.is_exiting:
+            self._has_unwound = True
             raise Shutdown
 
     def _watch(self) -> None:
         os.read(self._descriptor, 1)
-        if not self.is_exiting:
-            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
-        threading.Event().wait(UNWIND_MAX_S)
+        until_s = time.monotonic() + UNWIND_MAX_S
+        while time.monotonic() < until_s:
+            # A signal that comes just before a blocking call does not interrupt it, so it is sent until it is handled.
+            if not (self.is_exiting or self._has_unwound):
+                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+            threading.Event().wait(_SIGNAL_AGAIN_S)
         if not self.is_exiting:
             # The main thread is in compiled code, where no signal handler runs. One exit handler flushes open files.
             print("the strategy cannot be interrupted, so its exit handlers run beside it", file=sys.stderr)

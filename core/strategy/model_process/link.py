@@ -17,6 +17,8 @@ import subprocess
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+import psutil
+
 from core.runtime.module_command import environment_of, module_command, with_user_threads
 from core.runtime.process_care import processor_s
 from core.strategy.model_process.messages import HEADER, Activity, Ended, Request, Response, decode, encode
@@ -201,10 +203,13 @@ async def _exit_code(process: subprocess.Popen[bytes], timeout_s: float) -> int 
 
 async def _exit_code_while_working(process: subprocess.Popen[bytes]) -> int | None:
     """Wait while the process uses the processor. Unloading PyTorch takes seconds when all nodes stop at once."""
-    with contextlib.suppress(OSError):  # It has just ended.
+    with contextlib.suppress(OSError, psutil.Error):  # It has just ended.
         for _ in range(round(STOP_AT_WORK_S / _IDLE_S)):
             used_s = processor_s(process.pid)
-            if await _exit_code(process, _IDLE_S) is not None or processor_s(process.pid) == used_s:
+            if await _exit_code(process, _IDLE_S) is not None:
+                break
+            # With its low priority, the process may get no time at all on a busy machine.
+            if processor_s(process.pid) == used_s and psutil.Process(process.pid).status() != psutil.STATUS_RUNNING:
                 break
     return process.poll()
 
