@@ -265,7 +265,7 @@ def test_the_fill_of_an_old_sale_leaves_the_position_with_its_stop(stage: Stage)
         async with stage.situation(has_transfers=True) as swarm:
             await offer(swarm, 200)
             await swarm.buy(within_bar=False)
-            await asyncio.sleep(BOOKING_S)
+            await until(lambda: any("left alone in" in each for each in swarm.rig.swarm.events()), BOOKING_S, every_s=1)
             swarm.exchange.move(116)
             await books_hold(swarm, position=100, kept=KEPT - 200)
             swarm.exchange.move(100)
