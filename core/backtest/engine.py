@@ -329,7 +329,8 @@ class _Run:
 
         A window has as many closes as a swarm would keep. While fewer exist, the window grows with each bar.
         """
-        first, full_length = self._period.first, self._backtester.data.window_rows
+        first = self._period.first
+        full_length = self._backtester.data.window_rows
         bars = max(1, min(BARS_PER_BLOCK, CLOSES_PER_BLOCK // len(self._data.spec.instruments)))
         while first < self._period.stop:
             length = min(full_length, first + 1)

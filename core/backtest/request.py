@@ -78,7 +78,8 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
             bar.update(task, completed=done, total=total)
 
         if grid is None:
-            outcome, found = backtester.run(period, progress=progress, is_sampled=True), None
+            outcome = backtester.run(period, progress=progress, is_sampled=True)
+            found = None
         else:
             outcome, found = search(
                 *(backtester, period, grid),

@@ -377,7 +377,8 @@ class GuardedStrategy:
                 return ""
             if self._thread.cpu_s() - began_cpu_s > cpu_limit_s:
                 return f"{cpu_limit_s:g} s of CPU time"
-            before_s, now_s = now_s, loop.time()
+            before_s = now_s
+            now_s = loop.time()
             queued_s = min(run_queue_s(self._thread.native_id) - began_queued_s, QUEUED_LIMITS_MAX * limit_s)
             if compiled_s < compiling_s and self._thread.is_compiling():
                 compiled_s += now_s - before_s

@@ -415,7 +415,8 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         session_file=place.settings_file if isinstance(place, Session) else None,
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
     )
-    app.guided_tour.is_wanted, app.guided_tour.is_new_session = opening.is_tour, opening.is_new
+    app.guided_tour.is_wanted = opening.is_tour
+    app.guided_tour.is_new_session = opening.is_new
     if opening.takeover_warnings:
         text = "\n\n".join(opening.takeover_warnings)
         app.notify(text, title="at the start (kept in the events)", severity="warning", timeout=10, markup=False)

@@ -43,7 +43,8 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.session import Session
     from core.runtime.session.use import is_in_use
 
-    role, address = arguments.role, arguments.address
+    role = arguments.role
+    address = arguments.address
     if arguments.file == "-" and sys.stdin.isatty():
         raise ConfigError("an invitation cannot pass through a terminal; pipe it from `tradetui invite`, with `ssh -T`")
     with contextlib.nullcontext(sys.stdin.buffer) if arguments.file == "-" else open(arguments.file, "rb") as file:
