@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
+import numpy as np
 import pytest
 
 from core.strategy.remembered.codec import decode_values
@@ -171,10 +172,13 @@ class _Trial:
         """Compare the values in the nodes' states with those that the script has at their latest step."""
         found = []
         for number, node in self._rig.nodes.items() if self._scenario.script.remembers else ():
-            size, delays, step = decode_values(node._state.remembered.latest["mine"])["memory"]
-            is_current = node._state.decided_step.min() <= step == node._state.remembered.step
-            if not (is_current and size == pytest.approx(SIZE, rel=1e-10) and delays.tolist() == [0, 1, 2, 3]):
-                found.append(f"node {number} {FALSE_VALUES}: {size}, {delays}, {step}")
+            values = decode_values(node._state.remembered.latest["mine"])
+            match values:
+                case {"memory": (size, np.ndarray() as delays, step)}:
+                    is_current = node._state.decided_step.min() <= step == node._state.remembered.step
+                    if is_current and size == pytest.approx(SIZE, rel=1e-10) and delays.tolist() == [0, 1, 2, 3]:
+                        continue
+            found.append(f"node {number} {FALSE_VALUES}: {values}")
         return found
 
     def _has_unbooked_order(self) -> bool:
