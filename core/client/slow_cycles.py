@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import struct
 import time
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final
 
 import msgspec
@@ -64,6 +64,10 @@ class SwarmTracer:
                         await self._follow(leader, cycle)
                     except _MALFORMED as error:
                         self._warn(f"a slow cycle cannot be explained, because a member's trace is malformed: {error}")
+
+    def forget(self, cycles: Container[int]) -> None:
+        """Free the traces of `cycles`, which the caller has stored. Each takes about 40 kB."""
+        self._news.traced = tuple(each for each in self._news.traced or () if each.cycle not in cycles)
 
     def _warn(self, text: str) -> None:
         if self._problem != text:

@@ -95,6 +95,8 @@ class Recorder:
         self._idle = IdleStates()
         self._left_out: SwarmSnapshot | None = None
         """The latest snapshot, if it only repeated the one before it."""
+        self.written_traces: frozenset[int] = frozenset()
+        """The cycles whose traces were in the latest write."""
 
     @property
     def is_write_due(self) -> bool:
@@ -152,6 +154,7 @@ class Recorder:
         if not self._moments:
             return 0
         self._recording.append(self._moments)
+        self.written_traces = frozenset(each.cycle for moment in self._moments for each in moment.state.traced or ())
         self._moments = []
         if self._recording.bytes_on_disk() > self._bytes_max:
             return self._recording.drop_older_half()
@@ -216,6 +219,12 @@ class RecordingWriter:
         self._retry_s = 0.0
         self.problem = ""
         self._task = essential(self._write_forever())
+
+    @property
+    def written_traces(self) -> frozenset[int]:
+        """The cycles whose traces were in the latest write to the open file."""
+        opened = self._open  # The writing thread may replace it.
+        return frozenset() if opened is None else opened[1].written_traces
 
     def offer(self, snapshot: SwarmSnapshot, changed: Iterable[OrderRow]) -> None:
         """Queue a snapshot for recording. It replaces an earlier one that is still waiting."""
@@ -394,6 +403,7 @@ async def run_recorder_process(
                 rounds.fetch_if_due(snapshot)
             if not writer.problem:
                 drop_old_records(client.cycles)
+                tracer.forget(writer.written_traces)
             problems = (writer.problem, prices.result() if prices is not None and prices.done() else "")
             await watching.look(snapshot, changed, filter(None, problems))
 

@@ -6,10 +6,12 @@ import random
 import zlib
 from contextlib import closing
 from dataclasses import replace
+from types import SimpleNamespace
 
 import duckdb
 import pytest
 
+from core.client.slow_cycles import SwarmTracer
 from core.model.traced_cycles import CycleCause, worth_keeping
 from core.recorder import traced_table
 from core.recorder.process import Recorder, complete_recording, recording_file
@@ -46,6 +48,24 @@ def test_each_cycle_is_stored_once_even_if_it_is_late_or_the_recorder_restarts(t
             written(recorder, replace(snapshot, traced=tuple(map(slow, numbers))))
     assert stored(path) == [3, 5, 9]
     assert last_snapshot(path).traced == (slow(3), slow(5), slow(9))
+
+
+def test_a_recorder_frees_a_trace_only_after_writing_it(tmp_path):
+    path = tmp_path / "recording.duckdb"
+    snapshot = FakeSession(cycles=20).snapshot()
+    news = SimpleNamespace(traced=(slow(5),))
+    tracer = SwarmTracer(news, evidence=None)
+    with closing(SessionRecording(path)) as recording:
+        recorder = Recorder(recording, 10**9)
+        recorder.take(replace(snapshot, traced=news.traced))
+        tracer.forget(recorder.written_traces)
+        assert news.traced == (slow(5),)
+        news.traced += (slow(9),)
+        recorder.write()
+        tracer.forget(recorder.written_traces)
+        assert news.traced == (slow(9),)
+        written(recorder, replace(snapshot, traced=news.traced))
+    assert last_snapshot(path).traced == (slow(5), slow(9))
 
 
 def test_a_table_from_before_a_cause_existed_is_read_and_continued(path):
