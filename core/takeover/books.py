@@ -45,7 +45,7 @@ from core.model.records import OrderState
 from core.model.scale import scale_of
 from core.runtime.session import Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
-from core.runtime.session.takeover import Position, SettledFill, SettledStop, read_opening, read_takeover
+from core.runtime.session.takeover import Position, SettledFill, SettledOrder, read_opening, read_takeover
 from core.state.decisions import apply_withdrawal, apply_without_orders
 from core.state.entries import DecisionBatch, Withdrawal
 from core.state.machine import SwarmState
@@ -104,8 +104,9 @@ class FinalBooks:
         """The stop orders that are known to have rested at the venue, each with its id there, or else 0."""
         self.open_orders |= {name: each.request for name, each in stops.items()}
         self.ended_stops: list[EndedStop] = []
-        """The stop orders whose end was given to `end_stop`; `settled_stops` has the records to store for them."""
-        self.settled_stops: list[SettledStop] = []
+        """The stop orders whose end was given to `end_stop`."""
+        self.settled_orders: list[SettledOrder] = []
+        """The records to store for the ends that were given to `end_order` and `end_stop`."""
         self._firings = StopFirings(self._state)
         self._last_report = self._state.last_report
         self._last_fill_step = 0
@@ -139,8 +140,8 @@ class FinalBooks:
         }
         self._replay(sources.reports(), deque(unmarked))
         self._kept_lots = self._kept_in_journal(sources) | self._state.kept_lots
-        for stop in sources.settled:
-            self._read_settled(stop)
+        for order in sources.settled:
+            self._read_settled(order)
         for at in range(len(self._symbols)):
             self._value_deposit(at)
 
@@ -306,9 +307,9 @@ class FinalBooks:
             return max(decided, self._last_fill_step)
         return max(decided, self._market.step_at(report.ts_ns // 1_000_000) - 1)
 
-    def _read_settled(self, stop: SettledStop) -> None:
-        self.open_orders.pop(stop.name, None)
-        for report in settled_reports([stop], self._last_report):
+    def _read_settled(self, order: SettledOrder) -> None:
+        self.open_orders.pop(order.name, None)
+        for report in settled_reports([order], self._last_report):
             self._read_report(report)
 
     def _note_filled(self, at: int, side: int, unbooked_lots: int) -> None:
@@ -338,28 +339,20 @@ class FinalBooks:
         count = self._day_books.trade if is_priced else self._day_books.transfer
         count(step, report.instrument, lots=report.price_ticks, cash_quanta=-report.fee_quanta)
 
-    def book(self, request: OrderRequest, update: VenueUpdate) -> None:
-        """Book the trades of an ended order that neither the log nor the journal has."""
-        for trade in update.trades:
-            if (request.client_order_id, trade.trade_id) in self._reported_trades:
-                continue
-            lots, fee = self._fractions.book(request.instrument, request.side, trade)
-            if lots:
-                fill = Fill(
-                    client_order_id=request.client_order_id,
-                    trade_id=trade.trade_id,
-                    instrument=request.instrument,
-                    side=request.side,
-                    quantity=lots,
-                    price=trade.price_ticks,
-                    fee=fee,
-                    step=request.step,
-                )
-                self._count(fill, trade.ts_ns)
-                self._book_fill(fill)
-        if update.state is OrderState.FILLED:
-            unbooked_lots = request.quantity_lots - self._booked_lots[request.client_order_id]
-            self._note_filled(request.instrument, request.side, unbooked_lots)
+    def end_order(self, request: OrderRequest, update: VenueUpdate | None, *, reason: int = 0) -> SettledOrder:
+        """Book an order's end, and those of its trades that neither the log nor the journal has.
+
+        `update` is None if the venue does not know the order. `reason` is a stop order's `Reason`.
+        """
+        name = request.client_order_id
+        trades = () if update is None else update.trades
+        unreported = [each for each in trades if (name, each.trade_id) not in self._reported_trades]
+        fills = tuple(self._settled_fill(request, each) for each in unreported)
+        state = OrderState.EXPIRED if update is None else update.state
+        order = SettledOrder(name=name, terms=terms_of(request), reason=reason, state=str(state), fills=fills)
+        self._read_settled(order)
+        self.settled_orders.append(order)
+        return order
 
     def unreported_firings(self, symbols: Collection[str]) -> dict[str, int]:
         """Return the `Reason` of each stop in `symbols` that has fired, and may have had no alert."""
@@ -384,16 +377,9 @@ class FinalBooks:
 
     def end_stop(self, request: OrderRequest, update: VenueUpdate | None) -> None:
         """Book the end of a stop order. `update` is None if the venue does not know the order."""
-        name = request.client_order_id
         order = self._open_stop(request)
-        trades = () if update is None else update.trades
-        unreported = [each for each in trades if (name, each.trade_id) not in self._reported_trades]
-        fills = tuple(self._settled_fill(request, each) for each in unreported)
-        state = OrderState.EXPIRED if update is None else update.state
-        stop = SettledStop(name=name, terms=terms_of(request), reason=order.reason, state=str(state), fills=fills)
-        self._read_settled(stop)
-        self.settled_stops.append(stop)
-        if trades and not fills:  # The session has booked the sale itself.
+        fills = self.end_order(request, update, reason=order.reason).fills
+        if update is not None and update.trades and not fills:  # The session has booked the sale itself.
             return
         ended = EndedStop(
             order,

@@ -288,7 +288,7 @@ class Predecessors:
         cession = Cession(earlier.session, tuple(sorted(wanted)), positions=None, active_ns=earlier.active_ns)
         if owned & wanted:
             self._settle(earlier)
-            cession = replace(cession, positions=earlier.positions(), stops=tuple(earlier.books().settled_stops))
+            cession = replace(cession, positions=earlier.positions(), orders=tuple(earlier.books().settled_orders))
             self.legacies.append(self._legacy(earlier, owned & wanted))
         if wanted:
             self.cessions.append(cession)

@@ -199,7 +199,7 @@ class OrderLookup:
         if request.trigger_ticks:
             self._books.end_stop(request, update)
         elif update is not None:
-            self._books.book(request, update)
+            self._books.end_order(request, update)
 
 
 def _is_untouched(update: VenueUpdate | None) -> bool:

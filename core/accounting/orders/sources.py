@@ -26,11 +26,11 @@ from msgspec.structs import asdict
 from core.accounting.node_book import NodeBook, replay_node
 from core.gateway.storage.reader import JournalReader
 from core.gateway.storage.rows import JOURNAL_NAME, SET_ASIDE_NOTE, Row
-from core.model.orders import FINAL, WITHOUT_ORDER, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, WITHOUT_ORDER, OrderRequest
 from core.model.records import OrderState
 from core.node.history import HISTORY_FOLDER, EntryOrders, HistoryFile, history_files
 from core.runtime.session import Session
-from core.runtime.session.takeover import SettledStop, read_handed_over, read_opening
+from core.runtime.session.takeover import SettledOrder, read_handed_over, read_opening
 from core.state.entries import REPORT_STATES
 from core.state.stops import StopOrders
 from net.storage.compressed import DamagedFileError
@@ -38,7 +38,7 @@ from net.storage.compressed import DamagedFileError
 NODES: Final = -1
 """The `source` of a report that is in no journal, only in the nodes' order history."""
 SETTLED: Final = -3
-"""The `source` of a report on a stop order that ended after the session, as a takeover found."""
+"""The `source` of a report on an order that ended after the session, as a takeover found."""
 FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
 NEWEST: Final = sys.maxsize
 NOTES_MAX: Final = 1_000
@@ -103,7 +103,8 @@ class OrderSources:
         """Journals that were set aside because of damage."""
         self.adopted = StopOrders.from_bytes(read_opening(session).stops).orders
         """The stop orders that the session took over, by client order id. No entry of its log has decided them."""
-        self.settled = read_handed_over(session).stops
+        self.settled = read_handed_over(session).orders
+        """The orders that ended after the session, as takeovers found."""
         # Read the logs first: in a running swarm, the journals and histories then cover at least what the logs count.
         self.books = self._read_logs(scratch)
         self.longest = max(self.books, key=lambda book: book.state.applied_index, default=None)
@@ -217,7 +218,7 @@ class OrderSources:
         yield from ((name, each.reason) for name, each in self.adopted.items())
         for entry in self.entries():
             yield from entry.stop_reasons
-        yield from ((each.name, each.reason) for each in self.settled)
+        yield from ((each.name, each.reason) for each in self.settled if each.name.startswith(STOP_PREFIX))
 
     def _read(self, files: list[HistoryFile]) -> Iterator[EntryOrders]:
         done = 0
@@ -294,18 +295,18 @@ def order_sources(session: Session, *, as_written: bool = False) -> Iterator[Ord
         yield sources
 
 
-def settled_reports(stops: Iterable[SettledStop], last: int) -> Iterator[Report]:
-    """Yield the reports that a gateway would have made on `stops`, numbered from `last` + 1."""
-    for stop in stops:
-        end = Report(0, stop.name, stop.state, 0, 0, 0, 0, *stop.terms[:2], SETTLED, stop.terms)
-        fills = [end._replace(state=OrderState.PARTIALLY_FILLED, **asdict(each)) for each in stop.fills]
+def settled_reports(orders: Iterable[SettledOrder], last: int) -> Iterator[Report]:
+    """Yield the reports that a gateway would have made on `orders`, numbered from `last` + 1."""
+    for order in orders:
+        end = Report(0, order.name, order.state, 0, 0, 0, 0, *order.terms[:2], SETTLED, order.terms)
+        fills = [end._replace(state=OrderState.PARTIALLY_FILLED, **asdict(each)) for each in order.fills]
         for report in (*fills, end):
             last += 1
             yield report._replace(sequence=last)
 
 
 def complete_reports(sources: OrderSources) -> Iterator[Report]:
-    """Yield all execution reports in order, and then those of the stop orders that ended after the session.
+    """Yield all execution reports in order, and then those of the orders that ended after the session.
 
     Raises ValueError if a report, or the order of a fill, is missing.
     """

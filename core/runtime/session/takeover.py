@@ -156,13 +156,14 @@ class SettledFill(msgspec.Struct, frozen=True, kw_only=True):
     """The commission as a row of a journal, if the venue named its asset."""
 
 
-class SettledStop(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of a stop order, which a takeover found at the venue. Its units are those of the earlier session."""
+class SettledOrder(msgspec.Struct, frozen=True, kw_only=True):
+    """The end of an order, which a takeover found at the venue. Its units are those of the earlier session."""
 
     name: str
     terms: tuple[int, int, int, int, int]
-    """Instrument, side, lots, trigger and market step."""
+    """Instrument, side, lots, limit or trigger, and market step."""
     reason: int
+    """A stop order's `Reason`; otherwise 0."""
     state: str
     fills: tuple[SettledFill, ...]
     """The fills that neither the session's log nor its journal has."""
@@ -172,7 +173,8 @@ class HandedOver(msgspec.Struct, frozen=True):
     claims: tuple[Claim, ...] = ()
     positions: dict[str, Position] | None = None
     """The session's final positions, stored because a venue forgets old orders; None if those were not settled."""
-    stops: tuple[SettledStop, ...] = ()
+    orders: tuple[SettledOrder, ...] = msgspec.field(default=(), name="stops")
+    """The ends that takeovers have found. Release 0.6 named this field, and stored only those of stop orders."""
 
     @property
     def symbols(self) -> set[str]:
@@ -188,7 +190,7 @@ class Cession:
     positions: dict[str, Position] | None
     active_ns: int
     """The session's `last_active_ns` before its books were read."""
-    stops: tuple[SettledStop, ...] = ()
+    orders: tuple[SettledOrder, ...] = ()
     """The ends that this takeover has found. `positions` includes their fills."""
 
 
@@ -206,7 +208,7 @@ def read_handed_over(session: Session) -> HandedOver:
     """Return the valid claims on a session. Raises SessionError if a file is damaged."""
     stored = _read(session.directory / HANDED_OVER, HandedOver) or HandedOver()
     claims = tuple(claim for claim in stored.claims if claim.is_valid())
-    return HandedOver(claims, stored.positions, stored.stops) if claims else HandedOver()
+    return HandedOver(claims, stored.positions, stored.orders) if claims else HandedOver()
 
 
 def is_pending(session: Session) -> bool:
@@ -281,8 +283,8 @@ def _claim(cession: Cession, takeover: Takeover, *, is_confirmed: bool) -> None:
     others = [claim for claim in before.claims if claim.token != takeover.token]
     claim = Claim(takeover.directory, takeover.token, cession.symbols, is_confirmed=is_confirmed)
     positions = before.positions if cession.positions is None else cession.positions
-    stops = {each.name: each for each in (*before.stops, *cession.stops)}
-    _write(cession.session.directory / HANDED_OVER, HandedOver((*others, claim), positions, tuple(stops.values())))
+    orders = {each.name: each for each in (*before.orders, *cession.orders)}
+    _write(cession.session.directory / HANDED_OVER, HandedOver((*others, claim), positions, tuple(orders.values())))
 
 
 def _sync_tree(path: Path) -> None:

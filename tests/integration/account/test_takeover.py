@@ -14,9 +14,12 @@ from decimal import Decimal
 from pathlib import Path
 from unittest import mock
 
+import duckdb
 import pytest
 from rich.console import Console
 
+from core.accounting.orders.export import export_settled_orders
+from core.accounting.trading_record import performance_of
 from core.accounting.verify import verify
 from core.commands.other_swarms import confirm_shared_restart
 from core.gateway.adapters.binance.connector import BinanceConnector
@@ -32,6 +35,7 @@ from core.runtime.registry.account import account_of
 from core.runtime.registry.index import index_folder
 from core.runtime.registry.overlap import find_overlaps
 from core.runtime.session import Session, SessionError
+from core.runtime.session.market import market_data
 from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening
 from core.runtime.settings import parse_holdings
 from core.state.signed_changes import TradingState
@@ -363,8 +367,21 @@ def test_an_order_whose_end_is_not_in_the_log_is_settled(tmp_path: Path, known_t
             bought = await account.balance("AAA") - KEPT
             assert (bought > 90) == ("nobody" not in known_to)
             assert taken(second) == about(bought)
+            check_records(first.session, bought)
 
     asyncio.run(trade())
+
+
+def check_records(session: Session, bought: Decimal) -> None:
+    """Check that the export and the profit of a session that was taken over have all its purchases."""
+    settings = session.settings()
+    data = market_data(session, settings)
+    path = export_settled_orders(session, data.spec.traded, session.directory.parent)
+    fills = duckdb.read_parquet(str(path)).project("filled_quantity, filled_quantity * average_price").fetchall()
+    assert Decimal(sum(quantity for quantity, _ in fills)) == about(bought)
+    performance, _ = performance_of(session, settings, data)
+    turnover = sum(each.turnover for each in performance.instruments) * data.spec.quantum
+    assert turnover == pytest.approx(sum(value for _, value in fills))
 
 
 @pytest.mark.parametrize("is_marked", [False, True], ids=["entry not marked as committed", "history lags"])
@@ -410,6 +427,7 @@ def test_an_order_that_a_power_cut_took_from_the_journal_is_settled(
             bought = await account.balance("AAA") - KEPT
             assert bought > before + 40
             assert taken(second) == about(bought)
+            check_records(first.session, bought)
 
     asyncio.run(trade())
 

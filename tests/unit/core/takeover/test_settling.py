@@ -43,7 +43,7 @@ def booked(venue: VenueWithoutDeadlines, unjournalled: tuple[str, ...] = ()) -> 
     books = mock.Mock(unjournalled=unjournalled, acknowledged={})
     with mock.patch("core.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
-    return [call.args[1] for call in books.book.call_args_list]
+    return [call.args[1] for call in books.end_order.call_args_list]
 
 
 def test_a_late_order_that_rests_is_cancelled_and_its_lagging_trades_are_awaited() -> None:

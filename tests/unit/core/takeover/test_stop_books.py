@@ -59,7 +59,7 @@ def test_each_fill_is_booked_once_however_often_the_books_are_read(session) -> N
     assert [(each.request, each.reason) for each in books.open_stops(symbols)] == [(STOP, Reason.TRAILING_STOP)]
     trades = (VenueTrade(1, 10, 95, 2, 0), VenueTrade(2, 20, 94, 3, 0))
     books.end_stop(STOP, VenueUpdate("ts-1", 7, 0, OrderState.EXPIRED, 30, trades, "", 0))
-    for each in (books, books_of(session, journalled, settled=books.settled_stops)):
+    for each in (books, books_of(session, journalled, settled=books.settled_orders)):
         (position,) = each.positions().values()
         assert (position.amount, position.stop) == (70 * books.scale.lots[0].step, Reason.TRAILING_STOP)
         assert each.cash - books_of(session).cash == (10 * 95 + 20 * 94 - 5) * books.scale.quantum.step
