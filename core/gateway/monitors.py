@@ -6,7 +6,7 @@ import asyncio
 import os
 import time
 from collections import Counter, OrderedDict, deque
-from collections.abc import Callable, Reversible, Sequence
+from collections.abc import Callable, Iterable, Reversible, Sequence
 from functools import lru_cache
 from itertools import takewhile
 from typing import Protocol, TypeVar
@@ -54,6 +54,9 @@ class ActiveChecks(Protocol):
 
     def check_stops(self) -> dict[str, StopCheck]: ...
 
+    def reduced_stops(self) -> Iterable[OrderRequest]:
+        """Return the stop orders that were reduced at the venue, with their new quantities."""
+
 
 class MonitorFeed:
     """Keeps the newest orders, events and totals, and periodically sends each subscribed monitor what is new to it."""
@@ -89,6 +92,8 @@ class MonitorFeed:
         """None on a standby."""
         self._fill_steps: dict[str, int] = {}
         """The market step at which each stop order in `_rows` was filled."""
+        self._reduced_lots: dict[str, int] = {}
+        """The new quantity of each stop order in `_rows` that was reduced."""
         self._sent: set[str] = set()
         self._totals = {"sent": 0, "filled": 0, "unfilled": 0}
         self._rows: OrderedDict[str, tuple[int, Order]] = OrderedDict()
@@ -140,6 +145,7 @@ class MonitorFeed:
         self._sent.clear()
         self._rows.clear()
         self._fill_steps.clear()
+        self._reduced_lots.clear()
         self._changes = TradeChanges()
 
     def set_totals(self, filled: int, unfilled: int) -> None:
@@ -173,6 +179,7 @@ class MonitorFeed:
         if len(self._rows) > ROWS_KEPT:
             evicted, (number, _) = self._rows.popitem(last=False)
             self._fill_steps.pop(evicted, None)
+            self._reduced_lots.pop(evicted, None)
             for operator, had in self._had.items():
                 if 0 < had < number:
                     self._untold[operator] += 1
@@ -190,6 +197,14 @@ class MonitorFeed:
         if cause_of(order.reason) is not Cause.LATE_VETO:
             self._changes.add(*why_not_filled(order))
 
+    def _note_reduced(self, stops: Iterable[OrderRequest]) -> None:
+        """Send the rows of newly reduced stop orders again. A reduction has no execution report."""
+        for stop in stops:
+            name = stop.client_order_id
+            if name in self._rows and self._reduced_lots.get(name) != stop.quantity_lots:
+                self._reduced_lots[name] = stop.quantity_lots
+                self.reported(self._rows[name][1])
+
     def _row(self, order: Order) -> OrderRow:
         spec, request = self._spec, order.request
         tick_size, lot_size = spec.tick_sizes[request.instrument], spec.lot_sizes[request.instrument]
@@ -200,7 +215,7 @@ class MonitorFeed:
             step=step,
             instrument=spec.instruments[request.instrument].symbol,
             side="buy" if request.side > 0 else "sell",
-            quantity=request.quantity_lots * lot_size,
+            quantity=self._reduced_lots.get(request.client_order_id, request.quantity_lots) * lot_size,
             limit_price=request.limit_ticks * tick_size,
             state=order.state,
             filled_quantity=filled * lot_size,
@@ -225,6 +240,8 @@ class MonitorFeed:
             self.event(Severity.WARNING, f"{lost:,} order updates were dropped because a monitor could not keep up")
         had = self._had[operator]
         active = self.active
+        if active is not None:
+            self._note_reduced(active.reduced_stops())
         connected = active if self.venue is VenueState.CONNECTED else None
         in_doubt, to_resolve = (0, 0) if active is None else active.count_doubts()
         report = GatewayReport(

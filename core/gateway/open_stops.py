@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable
 from dataclasses import replace
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
@@ -38,6 +39,10 @@ class OpenStops:
         is_open = stop.client_order_id in self._by_instrument.get(stop.instrument, {})
         if is_open and 0 < lots < self.as_resting(stop).quantity_lots:
             self._reduced[stop.instrument] = replace(stop, quantity_lots=lots)
+
+    def reduced_orders(self) -> Iterable[OrderRequest]:
+        """Return each instrument's last reduced order, with its new quantity."""
+        return self._reduced.values()
 
     def as_resting(self, stop: OrderRequest) -> OrderRequest:
         """Return an order with the quantity that it has at the venue."""

@@ -98,6 +98,11 @@ def test_a_far_stop_that_covers_only_a_part_gives_way_only_to_a_sale_that_needs_
             await sell_down_to(swarm, 20)
             await swarm.expect(BOUGHT, "stop 20 at 95: rests", "sell 21: filled", "sell 59: filled")
 
+            def resting_on_screen() -> list[float]:
+                return [each.quantity for each in swarm.rig.swarm.snapshot().orders if each.state == "accepted"]
+
+            await until(lambda: resting_on_screen() == [20], what="the reduced quantity in the list of orders")
+
     asyncio.run(play())
 
 
