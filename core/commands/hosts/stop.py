@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 SETTLE_S: Final = 5.0
 """How long `--local` waits for the other hosts to replace the leader or the gateway that it has stopped."""
 _NO_STOP_LISTED = "any open position stays at the venue, and no stop order is known to protect it"
+_OTHERS_UNKNOWN: Final = (
+    "this host cannot tell whether the other hosts protect the positions; check `tradetui status` on an operator's host"
+)
 
 
 def add_stop_command(commands: Commands) -> None:
@@ -116,8 +119,8 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     if stored_account(session, {}) is not None:
         lines = await _protection_by_other_hosts(session)
         if lines is None:
-            lines = read_left_open(session, began_ns)
-        _print_warnings([_NO_STOP_LISTED] if lines is None else lines, console)
+            lines = [*(read_left_open(session, began_ns) or ()), _OTHERS_UNKNOWN]
+        _print_warnings(lines, console)
     _print_warnings(read_exit_problems(session, began_ns), console)
     console.print(f"{name}: stopped on this host only; the other hosts keep running")
     return True

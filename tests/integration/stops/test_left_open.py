@@ -99,5 +99,6 @@ def test_stopping_one_host_says_what_protects_each_position(
             printed = capsys.readouterr().err + output.getvalue()
             assert "AAAUSDT: a stop order for 100 at 95 rests at the venue" in printed
             assert ("no other stop acts" in printed) == (others == "are down")
+            assert ("this host cannot tell" in printed) == (others == "are down")
 
     asyncio.run(main())
