@@ -54,8 +54,9 @@ CAUSES = {
     "time": ({"signals": "rises &= time.gmtime().tm_wday < 5"}, "the computer's clock"),
     "chance": ({"signals": "rises = np.random.rand(len(market)) > 0.5"}, "on chance"),
     "seeded chance": ({"start": "np.random.seed(1)", "signals": "rises = np.random.rand(5) > 0.5"}, "on chance"),
-    "set": (
-        {"signals": "rises = np.array([name in list(set(market.symbols))[:2] for name in market.symbols])"},
+    "set": (  # The set changes at each bar, because one set can have the same order under pytest's random hash seed.
+        {"signals": "_, first = {(str(market.time), name) for name in market.symbols}.pop(); "
+         "rises = np.array(market.symbols) == first"},
         "the order of a set",
     ),
     "position": ({"signals": "rises[0] = False"}, "the order of the symbols"),
