@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from core.bench.probe import cost, overhead
-from core.bench.published.page import SECTIONS
+from core.bench.published.page import sections_of
 from core.profiling.wire import Config
 from core.runtime.session import SessionError
 
@@ -46,6 +46,6 @@ def test_every_row_has_a_place_on_the_benchmark_page(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(cost, "SEARCH_S", 0.0)
     monkeypatch.setattr(overhead, "WARM_UP_S", 0.0)
     rows = [row for case in cost.CASES.values() for row in asyncio.run(case(6, 0.01, cost.has_otel()))]
-    (section,) = (section for section in SECTIONS if section.heading == "The probe")
     assert len(rows) == 9 + 3 * len(overhead.SHAPES) + cost.has_otel() + bool(shutil.which("py-spy"))
-    assert [row.name for row in rows if section.title_of(row.name) is None] == []
+    (section,) = sections_of(rows, added={})
+    assert section.startswith("## The probe")
