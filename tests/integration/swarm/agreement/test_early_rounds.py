@@ -65,13 +65,16 @@ def test_the_link_delays_from_a_bar_to_its_fills(tmp_path: Path, toggles: str, r
 @FULL
 @pytest.mark.parametrize(("toggles", "delays"), [(AUTO, 2), (RAFT, 2), (BYZANTINE, 3)])
 @pytest.mark.events_max(60_000, "it compares two swarms")
-def test_a_gateway_beside_the_first_leader_saves_a_link_delay(tmp_path: Path, toggles: str, delays: int) -> None:
+def test_a_gateway_beside_the_leader_saves_a_link_delay(tmp_path: Path, toggles: str, delays: int) -> None:
     async def measure_ms(delay_ms: int) -> float:
         folder = tmp_path / str(delay_ms)
         folder.mkdir()
         link = f"delay={delay_ms}ms;0-{GATEWAY_ID}:delay=0ms"
         with pytest.MonkeyPatch.context() as patch:
             async with trading(folder, patch, CLOSES, RESIZES, toggles, link=link) as rig:
+                if rig.leader != 0:  # These nodes start at once, so any of them can win Raft's first election.
+                    rig.nodes[rig.leader]._agreement.shell.transfer_leadership(0)
+                    await until(lambda: rig.nodes[0]._agreement.leader == 0, what="node 0's leadership")
                 await rig.trade_bars()
                 assert rig.leader == 0
                 return min([await time_to_fill_ms(rig) for _ in range(2)])
