@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from core.node.leader import LeaderLoop
@@ -18,16 +19,19 @@ PLACEMENT_WAIT_S: Final = 3.0
 """Only the gateway knows which stops cannot rest, so those cost the whole wait. A supervisor allows a node 5 s."""
 
 
-async def finish_step(state: SwarmState, leader: LeaderLoop) -> None:
+async def finish_step(state: SwarmState, leader: LeaderLoop, follows_leader: Callable[[], bool]) -> None:
     """Start no further cycle, and wait up to `STEP_WAIT_S` until the orders of a recording's current step have ended.
 
     A step's orders are sent only once all of it is decided. Those that are decided and not sent would expire before a
-    restart, and the strategy would then trade otherwise than in its backtest.
+    restart, and the strategy would then trade otherwise than in its backtest. Only the leader knows of a step that has begun
+    but is not in the log yet, so the other nodes keep voting until it has left.
     """
 
     def is_finished() -> bool:
+        if state.trading is TradingState.HALTED:
+            return True
         is_whole = state.is_decided(max(state.decided_step.tolist()))
-        return state.trading is TradingState.HALTED or (is_whole and not orders_under_way(state))
+        return is_whole and not (orders_under_way(state) or leader.is_in_cycle or follows_leader())
 
     _start_no_further_cycle(state, leader)
     await wait_until(is_finished, STEP_WAIT_S)

@@ -222,8 +222,8 @@ class Momentum(Strategy):
 """
 
 
-@pytest.mark.parametrize(("decided", "is_fitted"), [(1, True), (3, True), (3, False)])
-@pytest.mark.full
+@pytest.mark.parametrize(("decided", "is_fitted"), [(1, True), (3, True), (3, False), (0, False)])
+@pytest.mark.ci_cases("0-False")
 def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, decided: int, is_fitted: bool
 ) -> None:
@@ -247,6 +247,7 @@ def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire(
         monkeypatch.setattr(Coordinator, "_decide", decide_slowly)
         async with running_swarm(tmp_path, toggles=DEFAULT, cycles=steps, pace="2/s", **settings) as swarm:
             await until(lambda: is_partly_decided, what="a partly decided step")
+        assert venue_orders(swarm.session) == [each for each in expected if each[0] <= last_step]
         virtual_models(monkeypatch, fit_s=lambda node: 12.0)
         await asyncio.sleep(0 if is_fitted else 12)
         async with running_session(swarm.session) as swarm:
