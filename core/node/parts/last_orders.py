@@ -23,8 +23,8 @@ async def finish_step(state: SwarmState, leader: LeaderLoop, follows_leader: Cal
     """Start no further cycle, and wait up to `STEP_WAIT_S` until the orders of a recording's current step have ended.
 
     A step's orders are sent only once all of it is decided. Those that are decided and not sent would expire before a
-    restart, and the strategy would then trade otherwise than in its backtest. Only the leader knows of a step that has begun
-    but is not in the log yet, so the other nodes keep voting until it has left.
+    restart, and the strategy would then trade otherwise than in its backtest. Only the leader knows of a step that has
+    begun but is not in the log yet, so the other nodes keep voting until it has left.
     """
 
     def is_finished() -> bool:
