@@ -32,6 +32,8 @@ _INTENDED_CUTS: Final = frozenset({Cut.BAND, Cut.SHORT_LIMIT, Cut.WITHDRAWN})
 """The first two are routine, and a withdrawal has its own alert."""
 _SIZING_CUTS: Final = frozenset({Cut.POSITION_LIMIT, Cut.LEVERAGE, Cut.VALUE_AT_RISK, Cut.LOT_SIZE})
 """These prevent an entry only if they leave no target."""
+_ORDER_CUTS: Final = frozenset({Cut.VENUE_RULE, Cut.LIMIT_PRICE})
+"""These leave the target as it is. Without a target, they have therefore cut a sale of dust, and no entry."""
 _NOT_FILLED: Final = "its orders are not filled"
 
 
@@ -141,7 +143,10 @@ class PositionOutcomes(LogFollower):
         elif side:
             obstacle = _NOT_FILLED if target else ""
         else:
-            obstacle = _preventing_cut(cut_mask, has_no_target=not target and reason >= Reason.OWN)
+            cuts = set(cuts_in(cut_mask))
+            if not target:
+                cuts -= _ORDER_CUTS
+            obstacle = _preventing_cut(cuts, has_no_target=not target and reason >= Reason.OWN)
         if not obstacle and earlier is not None and reason == Reason.KEPT_WEIGHT:
             obstacle = earlier.reason  # Only the rebalance itself reports why a weight got no target.
         if obstacle:
@@ -171,9 +176,8 @@ class PositionOutcomes(LogFollower):
         return Weakening.ONLY_AT_CLOSE if strength else Weakening.WITHDRAWN
 
 
-def _preventing_cut(mask: int, *, has_no_target: bool) -> str:
+def _preventing_cut(cuts: set[int], *, has_no_target: bool) -> str:
     """Return why the planner has ordered nothing for a flat instrument; empty if that is intended."""
-    cuts = set(cuts_in(mask))
     binding = cuts - _INTENDED_CUTS - _SIZING_CUTS
     if not binding and has_no_target:
         binding = cuts & _SIZING_CUTS

@@ -160,3 +160,21 @@ def test_a_position_that_cannot_be_bought_is_reported_once(stage, minimum, size,
             assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
 
     asyncio.run(play())
+
+
+def test_dust_that_cannot_be_sold_is_no_wanted_position(stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await swarm.trade(signals=1, sizes=0.01, stop_loss=None, within_bar=False)
+            swarm.exchange.inject("min-value AAAUSDT 5000")
+            # The exchange refuses this purchase, so the swarm reads the rules again.
+            await swarm.trade(sizes=0.02, rebalance=True)
+            await swarm.alerted("the minimum order value changed")
+            await swarm.trade(signals=0)
+            await swarm.rig.trade_bars(2)
+            assert swarm.rig.swarm.snapshot().positions[0].quantity > 0
+            assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
+            await swarm.trade(signals=1, sizes=0.03)
+            assert "below the venue's minimum" in await swarm.command("status")
+
+    asyncio.run(play())
