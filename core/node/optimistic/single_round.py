@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, Protocol
 from core.model.proposals import Veto, tally
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided
-from core.node.opinions import Opinions
+from core.node.opinions import ASK_AGAIN_S, Opinions
 from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, encode_late_opinions
 from core.state.late_opinions import late_vetoes
 from core.state.machine import SwarmState
@@ -202,9 +202,18 @@ class SingleRound:
             await asyncio.gather(*(self._recall(place, batch) for place, batch in group))
 
     async def _recall(self, place: tuple[int, int], batch: DecisionBatch) -> None:
+        """Gather the opinions on a batch, unless its orders end first. Peers then no longer judge it."""
         members = self._state.membership
-        opinions = await self._opinions.recall(batch, Verifier(members.voter_keys), self._state.applied_index)
-        self._keep(LateOpinions(*place, opinions, is_recalled=True), members)
+        verifier = Verifier(members.voter_keys)
+        request = asyncio.create_task(self._opinions.recall(batch, verifier, self._state.applied_index))
+        try:
+            while not request.done():
+                await asyncio.wait({request}, timeout=ASK_AGAIN_S)
+                if not request.done() and place not in _by_place(orders_under_way(self._state)):
+                    return
+        finally:
+            request.cancel()
+        self._keep(LateOpinions(*place, request.result(), is_recalled=True), members)
 
     def _drop_if_invalid(self, place: tuple[int, int], decision: OpenDecision) -> None:
         """Forget the opinions on a batch unless a quorum of the current voters signed them."""
