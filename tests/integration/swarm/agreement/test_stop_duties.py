@@ -11,6 +11,8 @@ from core.gateway.adapters.binance.connector import BinanceConnector
 from core.model.orders import STOP_PREFIX
 from core.node.cycle import CycleRunner
 from core.node.gateways.stops import StopLink
+from core.node.live_prices import LivePrices
+from tests.support.agreement.checks import PlanChecks
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, PATIENCE_S, RAFT, Rig, steady, trading
 from tests.support.waiting import until
 
@@ -129,6 +131,39 @@ def test_a_watched_stop_sells_before_the_next_cycle_although_that_is_overdue(
             await until(is_executing.is_set, what="a slow cycle")
             rig.account.venue.control.inject("price AAAUSDT 96")
             await until_orders(rig, 2)
+
+    asyncio.run(main())
+
+
+def test_a_sale_between_missed_bars_and_the_next_plan_causes_no_refusal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    next_step = LivePrices.next_step
+
+    async def main() -> None:
+        checks = PlanChecks(monkeypatch)
+        no_stops = ("--inject", "max-stops AAAUSDT 0")
+        async with trading(tmp_path, monkeypatch, {"AAA": rising}, HOLD_ABOVE_101, BYZANTINE, no_stops) as rig:
+            await rig.trade_bars()
+            leader = rig.begin_fault()
+            missed_step = int(leader._state.decided_step.max()) + 1
+
+            async def sell_before_planning(prices: LivePrices) -> int:
+                while (step := await next_step(prices)) <= missed_step:
+                    await asyncio.sleep(1.0)
+                rig.account.venue.control.inject("price AAAUSDT 96")
+                await until(lambda: not leader._state.portfolio.positions.any(), PROMPT_S, rig.summary)
+                monkeypatch.setattr(LivePrices, "next_step", next_step)
+                return step
+
+            monkeypatch.setattr(LivePrices, "next_step", sell_before_planning)
+            leader._leader._forget_coming_step()
+            await rig.close_bar()
+            step = await rig.close_bar()
+            await until(lambda: rig.is_settled(step), PATIENCE_S, rig.summary)
+            assert checks.confirmed[step]
+            assert not checks.confirmed[missed_step]
+            assert not checks.refusals, rig.summary()
 
     asyncio.run(main())
 
