@@ -32,6 +32,7 @@ from core.runtime.process_care import processor_s, resident_bytes
 from core.runtime.registry.stranded import stop_swarm
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import ConfigError
+from core.runtime.termination import cancelled_by_sigterm
 from core.runtime.waiting import wait_until
 from net.transport.loopback import host_port
 
@@ -160,7 +161,8 @@ async def _replaying_swarm(*, pace: str, toggles: str) -> AsyncIterator[_Swarm]:
         parse_pace(pace)
     except ValueError as error:
         raise ConfigError(str(error)) from None
-    with scratch() as folder:
+    # Unlike the other benchmarks' swarms, a monitor's swarm outlives this process.
+    with cancelled_by_sigterm(), scratch() as folder:
         session = Session(folder / "session")
         flags = (f"--session={session.directory}", f"--pace={pace}", f"--toggles={toggles}")
         screen = Screen(session)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import signal
 import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.support.command_line import said
@@ -50,3 +53,23 @@ def test_memory_reports_the_total_and_the_growth_of_each_process(bench: Bench, f
         end_mb = figures[f"memory.{process}.end"]
         assert end_mb > 0
         assert figures[f"memory.{process}.growth"] == pytest.approx(100 * (end_mb / middle_mb - 1))
+
+
+def test_sigterm_stops_the_swarm_of_a_monitor(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    processes = []
+
+    async def terminate(swarm, seconds):
+        processes.extend(map(psutil.Process, swarm.pids.values()))
+        signal.raise_signal(signal.SIGTERM)
+        await asyncio.sleep(seconds)
+
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+    monkeypatch.setattr("core.bench.unattended._memory_readings", terminate)
+    code, _, errors = said(capsys, monkeypatch, "bench", "memory", "--pace", "3/s")
+    assert code != 0
+    assert "stopped by SIGTERM" in errors
+    ended, alive = psutil.wait_procs(processes, timeout=30)
+    assert ended
+    assert not alive

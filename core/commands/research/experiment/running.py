@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import signal
 import time
 from dataclasses import replace
 from math import isfinite
@@ -45,6 +44,7 @@ from core.runtime.plain_text import duration_change
 from core.runtime.session import Session, SessionError, machine
 from core.runtime.session.attendance import Attendance
 from core.runtime.settings import Settings
+from core.runtime.termination import cancelled_by_sigterm
 
 FIRST_CYCLES = 30
 """Cycles to wait for before an experiment, because the projected gain is computed from their timings."""
@@ -91,19 +91,9 @@ async def run_experiments(
     end. Even on cancellation or SIGTERM, the toggles are restored and the finished experiments are written to
     `json_file`. Raises SessionError if the swarm fails or on SIGTERM, and ValueError for keys that are not toggles.
     """
-    loop, work = asyncio.get_running_loop(), asyncio.current_task()
-    assert work is not None
-    loop.add_signal_handler(signal.SIGTERM, work.cancel, signal.SIGTERM)
     attending = contextlib.nullcontext() if session is None else Attendance(session).attending()
-    try:
-        with attending:
-            return await _run(settings, session, experiments, replicates_max, json_file, console)
-    except asyncio.CancelledError as error:
-        if error.args != (signal.SIGTERM,):
-            raise
-        raise SessionError("stopped by SIGTERM") from None
-    finally:
-        loop.remove_signal_handler(signal.SIGTERM)
+    with cancelled_by_sigterm(), attending:
+        return await _run(settings, session, experiments, replicates_max, json_file, console)
 
 
 async def _run(
