@@ -71,8 +71,13 @@ def read_left_open(session: Session, since_ns: int) -> list[str] | None:
 
 def read_left_stops(session: Session, since_ns: int) -> list[str]:
     """Return the lines that a gateway has recorded since the Unix time `since_ns`; none if it checked no stop."""
-    lines = _recorded(session, SOURCE, since_ns)
-    return with_other_positions([*lines, *_read_unprotected(session, since_ns)]) if lines else []
+    has_stops = bool(_recorded(session, SOURCE, since_ns))
+    return with_other_positions(read_last_report(session, since_ns)) if has_stops else []
+
+
+def read_last_report(session: Session, since_ns: int) -> list[str]:
+    """Return what this host's gateway left at the venue, without assuming that the whole swarm has stopped."""
+    return [*_recorded(session, SOURCE, since_ns), *_read_unprotected(session, since_ns)]
 
 
 def _read_unprotected(session: Session, since_ns: int) -> list[str]:

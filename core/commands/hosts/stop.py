@@ -84,7 +84,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     Raises SessionError if the swarm cannot be reached.
     """
     from core.runtime.exit_problems import read_exit_problems
-    from core.runtime.left_stops import read_left_open
+    from core.runtime.left_stops import read_last_report, read_left_open
     from core.runtime.registry.account import stored_account
     from core.runtime.registry.stranded import stop_swarm, stranded_swarm
     from core.runtime.session import stop_session
@@ -119,7 +119,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     if stored_account(session, {}) is not None:
         lines = await _protection_by_other_hosts(session)
         if lines is None:
-            lines = [*(read_left_open(session, began_ns) or ()), _OTHERS_UNKNOWN]
+            lines = [*read_last_report(session, began_ns), _OTHERS_UNKNOWN]
         _print_warnings(lines, console)
     _print_warnings(read_exit_problems(session, began_ns), console)
     console.print(f"{name}: stopped on this host only; the other hosts keep running")

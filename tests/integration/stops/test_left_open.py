@@ -98,7 +98,7 @@ def test_stopping_one_host_says_what_protects_each_position(
                 await stop(swarm.rig.swarm.session, Console(file=output, width=200), local=True)
             printed = capsys.readouterr().err + output.getvalue()
             assert "AAAUSDT: a stop order for 100 at 95 rests at the venue" in printed
-            assert ("no other stop acts" in printed) == (others == "are down")
+            assert "while the swarm is stopped" not in printed
             assert ("this host cannot tell" in printed) == (others == "are down")
 
     asyncio.run(main())
