@@ -374,10 +374,11 @@ class Predecessors:
         if read_handed_over(earlier.session).positions is None:
             self._say(f"reading the books of session {earlier.swarm.name}")
             requests = [each for each in earlier.books().open_orders.values() if not each.trigger_ticks]
+        waiting = ", and waiting for any that may still arrive there" if requests else ""
         books = earlier.books()
         requests += [each.request for each in books.open_stops(earlier.unclaimed_symbols())]
         if count := len(requests):
-            self._say(f"settling its {count:,} open order{'s' if count > 1 else ''} at the venue")
+            self._say(f"settling its {count:,} open order{'s' if count > 1 else ''} at the venue{waiting}")
             asyncio.run(self._lookup(earlier).settle(requests))
         self._settled.append(earlier)
         self.warnings += [end_text(each, earlier.swarm.name) for each in books.ended_stops]

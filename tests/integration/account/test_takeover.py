@@ -363,7 +363,8 @@ def test_an_order_whose_end_is_not_in_the_log_is_settled(tmp_path: Path, known_t
                 shutil.rmtree(first.session.directory / "gateway")
 
             second = await account.create()
-            assert ("settling its 1 open order" in account.printed) == (known_to != "journal")
+            settling = "settling its 1 open order at the venue, and waiting for any that may still arrive"
+            assert (settling in account.printed) == (known_to != "journal")
             bought = await account.balance("AAA") - KEPT
             assert (bought > 90) == ("nobody" not in known_to)
             assert taken(second) == about(bought)
