@@ -91,12 +91,13 @@ def test_a_gateway_connects_with_its_old_markets_if_they_cannot_be_read_again(mo
         raise ccxt.ExchangeNotAvailable("503")
 
     async def connect_twice():
-        with offline("binance", request()) as (_, make):
+        # These patches must end first, or undoing them would restore those of `offline` for every later test.
+        with offline("binance", request()) as (_, make), monkeypatch.context() as patch:
             connector = make()
             await connector.connect(Heard())
             await connector.close()
-            monkeypatch.setattr("core.gateway.adapters.ccxt.connector.MARKETS_AGE_S_MAX", -1.0)
-            monkeypatch.setattr("core.gateway.adapters.ccxt.connector.read_markets", refuse)
+            patch.setattr("core.gateway.adapters.ccxt.connector.MARKETS_AGE_S_MAX", -1.0)
+            patch.setattr("core.gateway.adapters.ccxt.connector.read_markets", refuse)
             await connector.connect(Heard())
             assert connector.rules
             await connector.close()
