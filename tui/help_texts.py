@@ -25,7 +25,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("s", "serialization",
             "serialization: MessagePack maps, Cap'n Proto columns, or MessagePack columns. The gain comes"
             " from the packed layout of both kinds of columns, not from the library. Pays with batching on a narrow"
-            " link (i), or with many instruments. To measure the former: `tradetui bench toggles s`",
+            " link (i). To measure it: `tradetui bench toggles s`",
             "serialization"),
         Key("m", "consensus",
             "consensus: Byzantine (`bft` in settings), Raft, or auto, where critical decisions need a Byzantine"
