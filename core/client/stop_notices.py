@@ -29,7 +29,9 @@ def stops_at_start(snapshot: SwarmSnapshot) -> list[str]:
 def describe_protection(snapshot: SwarmSnapshot) -> list[str]:
     """Return a line for each open position, which says what protects it while the swarm is in this state."""
     current = protections(snapshot)
-    lines = left_behind(current)
+    off = {symbol: each for symbol, each in current.items() if each.cover is Cover.OFF and not each.may_rest}
+    lines = left_behind({symbol: each for symbol, each in current.items() if symbol not in off})
+    lines += [f"{symbol}: the stop is off, so nothing protects the position: {off[symbol].reason}" for symbol in off]
     for row in snapshot.positions:
         if row.quantity and row.stop is not StopState.DUST and row.instrument not in current:
             state = "is being closed" if row.has_stop else "is still open, with no stop order at the venue"

@@ -10,7 +10,7 @@ from core.client.flatten import what_remains
 from core.client.positions.protection import protections
 from core.client.positions.stop_notes import stop_notes
 from core.client.positions.table import open_positions
-from core.client.stop_notices import StopNotices, are_stops_settled, stops_at_start
+from core.client.stop_notices import StopNotices, are_stops_settled, describe_protection, stops_at_start
 from core.commands.swarm.protection import stops_after_cancel, stops_after_halt
 from core.model.proposals import Reason
 from core.model.protection import Cover, StopCause, StopCheck
@@ -96,6 +96,12 @@ def test_the_ways_out_say_what_stays():
     assert "may rest" in describe_left_stops(SNAPSHOT.stop_checks, is_connected=False)[0]
     outside = replace(SNAPSHOT, settings={"venue_address": "ws://127.0.0.1:1"})
     assert "Stop resting at the venue: AAPL. Stop watched: AMD (the venue" in stop_warning(outside)
+
+
+def test_stopping_one_host_tells_a_stop_that_is_off_from_a_watched_one():
+    lines = describe_protection(protected_snapshot(AAPL=StopCheck(Cover.OFF, StopCause.NO_QUOTE)))
+    assert "AAPL: the stop is off, so nothing protects the position: the venue has no fresh quote" in lines
+    assert "AMD: no stop order rests: the venue does not support stop-market orders" in lines
 
 
 def test_a_run_says_once_which_stops_need_a_running_swarm():
