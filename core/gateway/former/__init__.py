@@ -1,1 +1,0 @@
-"""The interfaces of releases 0.1 and 0.2. A gateway process uses none of this."""
