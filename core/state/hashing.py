@@ -8,7 +8,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
+from core.model.rule_history import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
 from core.model.toggles import Toggles
 from core.state.agreed_bars import AgreedBars
 from core.state.condition import InjectedCondition

@@ -12,7 +12,8 @@ from typing import Any, Final, NamedTuple
 from core.model.orders.rules import OrderGrid
 from core.model.orders.weights import REBALANCE_REASONS, recorded_weight_ppm
 from core.model.proposals import STOP_REASONS, ProposalRow, Reason
-from core.model.rules import NEWEST_RULES, RULES_OF_WEIGHTS
+from core.model.rule_history import RULES_OF_WEIGHTS
+from core.model.rules import NEWEST_RULES
 from core.model.stops import NO_DISTANCES, Distances
 
 _ENDS_WEIGHT: Final = frozenset((Reason.OWN.value, Reason.REDUCE_RISK.value, Reason.END_OF_LAP.value))

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 from core.model.orders import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
 from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
-from core.model.rules import (
+from core.model.rule_history import (
     RULES_OF_GENERATIONS,
     RULES_OF_KEPT_COINS,
     RULES_OF_OWN_UNITS,

@@ -24,7 +24,8 @@ import numpy as np
 from core.market.spec import MarketSpec
 from core.model.conditions import Condition
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, UnknownRulesError, check_known
+from core.model.rule_history import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
+from core.model.rules import UnknownRulesError, check_known
 from core.model.toggles import from_dict, parse_toggles
 from core.runtime.session import GATEWAY_ID, Session
 from core.runtime.session.market import starting_holdings

@@ -11,7 +11,7 @@ import numpy as np
 from core.market.spec import MarketSpec
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, STOP_REASONS, absent_bar, unpack_proposals
-from core.model.rules import (
+from core.model.rule_history import (
     RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
     RULES_OF_INSTRUMENT_STATES,

@@ -19,7 +19,7 @@ from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
 from core.market.symbols import plain_symbol
 from core.model.phase import RunState
-from core.model.rules import RULES_OF_STOPS
+from core.model.rule_history import RULES_OF_STOPS
 from core.runtime.registry.account import Account, stored_account
 from core.runtime.registry.account_keys import same_account
 from core.runtime.registry.overlap import last_stopped_at

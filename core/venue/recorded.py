@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from core.market.events import Bars, MarketData
 from core.market.feed import Feed
-from core.model.rules import RULES_OF_STRATEGY_STATE
+from core.model.rule_history import RULES_OF_STRATEGY_STATE
 from core.model.scale import MarketScale
 from core.runtime.settings import ConfigError, Settings, parse_halts
 from core.venue.exchange import RecordedBook

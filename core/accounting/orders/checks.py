@@ -14,7 +14,7 @@ from core.accounting.orders.sources import FINAL_STATES, NEWEST, NODES, OrderSou
 from core.model.orders import PREFIX, STOP_PREFIX, OrderRequest, TimeInForce
 from core.model.orders.ends import NEVER_REACHED, Cause, cash_cut, cause_of, has_unbooked_fill
 from core.model.records import OrderState as S
-from core.model.rules import RULES_OF_OWN_UNITS
+from core.model.rule_history import RULES_OF_OWN_UNITS
 from core.venue.events import OrderStatus
 from net.consensus.membership import majority
 

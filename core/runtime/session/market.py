@@ -14,7 +14,7 @@ from core.market.live.market_file import NAME, read_steps
 from core.market.load import load_market
 from core.market.spec import MarketSpec
 from core.market.symbols import resolve_symbol
-from core.model.rules import RULES_OF_SYMBOL_SPELLING
+from core.model.rule_history import RULES_OF_SYMBOL_SPELLING
 from core.runtime.session.directory import Session
 from core.runtime.settings import Settings, parse_holdings
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from core.gateway.in_force import TradingGate
-from core.model.rules import RULES_OF_STOPS
+from core.model.rule_history import RULES_OF_STOPS
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
 from core.state.entries import encode_trading_change
 from core.state.signed_changes import TradingChange, sign_flatten

@@ -9,7 +9,8 @@ import pytest
 from core.model.orders import TRANSFER
 from core.model.proposals import Side, Veto
 from core.model.records import OrderState
-from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS
+from core.model.rule_history import RULES_OF_GENERATIONS
+from core.model.rules import NEWEST_RULES
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import DecisionBatch, PayloadError, decode, encode_appointment, encode_trading_change
 from core.state.generations import sign_candidacy

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from core.model.proposals import Veto
-from core.model.rules import RULES_OF_REMEMBERED_VALUES
+from core.model.rule_history import RULES_OF_REMEMBERED_VALUES
 from core.state.remembered import PACKED_BYTES_MAX, pack
 from core.strategy.load import AGENTS_MAX
 from core.strategy.remembered.codec import BYTES_MAX

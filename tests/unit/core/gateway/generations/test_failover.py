@@ -12,7 +12,7 @@ from core.gateway.parts import GatewayParts, SwarmLink
 from core.gateway.settings import GatewaySettings
 from core.model.orders import initialise, move
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_GENERATIONS
+from core.model.rule_history import RULES_OF_GENERATIONS
 from core.runtime.session import GATEWAY_ID
 from core.state.deadlines import Deadlines
 from tests.support.gateway.fake_connector import FakeConnector, request

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock, call
 import pytest
 
 from core.model.records import VenueState
-from core.model.rules import RULES_OF_GENERATIONS
+from core.model.rule_history import RULES_OF_GENERATIONS
 from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.gateways.links import GatewayLinks
 from core.runtime.session import GATEWAY_ID
