@@ -9,13 +9,16 @@ from typing import Final
 import numpy as np
 
 from core.market.spec import MarketSpec
+from core.model.conditions import Condition
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, STOP_REASONS, absent_bar, unpack_proposals
 from core.model.rule_history import (
+    RULES_OF_CONDITIONS,
     RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
     RULES_OF_INSTRUMENT_STATES,
     RULES_OF_LOGGED_CUTS,
+    RULES_OF_NARROW_LINKS,
     RULES_OF_OWN_UNITS,
     RULES_OF_PLANS,
     RULES_OF_REMEMBERED_VALUES,
@@ -55,7 +58,7 @@ def is_supported(value: Payload, rules: int) -> bool:
     if isinstance(value, RulesUpdate):
         return rules >= RULES_OF_VENUE_RULES
     if isinstance(value, ConditionChange):
-        return rules >= value.condition.effect.rules
+        return rules >= (RULES_OF_NARROW_LINKS if value.condition is Condition.NARROW_LINK else RULES_OF_CONDITIONS)
     if isinstance(value, ExitBatch):
         return rules >= (RULES_OF_STOPS if value.are_stops else RULES_OF_URGENT_EXITS)
     if isinstance(value, DecisionBatch) and value.remembered is not None:

@@ -19,7 +19,6 @@ from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
 from core.market.symbols import plain_symbol
 from core.model.phase import RunState
-from core.model.rule_history import RULES_OF_STOPS
 from core.runtime.registry.account import Account, stored_account
 from core.runtime.registry.account_keys import same_account
 from core.runtime.registry.overlap import last_stopped_at
@@ -314,7 +313,7 @@ class Predecessors:
 
     def _warn_of_stops_left(self, earlier: _Earlier, symbols: set[str]) -> set[str]:
         """Warn of the session's stop orders in `symbols`, which are not taken over, and return their symbols."""
-        if not symbols or earlier.session.settings().rules < RULES_OF_STOPS:
+        if not symbols or not earlier.session.settings().beginning.logs_stops:
             return set()
         stops = earlier.books().open_stops(symbols)
         state = "still rests" if earlier in self._settled else "may still rest"
@@ -401,7 +400,7 @@ class Predecessors:
             needs_confirmation=takeover is None,
             stops=tuple(books.open_stops(symbols)),
             fired=books.unreported_firings(symbols),
-            first_rules=earlier.session.settings().rules,
+            dates_daily_bars=earlier.session.settings().beginning.dates_daily_bars,
             remembered=books.remembered,
             remembered_ms=books.remembered_ms,
             strategies=len(strategy_sources(earlier.session.settings().strategy)),

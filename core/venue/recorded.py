@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 
 from core.market.events import Bars, MarketData
 from core.market.feed import Feed
-from core.model.rule_history import RULES_OF_STRATEGY_STATE
 from core.model.scale import MarketScale
 from core.runtime.settings import ConfigError, Settings, parse_halts
 from core.venue.exchange import RecordedBook
@@ -29,7 +28,7 @@ def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSetting
         liquidity=LiquiditySettings(
             spread_bps=settings.venue_spread_bps,
             depth_per_level=settings.venue_depth_notional,
-            spread_ticks_min=0 if settings.rules >= RULES_OF_STRATEGY_STATE else 1,
+            spread_ticks_min=0 if settings.beginning.may_lack_spread else 1,
         ),
         halts=tuple(halts),
     )

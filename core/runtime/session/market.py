@@ -14,7 +14,6 @@ from core.market.live.market_file import NAME, read_steps
 from core.market.load import load_market
 from core.market.spec import MarketSpec
 from core.market.symbols import resolve_symbol
-from core.model.rule_history import RULES_OF_SYMBOL_SPELLING
 from core.runtime.session.directory import Session
 from core.runtime.settings import Settings, parse_holdings
 
@@ -61,7 +60,7 @@ def starting_holdings(
     """Return (instrument index, whole lots, price) for each holding in the setting `starting_holdings`."""
     held = []
     for name, amount, price in parse_holdings(settings.starting_holdings):
-        symbol = resolve_symbol(name, symbols) if settings.rules >= RULES_OF_SYMBOL_SPELLING else name
+        symbol = resolve_symbol(name, symbols) if settings.beginning.resolves_symbols else name
         if symbol in symbols:
             at = symbols.index(symbol)
             if lots := int(Decimal(str(amount)) / Decimal(str(lot_sizes[at]))):
