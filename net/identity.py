@@ -7,11 +7,8 @@ the key: peers are pinned by public key, never by name, date or issuer.
 
 from __future__ import annotations
 
-import contextlib
 import datetime
 import json
-import os
-import secrets
 import stat
 import sys
 import time
@@ -35,7 +32,7 @@ from nacl.signing import SigningKey, VerifyKey
 
 from net.bounded import KIB, LimitError, parse_toml, read_bytes, read_text, shorten, size_text
 from net.known_signatures import KNOWN_SIGNATURES
-from net.storage.files import create_synced, replace_shared_file, sync_folder
+from net.storage.files import create_secret, replace_file
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -318,7 +315,7 @@ class Roster:
         text = "\n".join(_entry_as_toml(entry) for entry in self)
         if len(text.encode()) > ROSTER_BYTES_MAX:
             raise IdentityError(f"{path} would be larger than {size_text(ROSTER_BYTES_MAX)}, the limit for a roster")
-        replace_shared_file(path, text.encode(), 0o644)
+        replace_file(path, text.encode(), mode=0o644)
 
 
 def _create_key_file(path: Path, key: SigningKey) -> None:
@@ -326,15 +323,7 @@ def _create_key_file(path: Path, key: SigningKey) -> None:
     pem = Ed25519PrivateKey.from_private_bytes(bytes(key)).private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    try:
-        create_synced(temporary, pem, 0o600)
-        # A link fails if the file exists; a rename would replace a key that another process has just created.
-        with contextlib.suppress(FileExistsError):
-            os.link(temporary, path)
-    finally:
-        temporary.unlink(missing_ok=True)
-    sync_folder(path.parent)
+    create_secret(path, pem)
 
 
 def _read_key_file(path: Path) -> SigningKey:

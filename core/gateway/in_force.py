@@ -194,7 +194,7 @@ class TradingGate:
         If the two timestamps differ, the stored signature is not valid.
         """
         data = encode_trading(replace(change, pressed_ns=self.pressed_ns))
-        replace_file(self._file, with_checksum(data), durable=True)
+        replace_file(self._file, with_checksum(data))
 
     def _read(self) -> None:
         try:
@@ -249,7 +249,7 @@ class LimitsGate:
             raise ValueError(f"refused a change of the limits by {change.signer}, who may not make such changes")
         if change.signed_ns <= self._signed_ns:
             return False
-        replace_file(self._file, with_checksum(encode_limits(change)), durable=True)
+        replace_file(self._file, with_checksum(encode_limits(change)))
         self.limits, self._signed_ns = change.limits, change.signed_ns
         return True
 
@@ -329,7 +329,7 @@ class GatewayMembers:
 
     def _write(self, membership: Membership, modes: dict[int, Mode], rules: dict[int, int]) -> None:
         rows = [(epoch, int(mode), rules[epoch]) for epoch, mode in sorted(modes.items())]
-        replace_file(self._file, with_checksum(msgpack.packb((encode_membership(membership), rows))), durable=True)
+        replace_file(self._file, with_checksum(msgpack.packb((encode_membership(membership), rows))))
 
 
 class GatewayToggles:
@@ -354,7 +354,7 @@ class GatewayToggles:
         if toggles != self._current and node in voters and includes_honest_voter(agreeing, voters):
             self._current = toggles
             toggles.apply(self._links)
-            replace_file(self._file, pack(toggles.to_dict()))
+            replace_file(self._file, pack(toggles.to_dict()), durable=False)
 
     def forget(self, node: int) -> None:
         """Drop the report of a disconnected node, which may be outdated by the time it returns."""

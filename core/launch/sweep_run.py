@@ -27,9 +27,9 @@ import numpy as np
 
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.runtime.module_command import module_command
-from core.runtime.private_file import write_private
 from core.runtime.settings import ConfigError, Settings, load_settings, read_toml, shown_value
 from net.bounded import shorten
+from net.storage.files import PRIVATE, replace_file
 
 TIMEOUT_S = 1_800.0
 
@@ -40,7 +40,7 @@ def execute(run: Run) -> dict[str, Any]:
     with tempfile.TemporaryDirectory(prefix="tradetui-sweep-") as folder:
         out = Path(folder) / "result.json"
         # Settings can hold secrets, and every user can read a command line. The folder has mode 0700.
-        write_private(Path(folder) / "flags.json", json.dumps(run.flags))
+        replace_file(Path(folder) / "flags.json", json.dumps(run.flags).encode(), mode=PRIVATE, durable=False)
         order = json.dumps({"cycles": run.cycles, "folder": folder, "out": str(out)})
         child = subprocess.Popen(
             module_command("core.launch.sweep_run", order),

@@ -18,7 +18,7 @@ import psutil
 from core.profiling.explanations import one_sentence
 from core.profiling.wire import AGENT_FOLDER
 from core.runtime.errors import SessionError
-from core.runtime.private_file import write_private
+from net.storage.files import PRIVATE, replace_file
 
 HELPER_TIMEOUT_S: Final = 60.0
 INSTEAD: Final = "start the program with `tradetui profile -- COMMAND` instead"
@@ -63,7 +63,7 @@ def enter(pid: int, folder: Path, script: Path) -> psutil.Process:
     """
     with _explained(pid):
         process, source = psutil.Process(pid), AGENT_FOLDER.with_name("entry.py").read_text(encoding="utf-8")
-        write_private(script, f"{source}\nstart({str(folder)!a})\n")
+        replace_file(script, f"{source}\nstart({str(folder)!a})\n".encode(), mode=PRIVATE, durable=False)
         root = f"/proc/{pid}/root"
         if os.path.isdir(root) and not all(os.path.exists(f"{root}{path}") for path in (script, folder)):
             raise SessionError(f"it cannot see {folder}; run tradetui inside its container")

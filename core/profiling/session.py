@@ -16,10 +16,10 @@ import psutil
 
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
-from core.runtime.private_file import write_private
 from core.runtime.session import JSON_BYTES_MAX, Session, SessionError, machine, sessions_root
 from core.runtime.settings import toml_value
 from net.bounded import LimitError, read_bytes
+from net.storage.files import PRIVATE, replace_file
 
 TAIL_BYTES_MAX = 8_000
 TAIL_LINES_MAX = 20
@@ -45,7 +45,8 @@ class ProgramFile:
 
     def write(self, session: Session) -> None:
         """Replace the session's file. Raises OSError."""
-        write_private(session.program_file, json.dumps(msgspec.to_builtins(self), indent=1) + "\n")
+        text = json.dumps(msgspec.to_builtins(self), indent=1) + "\n"
+        replace_file(session.program_file, text.encode(), mode=PRIVATE)
 
     @staticmethod
     def read(session: Session) -> ProgramFile:
@@ -82,7 +83,8 @@ def create_program_session(command: str, directory: Path | None, recording_mb_ma
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         ProgramFile(command).write(session)
         session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
-        write_private(session.settings_file, f"recording_mb_max = {toml_value(recording_mb_max)}\n")
+        text = f"recording_mb_max = {toml_value(recording_mb_max)}\n"
+        replace_file(session.settings_file, text.encode(), mode=PRIVATE)
     except OSError as error:
         if not was_there:
             shutil.rmtree(directory, ignore_errors=True)

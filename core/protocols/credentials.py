@@ -8,7 +8,6 @@ import base64
 import functools
 import hmac
 import json
-import os
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -22,6 +21,7 @@ from cryptography.hazmat.primitives.hmac import HMAC
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from net.bounded import KIB, LimitError, parse_json, read_bytes
+from net.storage.files import create_secret
 
 _PEM: Final = "-----BEGIN "
 
@@ -53,18 +53,8 @@ def load_or_create_credentials(path: Path, *, ed25519: bool = False) -> Credenti
     if ed25519:
         pem = Ed25519PrivateKey.generate().private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         secret = pem.decode()
-    fresh = Credentials(secrets.token_urlsafe(32), secret)
-    temporary = path.with_suffix(f".{os.getpid()}.tmp")
-    file = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    with os.fdopen(file, "w", encoding="utf-8") as out:
-        json.dump({"api_key": fresh.api_key, "secret": fresh.secret}, out)
-    try:
-        os.link(temporary, path)  # fails if another process created the file first; its keys are then used
-    except FileExistsError:
-        return load_credentials(path)
-    finally:
-        temporary.unlink()
-    return fresh
+    create_secret(path, json.dumps({"api_key": secrets.token_urlsafe(32), "secret": secret}).encode())
+    return load_credentials(path)
 
 
 def load_credentials(path: Path) -> Credentials:

@@ -25,7 +25,7 @@ def write_compressed(path: Path, content: bytes) -> None:
     if not path.parent.is_dir():
         path.parent.mkdir(mode=0o700, exist_ok=True)
         sync_folder(path.parent.parent)
-    replace_file(path, _zstd.compress(content, options={_zstd.CompressionParameter.checksum_flag: 1}), durable=True)
+    replace_file(path, _zstd.compress(content, options={_zstd.CompressionParameter.checksum_flag: 1}))
 
 
 def read_compressed(path: Path) -> bytes:

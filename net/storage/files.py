@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import fcntl
 import os
 import time
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO, Final
+
+PRIVATE: Final = 0o600
+"""The mode of a file that may hold a secret."""
 
 SQLITE_FULL_SYNC: Final = "PRAGMA fullfsync = ON"
 """Makes a SQLite connection sync as `sync_file` does, in commits and checkpoints. It has an effect only on macOS."""
@@ -53,40 +57,46 @@ def _sync(descriptor: int, data_only: bool) -> None:
         os.fsync(descriptor)
 
 
-def replace_file(path: Path, data: bytes, *, durable: bool = False) -> None:
-    """Atomically replace the contents of `path` with `data`: readers see either the old or the new contents.
+def replace_file(path: Path, data: bytes, *, mode: int = 0o666, durable: bool = True) -> None:
+    """Atomically replace `path` with `data`: readers see either the old or the new contents. Raises OSError.
 
-    With `durable`, the replacement is also atomic across a power cut, and is on disk when the call returns.
+    mode: the permissions, less the umask, which the file has before its first byte is written.
+    durable: wait until the replacement would survive a power cut. Without it, a power cut may leave the file damaged.
     """
-    temporary = path.with_suffix(".tmp")
-    with temporary.open("wb") as file:
-        file.write(data)
-        if durable:
-            file.flush()
-            sync_file(file.fileno())
-    temporary.replace(path)
-    if durable:
-        sync_folder(path.parent)
-
-
-def replace_shared_file(path: Path, data: bytes, mode: int = 0o666) -> None:
-    """Replace `path` atomically and durably. Unlike `replace_file`, several processes may call this at once."""
-    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
-    try:
-        create_synced(temporary, data, mode)
+    with _staged(path, data, mode=mode, durable=durable) as temporary:
         temporary.replace(path)
+
+
+def create_secret(path: Path, data: bytes) -> None:
+    """Write a private file atomically and durably, unless it exists. Raises OSError.
+
+    If several processes call this at once, all of them then read the data of the first.
+    """
+    if path.exists():
+        return
+    with _staged(path, data, mode=PRIVATE, durable=True) as temporary, contextlib.suppress(FileExistsError):
+        os.link(temporary, path)  # A rename would replace a file that another process has just created.
+
+
+@contextlib.contextmanager
+def _staged(path: Path, data: bytes, *, mode: int, durable: bool) -> Iterator[Path]:
+    """Yield a temporary file that holds `data`, for the block to move or link to `path`."""
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}.tmp")
+    try:
+        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path)) from None
+    try:
+        with open(descriptor, "wb") as file:
+            file.write(data)
+            file.flush()
+            if durable:
+                sync_file(descriptor)
+        yield temporary
     finally:
         temporary.unlink(missing_ok=True)
-    sync_folder(path.parent)
-
-
-def create_synced(path: Path, data: bytes, mode: int) -> None:
-    """Write and sync a new file that has `mode` from the start. Raises FileExistsError if `path` exists."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(data)
-        file.flush()
-        sync_file(file.fileno())
+    if durable:
+        sync_folder(path.parent)
 
 
 def try_lock_file(path: Path) -> IO[str] | None:

@@ -9,8 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import datetime
-import os
-import secrets
 from collections.abc import Iterable
 from hashlib import sha256
 from pathlib import Path
@@ -20,7 +18,7 @@ import msgpack
 from aioquic import tls
 
 from net.bounded import KIB, read_bytes
-from net.storage.files import sync_folder
+from net.storage.files import PRIVATE, replace_file, sync_folder
 
 TICKETS_MAX: Final = 256
 _FILE_BYTES_MAX: Final = 256 * KIB
@@ -101,13 +99,9 @@ class TicketStore:
     def _write(self, name: str, identity: int, ticket: tls.SessionTicket) -> None:
         if self._folder is None:
             return
-        temporary = self._folder / f".{secrets.token_hex(8)}"
         # An unwritten ticket only costs a full handshake later, so a full disk must not close the link.
         with contextlib.suppress(OSError):
-            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-            with os.fdopen(descriptor, "wb") as file:
-                file.write(_to_bytes(identity, ticket))
-            temporary.replace(self._folder / name)
+            replace_file(self._folder / name, _to_bytes(identity, ticket), mode=PRIVATE, durable=False)
 
     def _remove(self, name: str) -> bool:
         """Durably delete a ticket's file. Return False if that fails; the ticket must then be rejected."""

@@ -18,8 +18,8 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.common import add_joined_session_flag, say
 from core.commands.session_argument import running_session
-from core.runtime.private_file import PRIVATE
 from core.runtime.settings import ConfigError
+from net.storage.files import PRIVATE
 
 if TYPE_CHECKING:
     from core.runtime.hosts.invitation import Invitation

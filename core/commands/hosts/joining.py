@@ -38,7 +38,7 @@ from core.runtime.session.use import is_in_use
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
 from core.runtime.trust import session_actions
 from net.identity import Identity, Roster, parse_address
-from net.storage.files import replace_shared_file, sync_file, sync_folder
+from net.storage.files import replace_file, sync_file, sync_folder
 from net.transport.loopback import family_of, host_port, is_loopback
 from net.transport.roster.chain import RosterChain
 
@@ -255,7 +255,7 @@ def _uninvited_files(session: Session, invitation: Invitation) -> list[str]:
 def _store_file(session: Session, invitation: Invitation, name: str) -> None:
     file = session.directory / name
     file.parent.mkdir(parents=True, exist_ok=True)
-    replace_shared_file(file, invitation.files[name])
+    replace_file(file, invitation.files[name])
 
 
 def _settings(session: Session, invitation: Invitation, own: Mapping[str, Any]) -> Settings:
@@ -377,7 +377,7 @@ def ask_to_join(
         say(f"no --venue-keys was given, so the gateway needs {KEY_VARIABLE} and {SECRET_VARIABLE} when it starts")
     if role == "recorder" and not settings.on_alert:
         say("no --on-alert was given, so this recorder will send no alerts")
-    replace_shared_file(session.directory / _SEAL_FILE, msgspec.msgpack.encode(seal))
+    replace_file(session.directory / _SEAL_FILE, msgspec.msgpack.encode(seal))
     request = JoinRequest(role, identity.public_key, address, seal)
     say(f"request fingerprint {fingerprint(request.digest)} ({role}{f' at {address}' if address else ''})")
     return encode_request(request, identity)

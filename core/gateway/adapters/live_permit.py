@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Final
 
 from core.runtime.masking import mask_url
-from core.runtime.private_file import write_private
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 from net.bounded import KIB, parse_json, read_text
 from net.identity import Identity, verify_signature
+from net.storage.files import replace_file
 
 PERMIT_BYTES_MAX: Final = 8 * KIB
 _FILE_PREFIX: Final = "live-permit-"
@@ -33,7 +33,7 @@ def store_permit(session: Session, settings: Settings, text: str) -> None:
     """Store a signed permission for live trading on this host, one per operator. Raises SessionError if invalid."""
     signer = _signer(session, settings, text)
     # Readable by all, because `sudo tradetui service` stores it for the session's owner.
-    write_private(session.directory / f"{_FILE_PREFIX}{signer}.json", text.strip() + "\n", 0o644)
+    replace_file(session.directory / f"{_FILE_PREFIX}{signer}.json", f"{text.strip()}\n".encode(), mode=0o644)
 
 
 def has_permit(session: Session, settings: Settings) -> bool:

@@ -86,7 +86,7 @@ class DiskRegister:
         file = self._folder / name
         if not file.exists():
             self._folder.mkdir(exist_ok=True)
-            replace_file(file, disk, durable=True)
+            replace_file(file, disk)
         return file.read_bytes()
 
     def _send(self, node: int, kind: Control, disk: bytes) -> None:

@@ -76,7 +76,7 @@ class LastingRisk(PreTradeRisk):
 
     def _write(self, day: _Day) -> None:
         try:
-            replace_file(self._file, msgspec.json.encode(day))
+            replace_file(self._file, msgspec.json.encode(day), durable=False)
             self._sync_later()
         except OSError as error:
             self._event(Severity.WARNING, f"cannot write {self._file} ({error}); a restart forgets today's loss")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hmac
 import json
-import os
 import secrets
 from collections import Counter
 from collections.abc import Callable
@@ -22,6 +21,7 @@ from core.node.orders.fill_timer import FillTimer
 from core.tracing.histogram import Histogram
 from core.tracing.order_latency import OrderLatency
 from net.bounded import KIB, read_text
+from net.storage.files import create_secret
 from net.transport.endpoint import Endpoint
 from net.transport.http import HttpAnswer, HttpRequest
 from net.transport.link import HandshakeRefusal
@@ -32,16 +32,7 @@ PROMETHEUS: Final = "text/plain; version=0.0.4"
 
 def load_or_create_token(path: Path) -> str:
     """Return the token in `path` (64 hexadecimal digits), creating the file with mode 0600 if it is missing."""
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-        file.write(secrets.token_hex(32) + "\n")
-    try:
-        os.link(temporary, path)  # fails if another process was first, whose token is then used
-    except FileExistsError:
-        pass
-    finally:
-        temporary.unlink()
+    create_secret(path, f"{secrets.token_hex(32)}\n".encode())
     return read_text(path, KIB, "a token").strip()
 
 

@@ -13,11 +13,10 @@ import msgspec
 
 from core.recorder.notify.ledger import LedgerState
 from core.runtime.plain_text import plain
-from core.runtime.private_file import write_private
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings, read_settings, read_text, read_toml
 from net.bounded import MIB, read_bytes
-from net.storage.files import replace_file, try_lock_file
+from net.storage.files import PRIVATE, replace_file, try_lock_file
 
 FOLDER: Final = "alerts"
 
@@ -30,7 +29,7 @@ def save_queue(path: Path, state: LedgerState) -> None:
     """Write a checksum and the queue as JSON. Raises OSError."""
     data = msgspec.json.encode(state)
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    replace_file(path, b"%08x\n%b" % (zlib.crc32(data), data), durable=True)
+    replace_file(path, b"%08x\n%b" % (zlib.crc32(data), data))
 
 
 def load_queue(path: Path) -> tuple[LedgerState, float]:
@@ -69,7 +68,7 @@ def current_settings(session: Session) -> Settings:
     with contextlib.suppress(OSError):  # On a full disk the earlier copy remains.
         if settings.on_alert or settings.heartbeat_url:
             copy.parent.mkdir(mode=0o700, exist_ok=True)
-            write_private(copy, read_text(session.settings_file))
+            replace_file(copy, read_text(session.settings_file).encode(), mode=PRIVATE)
         else:
             copy.unlink(missing_ok=True)
     return settings

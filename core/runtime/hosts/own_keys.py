@@ -64,7 +64,7 @@ def usable_key_files(session: Session, role: str) -> list[Path]:
 def store_listen_address(session: Session, role: str, listen: str) -> None:
     """Save the `--listen` address given to `tradetui join` for `role`. If empty, the roster's address applies."""
     if listen:
-        replace_file(session.directory / f"listen-{role}", listen.encode(), durable=True)
+        replace_file(session.directory / f"listen-{role}", listen.encode())
     else:
         (session.directory / f"listen-{role}").unlink(missing_ok=True)
 

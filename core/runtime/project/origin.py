@@ -16,9 +16,9 @@ from typing import Final
 
 import msgspec
 
-from core.runtime.private_file import write_private
 from core.runtime.project.manifest import read_manifest
 from net.bounded import MIB, LimitError, read_bytes
+from net.storage.files import PRIVATE, replace_file
 
 _FILE: Final = "strategy-origin.json"
 _BYTES_MAX: Final = 64 * MIB
@@ -45,7 +45,7 @@ def write_origin(session: Path, *, in_place: Iterable[str], unused: Iterable[str
         linked={name: _digest(link) for name, link in _links(session).items()},
     )
     # Unlike msgspec, `json` can store a path that is not valid UTF-8.
-    write_private(session / _FILE, json.dumps(msgspec.structs.asdict(origin), indent=1) + "\n")
+    replace_file(session / _FILE, json.dumps(msgspec.structs.asdict(origin), indent=1).encode() + b"\n", mode=PRIVATE)
 
 
 def read_origin(session: Path) -> Origin:

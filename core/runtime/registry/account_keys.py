@@ -15,7 +15,7 @@ import msgspec
 from core.runtime.home import home_directory
 from core.runtime.registry.account import Account
 from net.bounded import read_bytes
-from net.storage.files import replace_shared_file
+from net.storage.files import PRIVATE, replace_file
 
 _FILE_BYTES_MAX: Final = 1_024
 
@@ -69,7 +69,7 @@ def _assign(account: Account, identity: _Identity) -> None:
         files.add(folder / before.name)
         files.update(file for file in folder.iterdir() if _read(file) == before)
     for file in sorted(files):
-        replace_shared_file(file, msgspec.json.encode(identity), 0o600)
+        replace_file(file, msgspec.json.encode(identity), mode=PRIVATE)
 
 
 def _read(file: Path) -> _Identity:

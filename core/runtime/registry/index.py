@@ -22,7 +22,7 @@ from core.runtime.home import home_directory
 from core.runtime.registry.account import UNKNOWN_VENUE, Account, keeps_holdings, stored_account
 from core.runtime.session import JSON_BYTES_MAX, Session, SessionError
 from net.bounded import parse_json, read_bytes
-from net.storage.files import replace_shared_file
+from net.storage.files import PRIVATE, replace_file
 
 MISSING_KEPT: Final = 50
 """Number of entries that outlive their folders, which may be on a disk that is not mounted."""
@@ -93,7 +93,7 @@ def add_account(session: Session, account: Account) -> None:
 def _write_entry(entry: Entry) -> None:
     index_folder().mkdir(parents=True, exist_ok=True, mode=0o700)
     # Unlike msgspec, `json` can store a path that is not valid UTF-8.
-    replace_shared_file(_file_of(entry), json.dumps(msgspec.to_builtins(entry)).encode(), 0o600)
+    replace_file(_file_of(entry), json.dumps(msgspec.to_builtins(entry)).encode(), mode=PRIVATE)
 
 
 def _with_earlier_keys(session: Session, entry: Entry) -> Entry:

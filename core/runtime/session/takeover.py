@@ -243,7 +243,7 @@ def pending(session: Session) -> Iterator[None]:
         raise SessionError(f"{session.directory} already holds a session; choose another --session or attach to it")
     session.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     files_before = set(session.directory.iterdir())
-    replace_file(session.directory / PENDING, b"", durable=True)
+    replace_file(session.directory / PENDING, b"")
     try:
         yield
     finally:
@@ -298,7 +298,7 @@ def _sync_tree(path: Path) -> None:
 
 
 def _write(path: Path, record: msgspec.Struct) -> None:
-    replace_file(path, msgspec.json.encode(record), durable=True)
+    replace_file(path, msgspec.json.encode(record))
 
 
 def _read(path: Path, shape: type[_Record]) -> _Record | None:

@@ -17,6 +17,7 @@ are read from disk in parts, so neither has to fit into memory.
 from __future__ import annotations
 
 import hashlib
+import io
 import json
 import shutil
 from collections.abc import Callable, Iterator, Sequence
@@ -29,6 +30,7 @@ from numpy.typing import NDArray
 
 from core.strategy.mining.partitions import partitions_of
 from core.strategy.mining.workers import Assign, Candidates, Centre, Task, Workers
+from net.storage.files import replace_file
 
 IN_SAMPLE: Final = 0.7
 
@@ -193,9 +195,9 @@ class _Stages:
         self._report(stage, done, len(tasks))
         for place, result in self._workers.results([tasks[number] for number in missing]):
             number = missing[place]
-            partial = files[number].with_suffix(".part.npy")
-            np.save(partial, result)
-            partial.replace(files[number])
+            content = io.BytesIO()
+            np.save(content, result)
+            replace_file(files[number], content.getvalue())
             done += 1
             self._report(stage, done, len(tasks))
         return files
@@ -297,9 +299,9 @@ def _rank_correlation(a: NDArray[np.float64], b: NDArray[np.float64]) -> float:
 def save_library(path: Path, settings: MiningSettings, library: MinedLibrary) -> None:
     """Write every array, and the settings as JSON, into one .npz file. Raises OSError."""
     arrays: dict[str, Any] = {name: np.asarray(value) for name, value in asdict(library).items()}
-    partial = path.with_name(path.name + ".part.npz")
-    np.savez(partial, settings=json.dumps(asdict(settings)), **arrays)
-    partial.replace(path)
+    content = io.BytesIO()
+    np.savez(content, settings=json.dumps(asdict(settings)), **arrays)
+    replace_file(path, content.getvalue())
 
 
 # The candidates' cluster labels are stored on disk, one file per task, and read in parts.

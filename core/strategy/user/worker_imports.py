@@ -13,8 +13,8 @@ import sys
 from types import ModuleType
 from typing import Final
 
-from core.runtime.private_file import write_private
 from kernels import cache
+from net.storage.files import PRIVATE, replace_file
 
 _VARIABLE: Final = "_TRADETUI_STRATEGY_FILES"
 """A JSON object with the file and the package of each strategy's module."""
@@ -40,7 +40,7 @@ def share_with_workers(module: ModuleType) -> None:
         if folder.stat().st_uid != os.getuid():  # NUMBA_CACHE_DIR may name a shared directory.
             return
         if not stub.exists() or stub.read_bytes() != _STUB.encode():
-            write_private(stub, _STUB)
+            replace_file(stub, _STUB.encode(), mode=PRIVATE, durable=False)
         files = json.loads(os.environ.get(_VARIABLE, "{}"))
         files = {name: each for name, each in list(files.items())[-_FILES_MAX:] if name != module.__name__}
         files[module.__name__] = (os.path.abspath(module.__file__ or ""), module.__package__)

@@ -17,7 +17,7 @@ import msgspec
 
 from net.bounded import read_bytes
 from net.identity import Identity, Roster, RosterEntry, verify_signature
-from net.storage.files import replace_shared_file
+from net.storage.files import replace_file
 
 CHANGE_BYTES_MAX: Final = 640
 """Size limit of an encoded change, which must fit one datagram together with the nodes' countersignatures."""
@@ -144,7 +144,7 @@ class RosterChain:
         if self._folder is not None:
             try:
                 self._folder.mkdir(exist_ok=True)
-                replace_shared_file(_file(self._folder, self.revision), msgspec.msgpack.encode(self.changes[-1]))
+                replace_file(_file(self._folder, self.revision), msgspec.msgpack.encode(self.changes[-1]))
             except OSError as error:
                 self.on_unstored(error)
         return True

@@ -30,7 +30,6 @@ from core.model.closed_trades import unpack_exits
 from core.protocols.credentials import load_credentials
 from core.runtime.hosts.invitation import invitation_to
 from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
-from core.runtime.private_file import write_private
 from core.runtime.registry.account import account_of
 from core.runtime.registry.index import index_folder
 from core.runtime.registry.overlap import find_overlaps
@@ -41,6 +40,7 @@ from core.runtime.settings import parse_holdings
 from core.state.signed_changes import TradingState
 from core.takeover.recognition import recognise_account
 from core.takeover.settling import OrderLookup
+from net.storage.files import PRIVATE, replace_file
 from net.storage.log import DurableLog
 from net.storage.records import decode_record
 from tests.support.agreement.rig import STRATEGY
@@ -239,7 +239,7 @@ def add_key(account: VirtualAccount, file: Path, owner_offset: int = 0) -> str:
     _, owner = next(iter(keys.values()))
     if owner_offset:
         account.venue.exchange.open_account(owner + owner_offset, 10**9, now_ms=0)
-    write_private(file, json.dumps({"api_key": file.stem, "secret": "the-secret"}))
+    replace_file(file, json.dumps({"api_key": file.stem, "secret": "the-secret"}).encode(), mode=PRIVATE)
     keys[file.stem] = load_credentials(file), owner + owner_offset
     return str(file)
 

@@ -11,15 +11,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from core.market.spec import Instruments
-from core.runtime.private_file import write_private
 from core.runtime.session import Session, create_session
 from core.runtime.settings import Settings
+from net.storage.files import PRIVATE, replace_file
 
 
 def account_settings(folder: Path, key: str = "first-key") -> Settings:
     """Return settings for an outside venue that is never dialled."""
     keys = folder / f"{key}.json"
-    write_private(keys, json.dumps({"api_key": key, "secret": "the-secret"}))
+    replace_file(keys, json.dumps({"api_key": key, "secret": "the-secret"}).encode(), mode=PRIVATE)
     return Settings(venue_address="ws://127.0.0.1:9", venue_keys=str(keys))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -12,7 +13,7 @@ import pytest
 
 from core.gateway.journal import OrderJournal
 from core.protocols.fix.store import MessageStore
-from net.storage.files import replace_shared_file, sync_file, try_lock_file
+from net.storage.files import PRIVATE, create_secret, replace_file, sync_file, try_lock_file
 
 
 def _as_on_macos(monkeypatch: pytest.MonkeyPatch, failure: int = 0) -> list[str]:
@@ -56,7 +57,26 @@ def test_a_lock_file_has_one_holder_at_a_time(tmp_path: Path) -> None:
     try_lock_file(tmp_path / "lock").close()
 
 
-def test_a_shared_file_is_replaced_with_its_mode_and_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_a_file_is_replaced_with_its_mode_and_leaves_nothing_behind(tmp_path: Path) -> None:
     for data in (b"old", b"new"):
-        replace_shared_file(tmp_path / "file", data, 0o600)
+        replace_file(tmp_path / "file", data, mode=PRIVATE)
     assert [(each.read_bytes(), each.stat().st_mode & 0o777) for each in tmp_path.iterdir()] == [(b"new", 0o600)]
+
+
+def test_the_first_secret_is_kept(tmp_path: Path) -> None:
+    for data in (b"first", b"second"):
+        create_secret(tmp_path / "key", data)
+    assert [(each.read_bytes(), each.stat().st_mode & 0o777) for each in tmp_path.iterdir()] == [(b"first", 0o600)]
+
+
+@pytest.mark.parametrize("write", [replace_file, create_secret])
+def test_a_file_is_synced_before_it_gets_its_name_and_its_folder_afterwards(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, write: Callable[[Path, bytes], None]
+) -> None:
+    path = tmp_path / "file"
+    syncs = []
+    monkeypatch.setattr(
+        "net.storage.files.sync_file", lambda descriptor: syncs.append((os.fstat(descriptor).st_ino, path.exists()))
+    )
+    write(path, b"data")
+    assert syncs == [(path.stat().st_ino, False), (tmp_path.stat().st_ino, True)]
