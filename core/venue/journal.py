@@ -11,7 +11,6 @@ position at which it continues. Positions count bytes as if all files were one.
 
 from __future__ import annotations
 
-import fcntl
 import io
 import os
 import struct
@@ -25,7 +24,7 @@ from typing import BinaryIO, Final
 
 from core.venue.events import VenueEvent, pack_events, unpack_events
 from net.storage.compressed import SUFFIX, DamagedFileError, read_compressed, write_compressed
-from net.storage.files import DamageError, sync_file, sync_folder
+from net.storage.files import DamageError, sync_file, sync_folder, take_lock
 
 MAGIC: Final = b"TTVENUE1"
 CONTINUED_MAGIC: Final = b"TTVENUE2"
@@ -189,11 +188,9 @@ def read_events(path: Path) -> Iterator[VenueEvent]:
 
 def _open_locked(path: Path) -> int:
     file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
+    if not take_lock(file):
         os.close(file)
-        raise JournalError(f"{path} is held by another venue process; stop it first") from None
+        raise JournalError(f"{path} is held by another venue process; stop it first")
     return file
 
 

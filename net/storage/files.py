@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
+import math
 import os
 import time
 import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Any, Final
 
 PRIVATE: Final = 0o600
 """The mode of a file that may hold a secret."""
@@ -21,6 +22,7 @@ SQLITE_FULL_SYNC: Final = "PRAGMA fullfsync = ON"
 SYNC_OBSERVERS: Final[list[Callable[[int], None]]] = []
 """Functions to call after each `sync_file`, with the time at which it began (`time.perf_counter_ns`)."""
 
+_LOCK_POLL_S: Final = 0.0005
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY)
 _CHECKED: Final = b"\xc1crc"
 """The prefix of a file that has a checksum. No MessagePack value starts with its first byte."""
@@ -99,18 +101,37 @@ def _staged(path: Path, data: bytes, *, mode: int, durable: bool) -> Iterator[Pa
         sync_folder(path.parent)
 
 
+def take_lock(file: int | IO[Any], *, shared: bool = False, wait_s: float = 0.0) -> bool:
+    """Lock an open file until it is closed or the process ends. Return False if it is still held after `wait_s`.
+
+    Raises OSError on a file system without locks.
+    """
+    operation = fcntl.LOCK_SH if shared else fcntl.LOCK_EX
+    if wait_s != math.inf:
+        operation |= fcntl.LOCK_NB
+    deadline_s = time.monotonic() + wait_s
+    while True:
+        try:
+            fcntl.flock(file, operation)
+        except BlockingIOError:
+            if time.monotonic() >= deadline_s:
+                return False
+            time.sleep(_LOCK_POLL_S)
+        else:
+            return True
+
+
 def try_lock_file(path: Path) -> IO[str] | None:
     """Return `path`, open and locked until it is closed or the process ends; None if it cannot be locked.
 
     The file is created if needed. Raises OSError if it cannot be opened.
     """
     lock = path.open("a", encoding="utf-8")
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        lock.close()
-        return None
-    return lock
+    with contextlib.suppress(OSError):
+        if take_lock(lock):
+            return lock
+    lock.close()
+    return None
 
 
 def with_checksum(data: bytes) -> bytes:

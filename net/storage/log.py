@@ -8,7 +8,6 @@ record the first use of each block: 92 instead of 161 µs for records of 2.4 kB.
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import struct
 import zlib
@@ -18,7 +17,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import BinaryIO, Final, Literal, Self
 
-from net.storage.files import DamageError, sync_file, sync_folder
+from net.storage.files import DamageError, sync_file, sync_folder, take_lock
 
 # The file format, and how a torn tail is distinguished from damage.
 # Layout: the 8-byte magic, then records of a 16-byte header and the body, then zeros to the end of the preallocated
@@ -237,10 +236,8 @@ class DurableLog:
         return self.path.with_name(self.path.name + ".new")
 
     def _lock(self) -> None:
-        try:
-            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
-            raise LogLocked(f"{self.path}: another process holds this log; stop it or choose another folder") from error
+        if not take_lock(self._fd):
+            raise LogLocked(f"{self.path}: another process holds this log; stop it or choose another folder")
 
     def _open(self) -> None:
         size = os.fstat(self._fd).st_size

@@ -5,7 +5,6 @@ A full file becomes `NAME.1`, the previous `NAME.1` becomes `NAME.2`, and so on;
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import stat
@@ -13,6 +12,8 @@ import zlib
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
+
+from net.storage.files import take_lock
 
 FILES_KEPT: Final = 9
 """Number of rotated files kept in addition to the current one."""
@@ -46,9 +47,7 @@ def append_line(path: Path, line: bytes, bytes_max: int, first_line: Callable[[]
             if file.seek(0, os.SEEK_END) < bytes_max:
                 file.write(line)
                 return
-            try:
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:  # Never wait: the process that is rotating may be frozen.
+            if not take_lock(file):  # Never wait: the process that is rotating may be frozen.
                 file.write(line)
                 return
             if os.path.samestat(os.fstat(file.fileno()), path.stat()):

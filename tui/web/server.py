@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import html
 import logging
 import secrets
@@ -21,6 +20,7 @@ from textual_serve.server import Server, to_int
 
 from core.runtime.module_command import module_command
 from core.runtime.session import OBSERVERS, OPERATORS, Session
+from net.storage.files import take_lock
 from tui.web.access import Access
 
 READ_ONLY_PAGES_MAX: Final = OBSERVERS - 1
@@ -222,10 +222,9 @@ def _is_locked(path: Path) -> bool:
     """Return whether a process holds this identity's lock (see `core.client.connection_keys`)."""
     try:
         with path.open("rb") as file:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except OSError as error:
-        return isinstance(error, BlockingIOError)
-    return False
+            return not take_lock(file, shared=True)
+    except OSError:
+        return False
 
 
 async def _close(page: web.WebSocketResponse, sentence: str, code: int = WSCloseCode.OK) -> None:

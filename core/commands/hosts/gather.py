@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import fcntl
+import math
 import os
 import tempfile
 from collections.abc import Collection, Iterator
@@ -25,6 +25,7 @@ from core.runtime.consoles import remarks
 from core.runtime.errors import SessionError
 from core.runtime.plain_text import plain
 from core.runtime.waiting import wait_until
+from net.storage.files import take_lock
 
 if TYPE_CHECKING:
     from core.client.remote.download import Download
@@ -98,11 +99,9 @@ def _from_members(session: Session, parts: Collection[Part], console: Console) -
     take_seat(session, read_only=True, is_remote=True)[1].close()
     cache = session.folder(CACHE_FOLDER)
     with (cache / "lock").open("w", encoding="utf-8") as lock, tempfile.TemporaryDirectory(dir=cache) as scratch:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not take_lock(lock):
             remarks(console).print(f"waiting for another command that uses {cache}", style="dim")
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            take_lock(lock, wait_s=math.inf)
         found = asyncio.run(_gather(session, Session(Path(scratch, session.directory.name)), parts, console))
         with in_use(found.session.directory):  # Makes `verify` allow for orders in flight.
             yield found

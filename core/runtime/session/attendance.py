@@ -8,7 +8,7 @@ window has nothing to send.
 from __future__ import annotations
 
 import contextlib
-import fcntl
+import math
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from core.market.pace import parse_pace
+from net.storage.files import take_lock
 
 if TYPE_CHECKING:
     from core.runtime.session.directory import Session
@@ -60,7 +61,7 @@ class Attendance:
                 descriptor, name = tempfile.mkstemp(dir=self._folder)
                 file = stack.enter_context(open(descriptor, "wb"))
                 stack.callback(Path(name).unlink, missing_ok=True)
-                fcntl.flock(file, fcntl.LOCK_EX)
+                take_lock(file, wait_s=math.inf)
             yield
 
     def is_unattended(self) -> bool:
@@ -68,7 +69,8 @@ class Attendance:
         try:
             for path in self._folder.iterdir():
                 with path.open("rb") as file:
-                    fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except OSError:  # There is no folder, a monitor holds its lock, or the file system has no locks.
+                    if not take_lock(file, shared=True):
+                        return False
+        except OSError:  # There is no folder, or the file system has no locks.
             return False
         return True

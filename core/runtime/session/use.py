@@ -8,9 +8,8 @@ their command lines and open files.
 from __future__ import annotations
 
 import contextlib
-import fcntl
+import math
 import os
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -18,10 +17,10 @@ from typing import Final
 import psutil
 
 from core.runtime.home import default_home
+from net.storage.files import take_lock
 
 TURN_WAIT_S: Final = 1.0
 """How long to wait for another process's probe. That process may be frozen."""
-TURN_POLL_S: Final = 0.002
 
 
 @contextlib.contextmanager
@@ -38,7 +37,7 @@ def in_use(directory: Path) -> Iterator[None]:
     """Protect the session from removal while the block runs."""
     with _opened(directory) as descriptor:
         with contextlib.suppress(OSError):  # On a file system without locks, `OtherProcesses` still finds the process.
-            fcntl.flock(descriptor, fcntl.LOCK_SH)
+            take_lock(descriptor, shared=True, wait_s=math.inf)
         yield
 
 
@@ -54,10 +53,9 @@ def exclusive(directory: Path) -> Iterator[bool]:
 
 def _try_lock(descriptor: int) -> bool:
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:
-        return not isinstance(error, BlockingIOError)  # Other errors come from a file system without locks.
-    return True
+        return take_lock(descriptor)
+    except OSError:  # The file system has no locks.
+        return True
 
 
 @contextlib.contextmanager
@@ -67,9 +65,7 @@ def _turn(directory: Path) -> Iterator[None]:
         with contextlib.suppress(OSError):
             descriptor = os.open(directory / "session.toml", os.O_RDONLY | os.O_NONBLOCK)
             stack.callback(os.close, descriptor)
-            deadline_s = time.monotonic() + TURN_WAIT_S
-            while not _try_lock(descriptor) and time.monotonic() < deadline_s:
-                time.sleep(TURN_POLL_S)
+            take_lock(descriptor, wait_s=TURN_WAIT_S)
         yield
 
 

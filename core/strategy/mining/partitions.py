@@ -6,9 +6,9 @@ in the user's cache, are shared by a machine's processes, and are deleted after 
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import logging
+import math
 import os
 import shutil
 import tempfile
@@ -30,6 +30,7 @@ from core.market.files.partition import Partitions, open_partitions, partition_p
 from core.market.load import load_market, market_files, panel_file
 from core.market.shipped import SHIPPED_MARKETS
 from core.market.sql import connect
+from net.storage.files import take_lock
 
 UNUSED_DAYS_MAX: Final = 7
 _FORMAT: Final = 7
@@ -65,7 +66,7 @@ def _partitions(source: str, reading: str, key: str) -> Partitions:
     folder = root / key
     with (root / f"{key}.lock").open("w", encoding="utf-8") as lock:
         # The first process on this machine creates the partitions while the others wait.
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        take_lock(lock, wait_s=math.inf)
         if folder.is_dir() and not _is_intact(folder):
             logging.getLogger("tradetui").warning(
                 "the cached prices in %s are damaged; reading %s again", folder, source

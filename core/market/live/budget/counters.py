@@ -7,7 +7,6 @@ holder dies; a holder that is merely stopped is waited for briefly and then igno
 
 from __future__ import annotations
 
-import fcntl
 import json
 import logging
 import os
@@ -17,6 +16,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
+
+from net.storage.files import take_lock
 
 LOCK_WAIT_S: Final = 0.05
 """The longest that a caller's event loop is blocked. The lock is normally held for less than a millisecond."""
@@ -82,18 +83,10 @@ class SharedCounters:
             return None
 
     def _lock(self, descriptor: int) -> None:
-        began_s = time.monotonic()
-        while True:
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                return
-            except BlockingIOError:
-                if began_s < self._impatient_until_s:
-                    return
-                if time.monotonic() - began_s > LOCK_WAIT_S:
-                    self._impatient_until_s = time.monotonic() + LOCK_RETRY_S
-                    return
-                time.sleep(0.0005)
+        if time.monotonic() < self._impatient_until_s:
+            take_lock(descriptor)
+        elif not take_lock(descriptor, wait_s=LOCK_WAIT_S):
+            self._impatient_until_s = time.monotonic() + LOCK_RETRY_S
 
     def _read(self, descriptor: int) -> dict[str, _Entry]:
         try:

@@ -13,7 +13,7 @@ import pytest
 
 from core.gateway.journal import OrderJournal
 from core.protocols.fix.store import MessageStore
-from net.storage.files import PRIVATE, create_secret, replace_file, sync_file, try_lock_file
+from net.storage.files import PRIVATE, create_secret, replace_file, sync_file, take_lock, try_lock_file
 
 
 def _as_on_macos(monkeypatch: pytest.MonkeyPatch, failure: int = 0) -> list[str]:
@@ -55,6 +55,13 @@ def test_a_lock_file_has_one_holder_at_a_time(tmp_path: Path) -> None:
     with try_lock_file(tmp_path / "lock"):
         assert try_lock_file(tmp_path / "lock") is None
     try_lock_file(tmp_path / "lock").close()
+
+
+def test_a_shared_lock_excludes_only_an_exclusive_one_and_a_limited_wait_ends(tmp_path: Path) -> None:
+    with (tmp_path / "lock").open("w") as first, (tmp_path / "lock").open("w") as second:
+        assert take_lock(first, shared=True)
+        assert not take_lock(second, wait_s=0.002)
+        assert take_lock(second, shared=True)
 
 
 def test_a_file_is_replaced_with_its_mode_and_leaves_nothing_behind(tmp_path: Path) -> None:
