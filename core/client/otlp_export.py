@@ -11,7 +11,6 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
-from email.utils import parsedate_to_datetime
 from enum import Enum
 from http.client import HTTPException
 from itertools import dropwhile
@@ -26,6 +25,7 @@ from core.runtime.errors import SessionError
 from core.runtime.masking import mask_text
 from core.runtime.web_request import open_request, post_request
 from net.bounded import shorten
+from net.transport.retry_after import retry_after_s
 
 if TYPE_CHECKING:
     from core.runtime.session import Session
@@ -149,7 +149,7 @@ class Collector:
                 self._fail(await asyncio.to_thread(_explained, error))
             if error.code not in AGAIN:
                 return Outcome.REFUSED
-            self._wait(retry_after_s(error.headers.get("Retry-After")))
+            self._wait(retry_after_s(error.headers.get("Retry-After", ""), None))
             return Outcome.AGAIN
         except (OSError, HTTPException, ValueError) as error:
             self._fail(str(error) or type(error).__name__)
@@ -172,18 +172,6 @@ class Collector:
         wait_s = random.uniform(0.5, 1.0) * self._after_s if asked_s is None else min(asked_s, RETRY_AFTER_S_MAX)
         self._not_before = self._clock() + wait_s
         self._after_s = min(2 * self._after_s, AGAIN_AFTER_MAX_S)
-
-
-def retry_after_s(value: str | None) -> float | None:
-    """Convert a Retry-After header (seconds or a date) to seconds from now; None if it is missing or invalid."""
-    if value is None:
-        return None
-    if value.strip().isdecimal():
-        return float(value)
-    try:
-        return max(0.0, parsedate_to_datetime(value).timestamp() - time.time())
-    except ValueError:
-        return None
 
 
 def _tell(sent: int, failed: str, console: Console) -> None:

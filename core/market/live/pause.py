@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from core.market.live.responses import PAUSE_S_MAX
+from net.transport.retry_after import PAUSE_S_MAX
 
 BANNED: Final = 418
 REPORTED_S: Final = 10.0

@@ -30,12 +30,13 @@ from core.market.live.pause import Pause
 from core.market.live.quiet_period import QUIET
 from core.market.live.renewal import StreamLink
 from core.market.live.request_budget import DOCUMENTED_LIMITS, WEIGHTS, RequestBudget
-from core.market.live.responses import MALFORMED, check_value_count, describe_web_page, read_body, retry_after_s
+from core.market.live.responses import MALFORMED, check_value_count, describe_web_page, read_body
 from core.market.live.source import SourceError
 from net.bounded import parse_json, shorten, size_text
 from net.tasks import cancel_all
 from net.transport.proxy import proxy_failure
 from net.transport.proxy_connector import ProxyConnector, check_forwarded
+from net.transport.retry_after import retry_after_s
 
 TIMEOUT_S: Final = 10.0
 HEARTBEAT_S: Final = 20.0

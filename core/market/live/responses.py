@@ -21,8 +21,6 @@ VALUES_MAX: Final = 3_000_000
 INTEGER_BOUND: Final = 1 << 63
 TIME_MS_MAX: Final = INTEGER_BOUND // 1_000_000
 """The latest Unix time whose nanoseconds fit 64 bits, in the year 2262."""
-PAUSE_S_MAX: Final = 7 * 86_400
-"""The longest pause that an exchange can demand. Binance bans for up to three days."""
 _EXPONENT_MAX: Final = 40
 _NUMBER_LENGTH_MAX: Final = 100
 
@@ -79,10 +77,6 @@ def integer_of(value: object, least: int = 0, bound: int = INTEGER_BOUND) -> int
 def time_ms_of(value: Any) -> int:
     """Return a Unix time in milliseconds, which some exchanges send as text or with a fraction."""
     return integer_of(int(value), 0, TIME_MS_MAX)
-
-
-def retry_after_s(header: str, default_s: float) -> float:
-    return min(float(header), PAUSE_S_MAX) if header.isdecimal() else default_s
 
 
 def symbol_rules_of(row: Mapping[str, Any]) -> SymbolRules:

@@ -10,7 +10,6 @@ import re
 import time
 import urllib.request
 from dataclasses import dataclass
-from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from http.client import HTTPException, HTTPResponse
 from typing import Final
@@ -20,6 +19,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from core.runtime.masking import MASK, mask_text
 from core.runtime.plain_text import one_line
 from core.runtime.web_request import open_request, post_request
+from net.transport.retry_after import retry_after_s
 
 TIMEOUT_S: Final = 10.0
 """How long a command may run, and a URL may take to respond."""
@@ -189,8 +189,4 @@ def _retry_after_s(response: HTTPError, body: bytes) -> float:
     if not wanted and response.code == 429:
         found = re.search(rb'"retry_after"\s*:\s*([\d.]+)', body)
         wanted = found[1].decode() if found else ""
-    wait_s = 0.0
-    with contextlib.suppress(ValueError, OverflowError):
-        is_number = re.fullmatch(r"[\d.]+", wanted)
-        wait_s = float(wanted) if is_number else parsedate_to_datetime(wanted).timestamp() - time.time()
-    return min(max(wait_s, 0.0), RETRY_AFTER_S_MAX)
+    return min(retry_after_s(wanted, 0.0), RETRY_AFTER_S_MAX)

@@ -20,9 +20,10 @@ from core.gateway.connector import ConnectorError, NoAnswer
 from core.gateway.settings import GatewaySettings
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT
 from core.market.live.request_budget import Counted, RequestBudget
-from core.market.live.responses import MALFORMED, PAUSE_S_MAX, check_value_count, retry_after_s
+from core.market.live.responses import MALFORMED, check_value_count
 from core.protocols.websocket import ANSWER_BYTES_MAX, WebSocketConnection
 from net.bounded import shorten
+from net.transport.retry_after import PAUSE_S_MAX, retry_after_s
 
 PENDING_MAX: Final = 4_096
 MISSED_HEARTBEATS_MAX: Final = 3

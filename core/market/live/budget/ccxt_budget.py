@@ -11,8 +11,8 @@ from typing import Any, Final
 from core.market.live.budget.address_budget import AddressBudget
 from core.market.live.jitter import jitter
 from core.market.live.request_budget import Counted, RequestBudget
-from core.market.live.responses import retry_after_s
 from core.market.live.source import SourceError
+from net.transport.retry_after import retry_after_s
 
 PAUSE_S: Final = 30.0
 """Length of a pause if the refusal does not specify one."""
@@ -89,8 +89,8 @@ class CcxtBudget:
         self.last_status = status if status >= 400 else 0
         if status in (418, 429):
             # Without Retry-After, the limit may apply to one endpoint only, so gateways are not paused.
-            given = headers.get("Retry-After", "")
-            self.shared.pause(retry_after_s(given, PAUSE_S), spares_gateways=not given.isdecimal())
+            asked_s = retry_after_s(headers.get("Retry-After", ""), None)
+            self.shared.pause(PAUSE_S if asked_s is None else asked_s, spares_gateways=asked_s is None)
 
 
 class SharedThrottler:

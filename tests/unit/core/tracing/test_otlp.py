@@ -8,9 +8,7 @@ import re
 import time
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from email.message import Message
-from email.utils import format_datetime
 from http.client import BadStatusLine
 from itertools import pairwise
 from urllib.error import HTTPError
@@ -20,7 +18,7 @@ from rich.console import Console
 
 import core.client.client
 import core.client.otlp_export
-from core.client.otlp_export import Collector, Outcome, export, post, retry_after_s
+from core.client.otlp_export import Collector, Outcome, export, post
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX, PARENT, ROOT
 from core.runtime.session import SessionError
@@ -383,14 +381,6 @@ def test_a_collector_that_stays_away_is_asked_less_and_less(monkeypatch):
         now_s += 0.5
     assert 15 < len(asked_s) < 30
     assert max(after - before for before, after in pairwise(asked_s)) <= 60.5
-
-
-def test_a_date_in_retry_after_is_read():
-    assert retry_after_s("Tue, 01 Jan 2019 00:00:00 GMT") == 0.0
-    assert retry_after_s(format_datetime(datetime.now(UTC) + timedelta(hours=1), usegmt=True)) == pytest.approx(
-        3_600, abs=60
-    )
-    assert retry_after_s("soon") is None
 
 
 @pytest.mark.slow
