@@ -32,13 +32,10 @@ class Installation:
 
     def swarm_command(self, directory: Path, settings: Mapping[str, object] | None) -> list[str]:
         """Return the command that runs a session until its standard input closes; with `settings`, a new session."""
-        return self.script_command("swarm_process", str(directory), json.dumps(settings))
-
-    def script_command(self, name: str, *arguments: str) -> list[str]:
-        """Return the command that runs the module `name` of `core.bench.speed` with the installation's packages."""
+        arguments = (str(directory), json.dumps(settings))
         if self.python is None:
-            return module_command(f"core.bench.speed.{name}", *arguments)
-        return [self.python, "-P", str(Path(__file__).parent / "speed" / f"{name}.py"), *arguments]
+            return module_command("core.bench.speed.swarm_process", *arguments)
+        return [self.python, "-P", str(Path(__file__).parent / "speed" / "swarm_process.py"), *arguments]
 
     def run(self, module: str, *arguments: str, environment: Mapping[str, str] | None = None) -> str:
         """Run `module` and return its output. Raises SessionError if it fails."""

@@ -59,9 +59,6 @@ class Block:
     symbols: Sequence[str]
     keys_file: Path
     folder: Path
-    orders_address: str = ""
-    """A second port for a swarm's orders. tradetui counts its requests by port. Release 0.3 requests each symbol's
-    order rules separately, so on one port, 200 symbols would leave it no budget to open the market."""
 
 
 @dataclass(slots=True)
@@ -98,7 +95,7 @@ def swarm_client(
             "strategy": _HERE / strategy,
             "market": f"binance:{','.join(block.symbols[:symbols])}",
             "market-address": f"http://{block.address}",
-            "venue-address": f"ws://{block.orders_address or block.address}",
+            "venue-address": f"ws://{block.address}",
             "venue-keys": block.keys_file,
             **(settings or {}),
         }
@@ -155,10 +152,7 @@ async def running_client(client: Client, folder: Path, open_venue: OpenVenue) ->
         venue = open_venue(folder / "exchange", client.ed25519)
         address = host_port(venue.settings.host, await venue.start())
         stack.push_async_callback(venue.stop)
-        orders = await asyncio.get_running_loop().create_server(venue.server.accept, venue.settings.host, 0)
-        stack.callback(orders.close)
-        second = host_port(venue.settings.host, orders.sockets[0].getsockname()[1])
-        block = Block(address, venue.exchange.scale.instruments, venue.settings.keys_file, folder, second)
+        block = Block(address, venue.exchange.scale.instruments, venue.settings.keys_file, folder)
         with (folder / "output").open("wb") as output:
             process = await asyncio.create_subprocess_exec(
                 *client.command(block),

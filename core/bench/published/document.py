@@ -75,7 +75,7 @@ def read_document(path: Path, parts: Sequence[Path] = ()) -> dict[str, Any]:
             part = _parse(part_path)
             fresh = [asdict(Row(**row)) for row in part["rows"]]
             differences = [key for key in _SAME_MACHINE if part["machine"][key] != document["machine"][key]]
-            run = part["settings"].get("run") or part["settings"]["taken"]  # Up to release 0.3, a file has no `run`.
+            run = part["settings"]["run"]
             names = dict.fromkeys((row["name"] for row in fresh), run)
             kept = document["rows"]
             place = next((at for at, row in enumerate(kept) if row["name"] in names), len(kept))

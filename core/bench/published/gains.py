@@ -25,13 +25,7 @@ class Gain:
 
 GAINS: Final = {
     "b": Gain("batching", {"b: cycle, 20 instruments": "many proposals (20 instruments)"}),
-    "s": Gain(
-        "Cap'n Proto",
-        {
-            "s: cycle, link rate 1 Mbit/s": "a narrow link (1 Mbit/s)",
-            "s: cycle, 500 instruments": "500 instruments",  # Release 0.6 measured this.
-        },
-    ),
+    "s": Gain("Cap'n Proto", {"s: cycle, link rate 1 Mbit/s": "a narrow link (1 Mbit/s)"}),
     "m": Gain("Raft, or auto with the others on", {"m: cycle, link delay 4 ms": "nodes that you trust (4 ms apart)"}),
     "o": Gain("optimistic execution", {"o: cycle, link delay 4 ms": "distant nodes (4 ms apart)"}),
     "p": Gain("parallel orders", {"p: cycle, venue latency 20 ms": "a slow venue (20 ms)"}),

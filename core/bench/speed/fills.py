@@ -1,6 +1,6 @@
-"""Takes the time to the fill from a local venue's journal, which earlier releases write in the same way.
+"""Takes the time to the fill from a local venue's journal.
 
-`CycleRecord.order_times` would not do: release 0.4 lacks it, and it includes the way back to the gateway.
+`CycleRecord.order_times` would not do: it includes the way back to the gateway.
 """
 
 from __future__ import annotations

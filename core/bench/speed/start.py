@@ -52,13 +52,13 @@ async def measure_monitor_start(installation: Installation) -> dict[str, float]:
         session = Session(folder / "session")
         screen = Screen(session, installation=installation)
         began_s = time.perf_counter()
-        screen.start(installation.script_command("monitor_process", "monitor", f"--session={session.directory}"))
+        screen.start(installation.command("tui.entry", "monitor", f"--session={session.directory}"))
         try:
             return {"drawn_cycle": await screen.wait_for(DRAWN_CYCLE, START_TIMEOUT_S) - began_s}
         except TimeoutError:
             raise SessionError(
                 f"the monitor of {installation.name} drew no cycle within {START_TIMEOUT_S:g} s; check that its "
-                "`tradetui monitor` works, and that it is of release 0.4 or later"
+                "`tradetui monitor` works"
             ) from None
         finally:
             await screen.stop()

@@ -116,7 +116,7 @@ def current_notices(state: SwarmState, now_ms: int) -> tuple[RuleNotice, ...] | 
     rules, spec = state.venue_rules, state.spec
     if (notices := rule_notices(state, now_ms)) is None:
         return None
-    if state.exits_between_bars:  # the gateway then judges dust, at the current quote
+    if state.spec.is_live:  # the gateway then judges dust, at the current quote
         return notices
     for at in state.trading_change.closing if state.trading_change else ():
         if at < len(rules.grids) and (held := state.portfolio.positions.item(at)):

@@ -35,7 +35,7 @@ class SlowPace:
             self._pressed_ns = self._state.trading_pressed_ns
             change = self._state.trading_change
             self._flatten_awaits_orders = False
-            if change is not None and change.closing and not self._state.exits_between_bars:
+            if change is not None and change.closing and not self._state.spec.is_live:
                 self._start_step_for_flatten()
         elif self._flatten_awaits_orders and not has_open_orders(self._state):
             self._start_step_for_flatten()

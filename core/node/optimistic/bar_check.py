@@ -43,7 +43,7 @@ class _Confirmation(NamedTuple):
     digest: bytes
     received_s: float
     sent_ms: int
-    """The Unix time on the sender's clock, or 0 from a node of release 0.5."""
+    """The Unix time on the sender's clock."""
 
 
 class _Proposed(NamedTuple):

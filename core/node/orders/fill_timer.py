@@ -83,15 +83,10 @@ class FillTimer:
         """Record the ends of orders, as the gateway reported them."""
         now_ns = time.perf_counter_ns()
         ends = closed.ends
-        if ends is None:  # a gateway of an earlier release; the times then include the way back to the leader
-            kinds = [OrderEnd.of_state(state) for state in closed.states]
-            ages_us = [0] * len(kinds)
-            reported_ns = now_ns
-        else:
-            kinds = ends.kinds
-            ages_us = ends.ages_us
-            reported_ns = now_ns - self._transit_ns(closed.ids, ends, now_ns)
-        for name, kind, age_us in zip(closed.ids, kinds, ages_us, strict=False):
+        if ends is None:  # The message names no order of a cycle.
+            return
+        reported_ns = now_ns - self._transit_ns(closed.ids, ends, now_ns)
+        for name, kind, age_us in zip(closed.ids, ends.kinds, ends.ages_us, strict=False):
             orders = self._cycle_of.pop(name, None)
             if orders is not None:
                 orders.open_names.remove(name)

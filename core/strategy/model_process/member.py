@@ -68,12 +68,12 @@ class FittedStrategy:
         self._source = replaced.runner.source
         self.name = replaced.name
         self.digest = replaced.digest
-        self.rules = replaced.rules
         self._market = market
         self._event = event
         load = Load(
             source=self._source,
             prefix=replaced.runner.prefix,
+            is_spot=replaced.runner.is_spot,
             keys=tuple(keys),
             data=data_for_child(market.data),
             cash=market.cash,
@@ -200,7 +200,6 @@ class FittedStrategy:
             toggles=question.toggles,
             parameters=dict(question.parameters),
             remembered=question.remembered,
-            rules=self.rules,
             steps=self._steps + 1,
             checks_history=checks_history,
             is_profiled=bool(running_profiles),

@@ -19,7 +19,7 @@ from core.model.toggles import OwnSwitch, Toggles
 from core.runtime.strategy_source import StrategySource
 from core.strategy.fits.schedule import FitTerms, FitWindow
 from core.strategy.model_process.packing import PackedAnswer, PackedMarket
-from core.strategy.runner import ResultRules, TimedPart
+from core.strategy.runner import TimedPart
 from core.tracing.thread_sampling import TimedSample
 from net.bounded import KIB
 
@@ -34,6 +34,7 @@ class Load(Struct, frozen=True):
 
     source: StrategySource
     prefix: str
+    is_spot: bool
     keys: tuple[str, ...]
     """The toggle keys that earlier strategies have left free."""
     data: MarketData
@@ -72,7 +73,6 @@ class Call(Struct, frozen=True):
     toggles: Toggles
     parameters: dict[str, float]
     remembered: Mapping[str, bytes] | None
-    rules: ResultRules
     steps: int
     """Number of calls on this node, including this one."""
     checks_history: bool

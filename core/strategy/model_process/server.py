@@ -89,7 +89,7 @@ class ModelServer:
         self._bars = BarHistory(load.data)
         self._printed = _Printed()
         self._tracebacks = TracebackLog(load.source.name)
-        self.runner = StrategyRunner(load.source, load.prefix)
+        self.runner = StrategyRunner(load.source, load.prefix, is_spot=load.is_spot)
         self.is_interruptible = False
         """Whether a signal handler may raise `Interrupt` now."""
 
@@ -145,7 +145,6 @@ class ModelServer:
 
     def _call(self, request: Call) -> Called | Interrupted:
         runner = self.runner
-        runner.rules = request.rules
         market = unpack_market(request.market, self._load.data, self._bars)
         question = Question(market, request.toggles, request.parameters, leads=False, remembered=request.remembered)
         times: list[int] = []

@@ -8,6 +8,7 @@ from typing import Any, Final
 import numpy as np
 
 from core.market.events import MarketData
+from core.market.layout import HISTORY
 from core.market.live.live_bars import LiveBars
 from core.strategy.api import Market
 from core.strategy.repeat.messages import Failure, Rehearsal
@@ -61,7 +62,7 @@ def rehearse(job: Rehearsal, replayer: Replayer, watch: Stopwatch) -> list[Call]
         progress_before = progress
         progress = max(count / len(steps), min((watch.elapsed_s() - began_s) / _USUAL_S, count / _STEPS_MIN))
         row = layout.row_of(step)
-        length = min(setup.data.window_rows, row + 1 - setup.data.first_priced_row)
+        length = min(HISTORY, row + 1 - setup.data.first_priced_row)
         market = replayer.market(row, length, step=step, **account.inputs(), **job.extras)
         replayer.confinement.denied = ""
         try:

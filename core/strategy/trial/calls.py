@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from core.market.layout import HISTORY
 from core.market.live.history_need import HistoryNeed
 from core.model.instrument_state import Cause
 from core.model.toggles import SWITCH_OF_KEY
@@ -66,12 +67,12 @@ class Calls:
 
     def run(self, inputs: Inputs) -> None:
         """Start all strategies before calling any, so that a hanging `signals` cannot hide a failing `start`."""
-        runners = [StrategyRunner(source, prefix) for source, prefix in with_prefixes(self._sources)]
+        sources = with_prefixes(self._sources)
+        runners = [StrategyRunner(source, prefix, is_spot=inputs.is_spot) for source, prefix in sources]
         keys = iter(SWITCH_OF_KEY)
         for runner, kind in zip(runners, self._classes, strict=True):
             runner.prepare(kind, inputs.data)
             runner.assign_keys(keys)
-            runner.rules.is_spot = inputs.is_spot
         for index in inputs.samples:
             self._start(index, runners[index], inputs)
         for index in inputs.samples:
@@ -152,7 +153,7 @@ def _market_at(inputs: Inputs, sample: Sample) -> Market:
     past = BarHistory(data).at(sample.row)
     causes = [] if data.causes is None else data.causes[sample.row].tolist()
     return Market(
-        past.closes(min(data.window_rows, sample.row + 1 - data.first_priced_row)),
+        past.closes(min(HISTORY, sample.row + 1 - data.first_priced_row)),
         data.spec.symbols,
         cash=inputs.cash,
         step=sample.step,

@@ -12,14 +12,12 @@ import pytest
 from core.client.client import attached
 from core.commands.hosts.status import read_status
 from core.model.conditions import Condition
-from core.model.messages import Control
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.report.evidence import read_evidence
 from core.runtime.session import SessionError
-from core.state.signed_changes import encode_change, sign_condition
 from tests.support.processes.swarm import RunningSwarm, running_session
 from tests.support.tiers import sized
 from tests.support.virtual.swarm import virtual_swarm
@@ -102,22 +100,6 @@ def test_only_the_operator_in_control_chooses(tmp_path: Path) -> None:
                     with pytest.raises(SessionError, match=words):
                         await other.set_condition(Condition.REGION)
             assert swarm.snapshot().condition is Condition.NONE
-
-    asyncio.run(trade())
-
-
-@pytest.mark.parametrize(("rules", "condition"), [(4, Condition.REGION), (6, Condition.NARROW_LINK)])
-@pytest.mark.ci_cases("6-a narrow link")
-def test_a_session_that_older_members_may_join_refuses(tmp_path: Path, rules: int, condition: Condition) -> None:
-    async def trade() -> None:
-        async with virtual_swarm(tmp_path, toggles="optimised", pace="4/s", rules=rules) as swarm:
-            with pytest.raises(SessionError, match="tradetui members rules"):
-                await swarm.client.set_condition(condition)
-            identity = swarm.client.identity
-            change = sign_condition(condition, 1, identity.id, identity.sign)
-            response = await swarm.client.ask_leader(Control.CONDITION, {"change": encode_change(change)})
-            assert response["refused"]
-            assert "older release" in response["text"]
 
     asyncio.run(trade())
 

@@ -202,26 +202,6 @@ def test_a_frozen_gateway_is_replaced_and_the_kill_switch_holds_across_a_takeove
     check_books(asyncio.run(work()))
 
 
-@pytest.mark.timeout(240)
-def test_under_older_rules_a_lost_journal_halts_trading_until_the_rules_are_upgraded(tmp_path: Path) -> None:
-    async def work() -> Session:
-        async with running_swarm(tmp_path, rules=2, toggles="optimised", pace="10/s") as swarm:
-            await swarm.cycles(10)
-            swarm.kill("gateway")
-            shutil.rmtree(swarm.session.directory / "gateway", ignore_errors=True)
-            await until(lambda: swarm.snapshot().trading == TradingState.HALTED, 60, "the halt")
-            assert "journal ends before the log's last report" in swarm.snapshot().trading_reason
-
-            await begin_rules(swarm.session, PlainConsole(quiet=True))
-            await swarm.told("generation 1 starts")
-            await swarm.client.change_trading(TradingState.ACTIVE, "a test")
-            await swarm.cycles(10)
-            await swarm.rest()
-        return swarm.session
-
-    check_books(asyncio.run(work()))
-
-
 def test_the_rules_are_not_upgraded_beyond_what_a_gateway_knows(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("core.commands.swarm.members.NEWEST_RULES", NEWEST_RULES + 1)
 
@@ -232,18 +212,3 @@ def test_the_rules_are_not_upgraded_beyond_what_a_gateway_knows(tmp_path: Path, 
                 await begin_rules(swarm.session, PlainConsole(quiet=True))
 
     asyncio.run(work())
-
-
-@pytest.mark.timeout(240)
-def test_the_rules_are_upgraded_while_orders_are_open(tmp_path: Path) -> None:
-    async def work() -> Session:
-        async with running_swarm(tmp_path, rules=2, toggles="optimised", pace="10/s", venue_latency_ms=60) as swarm:
-            await swarm.cycles(5)
-            await begin_rules(swarm.session, PlainConsole(quiet=True))
-            await swarm.told("generation 1 starts")
-            await swarm.cycles(10)
-            await swarm.rest()
-        assert not list((swarm.session.directory / "gateway").glob("replaced-*"))
-        return swarm.session
-
-    check_books(asyncio.run(work()))

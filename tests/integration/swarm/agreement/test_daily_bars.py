@@ -13,16 +13,11 @@ DAY_S = 86_400
 ON_EVEN_DAYS = "Targets(ones * (market.time.astype('datetime64[D]').astype(int) % 2 == 0), sizes=0.1, rebalance=False)"
 
 
-@pytest.mark.parametrize(("rules", "days_ahead"), [(7, 0), (6, 1)])
-def test_a_live_daily_bar_has_its_date(tmp_path, monkeypatch, rules, days_ahead) -> None:
+def test_a_live_daily_bar_has_its_date(tmp_path, monkeypatch) -> None:
     async def trade() -> None:
-        async with trading(tmp_path, monkeypatch, {"AAA": steady}, ON_EVEN_DAYS, step="1d", rules=rules) as rig:
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, ON_EVEN_DAYS, step="1d") as rig:
             (bought_s,) = [each.time_s for each in rig.all_orders() if each.side > 0]
             closed_day = int(bought_s // DAY_S) - 1
-            assert (closed_day + days_ahead) % 2 == 0
-            if days_ahead:
-                await rig.account.stop(rig.swarm)
-                rig.follow(await rig.account.start(rules=7))
-                assert "`market.time` is now a daily bar's date" in rig.account.printed
+            assert closed_day % 2 == 0
 
     asyncio.run(trade())

@@ -321,25 +321,6 @@ def test_a_leader_with_faulty_prices_marks_nothing_as_late(fault: Fault) -> None
     play(script)
 
 
-def test_under_earlier_rules_a_missing_bar_stops_trading_and_the_status_says_why() -> None:
-    async def script(swarm: Swarm) -> None:
-        swarm.exchange.halt(1)
-        assert await swarm.trade(4) == []
-        assert "tradetui members rules" in swarm.leader.prices.status.problem
-
-    play(script, rules=2)
-
-
-def test_under_earlier_rules_the_peers_supply_no_bar_that_they_lack() -> None:
-    async def script(swarm: Swarm) -> None:
-        swarm.exchange.halt(1)
-        row = swarm.leader.bars.first + swarm.exchange.step
-        await swarm.trade(4)
-        assert swarm.leader.bars.known(row, row + 3).tolist() == [[True, False]] * 3
-
-    play(script, rules=2)
-
-
 def test_a_clock_that_is_an_hour_ahead_for_a_moment_does_not_stop_trading_for_an_hour() -> None:
     async def script(swarm: Swarm) -> None:
         swarm.exchange.clock.error_ms = 3_600_000

@@ -123,13 +123,3 @@ def test_a_strategy_that_sets_a_seed_keeps_it(tmp_path, at_top, in_start) -> Non
     backtest(strategy, write_days(tmp_path, 100, "date"))
     own = random.Random(42)
     assert taken_notes(strategy) == [own.random(), own.random()]
-
-
-@pytest.mark.parametrize(("count", "start_bars", "step_bars"), [(600, 420, 180), (2_500, 1_252, 252)])
-def test_a_session_of_an_earlier_release_keeps_its_view(tmp_path, count, start_bars, step_bars) -> None:
-    head = SEEN + "random.seed(42)\n" + HEAD
-    strategy = write_strategy(tmp_path, WITNESS.format(history=0), head)
-    on_node, _ = seen_by_node(strategy, write_days(tmp_path, count, "open_time"), rules=6)
-    assert on_node["start"] == {"bars": start_bars, "days_ahead": 1, "ends_now": True}
-    assert on_node["step"] == {"bars": step_bars, "days_ahead": 1, "ends_now": True}
-    assert on_node["drawn"][0] == random.Random(42).random()

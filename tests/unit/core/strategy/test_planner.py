@@ -236,13 +236,6 @@ def test_the_memory_vetoes_only_on_request(desk_of: MakeDesk, memory_veto: bool,
     assert desk.vetoes == refused
 
 
-def test_older_rules_refuse_the_options_and_keep_no_tracks(desk_of: MakeDesk) -> None:
-    desk = desk_of(fixed("1"), [100], rules=2)
-    assert desk.trade(0) == [0]
-    assert "cannot be used: they need version 3 of the log's rules" in desk.events[0]
-    assert desk.state.tracks.to_row() == ()
-
-
 def test_the_state_hash_covers_the_tracks(desk_of: MakeDesk) -> None:
     state = desk_of(fixed("1"), [100]).state
     before = state.state_hash()

@@ -59,7 +59,6 @@ def test_an_automatic_lot_does_not_outgrow_a_resting_order() -> None:
     ("changes", "lot", "cause"),
     [
         ({"strategy": ""}, 0.1, "exactly one strategy"),
-        ({"rules": 5}, 0.1, "needs rules = 6"),
         ({"existing_holdings": "keep"}, 0.1, "only 49.9 of those coins"),
         ({}, 1.0, "its lot is too large"),
     ],

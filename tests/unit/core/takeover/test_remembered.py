@@ -42,7 +42,6 @@ def left(data=None, symbols=("AAAUSDT",)):
         ([left()], {"strategy": "new.py,old.py"}, ["old"], "old continues"),
         ([left()], {"strategy": "a.py,b.py"}, [], "`peak` of session monday: this session has no strategy called old"),
         ([left()], {}, [], "has no strategy called old"),
-        ([left()], {"strategy": "old.py", "rules": 6}, [], "that needs rules = 7"),
         ([left(symbols=("B", "AAAUSDT"))], {"strategy": "old.py"}, ["old"], "had other symbols, or another order"),
         ([left(), left(encode_values({"peak": 9}))], {"strategy": "old.py"}, ["old"], "a later session has passed on"),
         ([left(b"\xc1")], {"strategy": "old.py"}, [], "because they cannot be read"),

@@ -37,7 +37,6 @@ def early_round(
         ({"volume": -Cause.NO_BAR}, False),
         ({"before": -Cause.DELISTED}, False),
         ({"age_ms": 1_500}, False),
-        ({"rules": 5}, False),
         ({"delay_s": 0.0}, False),
         ({"mode": Mode.AUTO}, False),
     ],

@@ -36,6 +36,12 @@ def rounded(times):
     return OrderTimes(*(tuple(map(round, values)) for values in each))
 
 
+def just_filled(*names):
+    count = len(names)
+    ends = OrderEnds([OrderEnd.FILLED] * count, [0] * count, 10_000, time.time_ns(), None)
+    return Closed(list(names), ["filled"] * count, ends)
+
+
 @pytest.mark.parametrize("skew_s", [0, -5, 5])
 def test_the_time_ends_at_the_gateway_whatever_its_clock_shows(skew_s):
     async def scenario(timer):
@@ -56,9 +62,9 @@ def test_records_keep_their_order_and_an_order_without_an_end_counts_as_waiting(
         cycle(timer, 2, "b")
         cycle(timer, 3)
         await asyncio.sleep(0.01)
-        timer.closed(Closed(["b"], ["filled"]))
+        timer.closed(just_filled("b"))
         await asyncio.sleep(10)
-        timer.closed(Closed(["a"], ["filled"]))
+        timer.closed(just_filled("a"))
 
     times = [rounded(record.order_times) for record in published(scenario)]
     assert times == [OrderTimes(waiting_ms=(9_000,)), OrderTimes((10,)), OrderTimes()]
@@ -81,7 +87,7 @@ def test_a_live_order_is_timed_from_the_close_if_that_is_known():
         cycle(timer, 1, "a", bars_ms=25.0)
         cycle(timer, 2, "b")
         await asyncio.sleep(0.01)
-        timer.closed(Closed(["a", "b"], ["filled", "filled"]))
+        timer.closed(just_filled("a", "b"))
 
     known, unknown = published(scenario, is_live=True)
     assert rounded(known.order_times) == OrderTimes((35,))

@@ -159,25 +159,13 @@ def test_a_purchase_that_the_cash_cannot_complete_does_not_spend_a_later_stop(tm
     assert trades(desk, 2) == {2: [0, -second]}
 
 
-@pytest.mark.parametrize(
-    ("settings", "message"),
-    [({"rules": 4}, "Weights cannot be used: they need version 5"), ({"account": "spot"}, "cannot sell short")],
-)
-def test_a_session_that_cannot_hold_the_weights_says_why(
-    tmp_path: Path, settings: dict[str, Any], message: str
-) -> None:
-    desk = desk_of(tmp_path, "Weights([0.1, -0.1])", DRIFT, **settings)
+def test_a_spot_account_refuses_short_weights(tmp_path: Path) -> None:
+    desk = desk_of(tmp_path, "Weights([0.1, -0.1])", DRIFT, account="spot")
     assert desk.trade(0) == [0, 0]
-    assert message in desk.events[-1]
+    assert "cannot sell short" in desk.events[-1]
 
 
 def test_within_bar_is_logged_for_the_instruments_with_a_stop(tmp_path: Path) -> None:
     desk = desk_of(tmp_path, "Weights([0.1, 0.1], stop_loss={0: 0.05}, within_bar=True)", DRIFT)
     desk.trade(0)
     assert [each.within_bar for each in desk.state.tracks.latest.distances] == [True, False]
-
-
-def test_older_rules_refuse_within_bar(tmp_path: Path) -> None:
-    desk = desk_of(tmp_path, "Weights([0.1, 0.1], stop_loss=0.05, within_bar=True)", DRIFT, rules=5)
-    assert desk.trade(0) == [0, 0]
-    assert "within_bar=True cannot be used: they need version 6" in desk.events[0]
