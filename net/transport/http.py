@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
 
+import h11
 from aioquic.h3.connection import H3_ALPN, H3Connection
 from aioquic.h3.events import HeadersReceived
 from aioquic.quic.events import QuicEvent
@@ -77,16 +78,16 @@ def _request_of(headers: list[tuple[bytes, bytes]]) -> HttpRequest:
 
 def parse_head(head: bytes) -> HttpRequest | None:
     """Parse an HTTP/1.1 request line and headers; return None if they are malformed."""
-    lines = head.decode("latin-1").split("\r\n")
-    parts = lines[0].split(" ")
-    if len(parts) != 3 or not parts[2].startswith("HTTP/1."):
+    parser = h11.Connection(h11.SERVER)
+    parser.receive_data(head)
+    try:
+        request = parser.next_event()
+    except h11.RemoteProtocolError:
         return None
-    authorization = ""
-    for line in lines[1:]:
-        name, colon, value = line.partition(":")
-        if colon and name.lower() == "authorization":
-            authorization = value.strip()
-    return HttpRequest(parts[0], origin_form(parts[1]), authorization)
+    if not isinstance(request, h11.Request):
+        return None
+    authorization = dict(request.headers).get(b"authorization", b"")
+    return HttpRequest(request.method.decode(), origin_form(request.target.decode()), authorization.decode("latin-1"))
 
 
 def origin_form(target: str) -> str:

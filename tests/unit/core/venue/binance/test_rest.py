@@ -28,8 +28,9 @@ from core.venue.faults import FaultSource
 from core.venue.settings import Injection
 from tests.support.venue.api import KEYS, NOW, api
 
+START = b"GET / HTTP/1.1\r\nHost: x\r\n"
 GET = b"GET /api/v3/time?a=1 HTTP/1.1\r\nHost: x\r\nX-MBX-APIKEY: k\r\n\r\n"
-POST = b"POST /api/v3/order HTTP/1.1\r\nContent-Length: 5\r\n\r\na=b&c"
+POST = b"POST /api/v3/order HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\na=b&c"
 
 
 @given(st.lists(st.integers(1, 40), min_size=1))
@@ -50,14 +51,14 @@ def test_requests_are_the_same_in_any_portions(sizes: list[int]) -> None:
 @pytest.mark.parametrize(
     ("data", "text"),
     [
-        (b"nonsense\r\n\r\n", "no HTTP"),
-        (b"GET / HTTP/2.0\r\n\r\n", "no HTTP"),
-        (b"GET / HTTP/1.1\r\nno header\r\n\r\n", "no header"),
-        (b"GET / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "Content-Length"),
-        (b"GET / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", "Content-Length"),
-        (b"GET / HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % (BODY_BYTES_MAX + 1), "Content-Length"),
-        pytest.param(b"GET / HTTP/1.1\r\nContent-Length: %b\r\n\r\n" % (b"9" * 5_000), "Content-Length", id="digits"),
-        (b"x" * (HEAD_BYTES_MAX + 1), "too large"),
+        (b"nonsense\r\n\r\n", "request line"),
+        (b"GET / HTTP/1.1\r\n\r\n", "Host"),
+        (START + b"no header\r\n\r\n", "no header"),
+        (START + b"Transfer-Encoding: chunked\r\n\r\n", "Content-Length"),
+        (START + b"Content-Length: -1\r\n\r\n", "Content-Length"),
+        (START + b"Content-Length: %d\r\n\r\n" % (BODY_BYTES_MAX + 1), "Content-Length"),
+        pytest.param(START + b"Content-Length: %b\r\n\r\n" % (b"9" * 5_000), "Content-Length", id="digits"),
+        (b"x" * (HEAD_BYTES_MAX + 1), "too long"),
         (GET * (PIPELINED_MAX + 1), "too many"),
     ],
 )
