@@ -236,14 +236,9 @@ SWARM_ACTIONS: Final = frozenset(
 _FOLDING_SCREENS: Final = ("compare", "profile", "cycle")
 """The screens that U unfolds, besides a swarm's first screen."""
 
-FORMER: Final = {"k": ("fault", "k moves the cursor up; press f to inject a fault")}
-"""Keys whose meaning changed, each with its former action and a hint that is shown at the first press."""
-
 
 class KeyHints(MonitorBase):
     """Shows hints for keys that do nothing on the current screen. Sees every key that no widget has handled."""
-
-    _told: frozenset[str] = frozenset()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Disable swarm-only actions while monitoring a profiled program. Also disable the action that closes
@@ -282,6 +277,3 @@ class KeyHints(MonitorBase):
             self._say(self.screen.lead_to_rows())
         elif bound is None:
             self._say(unbound_note(event))
-        elif self.is_swarm and event.key in FORMER.keys() - self._told and bound.binding.action != FORMER[event.key][0]:
-            self._told |= {event.key}
-            self._say(FORMER[event.key][1])

@@ -82,10 +82,8 @@ def test_keys_of_ones_own_act_and_stand_on_the_screen():
 
 
 @pytest.mark.slow
-def test_a_key_that_moved_or_does_nothing_says_so():
+def test_a_key_that_does_nothing_says_so():
     async def body(app, client, pilot):
-        await pilot.press("k")
-        assert "k moves the cursor up; press f to inject a fault" in await settle(app, pilot)
         await pilot.press("I")
         assert "I does nothing here" in await settle(app, pilot)
         await pilot.press("minus")

@@ -69,7 +69,7 @@ def drive(source, body, size=(80, 24), **options) -> None:
 
 
 def view_of(program: FakeProgram):
-    return ViewBuilder().build(program.snapshot(), program.now_ns)
+    return ViewBuilder().update(program.snapshot(), program.now_ns)
 
 
 def text_of(rows) -> str:
@@ -227,11 +227,11 @@ def test_a_long_chain_of_callers_is_folded_and_hides_no_large_stage():
 
 def test_the_slowest_cycles_outlast_the_snapshot_and_follow_the_switches():
     program, builder = FakeProgram().advance(12), ViewBuilder()
-    builder.build(program.snapshot(), program.now_ns)
+    builder.update(program.snapshot(), program.now_ns)
     program.cycles.clear()
-    assert builder.build(program.advance(3).snapshot(), program.now_ns).slowest[0].cycle == 12
+    assert builder.update(program.advance(3).snapshot(), program.now_ns).slowest[0].cycle == 12
     program.toggles = pressed(BASELINE, "t")
-    assert [each.cycle for each in builder.build(program.advance(1).snapshot(), program.now_ns).slowest] == [16]
+    assert [each.cycle for each in builder.update(program.advance(1).snapshot(), program.now_ns).slowest] == [16]
 
 
 def test_a_record_may_be_shorter_than_its_tree():

@@ -462,7 +462,7 @@ def test_looking_back_shows_the_prices_up_to_then():
 def test_the_history_of_a_long_sitting_is_bounded_and_reaches_its_start():
     session = FakeSession(seed=1, cycles=5)
     builder, history = ViewBuilder(), ViewHistory()
-    first = builder.build(session.snapshot(), session.now_ns)
+    first = builder.update(session.snapshot(), session.now_ns)
     for second in range(3 * KEPT):
         history.add(replace(first, now_ns=session.now_ns + second * 1_000_000_000))
     assert len(history) <= KEPT
@@ -476,7 +476,7 @@ def test_results_of_experiments_are_not_packed_anew_each_second():
     session, history = FakeSession(seed=1, cycles=5), ViewHistory()
     first = ExperimentState((), "first", False, 0, 0, 1.0, 0, 0, None, "stopped by hand", Projection(1.0, ""), 1, 2, ())
     running = replace(first, label="second", running=True)
-    history.add(ViewBuilder().build(session.snapshot(), session.now_ns, experiments=(first, running)))
+    history.add(ViewBuilder().update(session.snapshot(), session.now_ns, experiments=(first, running)))
     past = history.at(0)
     assert past.results[0] is first
     assert past.experiment == running
@@ -487,7 +487,7 @@ def test_between_ticks_of_the_table_it_stands_unless_a_key_or_other_toggles_ask_
 
     def cycles_in_table(at_once: bool = False) -> int:
         session.advance(1)
-        return builder.build(session.snapshot(), session.now_ns, at_once=at_once).table.cycles
+        return builder.update(session.snapshot(), session.now_ns, at_once=at_once).table.cycles
 
     assert [cycles_in_table() for _ in range(4)] == [6, 6, 8, 8]
     assert [cycles_in_table(at_once=True) for _ in range(2)] == [10, 11]
@@ -500,8 +500,8 @@ def test_percentiles_are_of_every_cycle_whenever_they_are_first_shown():
     session, builder = FakeSession(seed=1), ViewBuilder()
     for _ in range(COUNTED_AT_ONCE + 20):
         session.advance(1)
-        builder.build(session.snapshot(), session.now_ns)
-    view = builder.build(session.snapshot(), session.now_ns, with_percentiles=True)
+        builder.update(session.snapshot(), session.now_ns)
+    view = builder.update(session.snapshot(), session.now_ns, with_percentiles=True)
     assert view.histogram_cycles == COUNTED_AT_ONCE + 20
     assert view.heat is not None
 

@@ -10,13 +10,12 @@ from textual import work
 
 from core.model.records import InControl
 from core.model.toggles import SWITCH_OF_KEY, DtwKernel, Toggles, pressed
-from tui.actions.trading import TradingActions
 from tui.actions.undo import REPORT_POLLS, UndoStack
 from tui.dialogs.new_code import PlainPythonDialog, after_warning, warning_before
 from tui.dialogs.venue import ask_first, is_confirmed, must_ask, switch_question
 from tui.keys import UNDO
 from tui.messages import ControlAnswered, KeyAnswered, KeyFailed, SettingKept
-from tui.monitor_base import said_of
+from tui.monitor_base import MonitorBase, said_of
 
 KEYS_WAITING = 32
 """Maximum number of toggle keys awaiting a response; further keys are refused."""
@@ -24,9 +23,8 @@ REPORTED_S = 1.0
 """Nodes report a change of the toggles within this time, also to a monitor with slowed pushes."""
 
 
-class ToggleActions(TradingActions):
-    """Handles the toggle keys, and the key that takes or gives up control of the swarm. It derives from
-    `TradingActions` only for compatibility with release 0.1."""
+class ToggleActions(MonitorBase):
+    """Handles the toggle keys, and the key that takes or gives up control of the swarm."""
 
     @cached_property
     def _undo_stack(self) -> UndoStack:

@@ -29,7 +29,7 @@ def test_a_swarm_does_not_trade_while_every_strategy_is_silent():
         told = tuple(StrategyStatus("mine.py", "", steps, each, "ValueError", 0) for each in silent)
         snapshot = session.snapshot()
         snapshot = replace(snapshot, nodes=tuple(replace(node, strategies=told) for node in snapshot.nodes))
-        return StatusLine().rows(builder.build(snapshot, session.now_ns), 80, 1)[0][-1].text.strip()
+        return StatusLine().rows(builder.update(snapshot, session.now_ns), 80, 1)[0][-1].text.strip()
 
     assert word(10, 10, 10) == "strategy silent"
     assert word(20, 20, 15) == "trading"
@@ -45,7 +45,7 @@ def test_the_red_line_of_a_strategy_goes_once_it_answers_again():
         session.now_ns += 1_000_000_000
         told, snapshot = (StrategyStatus("mine.py", "", steps, silent, "ValueError", 0),), session.snapshot()
         snapshot = replace(snapshot, nodes=tuple(replace(node, strategies=told) for node in snapshot.nodes))
-        assert len(builder.build(snapshot, session.now_ns).alerts) == lines
+        assert len(builder.update(snapshot, session.now_ns).alerts) == lines
 
 
 @pytest.mark.slow

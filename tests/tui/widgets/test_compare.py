@@ -108,7 +108,7 @@ def test_an_overload_warning_follows_the_sentence_that_it_qualifies():
     state = ended(InterleavedExperiment(DESIGN), lambda n, each: record(n, 10.0, each))
     state = replace(state, captions=(f"{OVERLOAD_CAPTION} (do not trust this result)",))
     snapshot = FakeSession(cycles=3).snapshot()
-    view = replace(ViewBuilder().build(snapshot, snapshot.taken_ns), experiment=state)
+    view = replace(ViewBuilder().update(snapshot, snapshot.taken_ns), experiment=state)
     lines = ["".join(part.text for part in row) for row in ExperimentPanel().rows(view, 100, 12)]
     assert lines[1] == "Warning: overloaded machine (do not trust this result)."
     assert OVERLOAD_CAPTION not in "".join(lines[2:])

@@ -33,7 +33,7 @@ def verdict(key, after=None, *, read_only=False, **snapshot_changes):
     snapshot = replace(session.snapshot(), cycles=tuple(cycles), **snapshot_changes)
     panel = EffectPanel()
     panel.mode = Mode(read_only=read_only)
-    rows = panel.rows(ViewBuilder().build(snapshot, session.now_ns), 51, 6)
+    rows = panel.rows(ViewBuilder().update(snapshot, session.now_ns), 51, 6)
     assert len(rows) <= 6
     assert max(map(row_cells, rows)) <= 51
     return " ".join(" ".join("".join(part.text for part in row) for row in rows).split())
@@ -93,7 +93,7 @@ def test_neither_screen_offers_an_experiment_on_an_encoding_that_is_too_small_to
     session.advance(43)
     for record in session.cycles:
         record.exclusive_ms[INDEX["quic_message_serialization"]] = 0.01
-    view = ViewBuilder().build(session.snapshot(), session.now_ns)
+    view = ViewBuilder().update(session.snapshot(), session.now_ns)
     for rows in (EffectPanel().rows(view, 51, 6), ResultsPanel().rows(view, 76, 20)[:4]):
         assert "s can gain at most 1 %; any more is noise. Try it with a narrow link" in text_of(rows)
         assert "settle" not in text_of(rows)
@@ -116,7 +116,7 @@ def test_a_win_under_a_condition_stays_in_view_and_ends_the_advice_to_try_it():
         cycles += [replace(each, condition=condition, wall_ms=wall_ms) for each in list(session.cycles)[-20:]]
     for record in cycles:
         record.exclusive_ms[INDEX["quic_message_serialization"]] = 0.01
-    view = ViewBuilder().build(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
+    view = ViewBuilder().update(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
     table = text_of(ResultsPanel().rows(view, 116, 20))
     assert "With a narrow link: “s Cap'n Proto” helped most" in table
     for text in (table, text_of(EffectPanel().rows(view, 51, 6))):
@@ -133,7 +133,7 @@ def test_a_low_table_shows_the_present_rows_once_a_condition_has_ended():
         session.toggles = parse_toggles(toggles)
         session.advance(10)
         cycles += [replace(each, condition=condition) for each in list(session.cycles)[-10:]]
-    view = ViewBuilder().build(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
+    view = ViewBuilder().update(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
     assert "2 b batching" in text_of(ResultsPanel().rows(view, 116, 11))
 
 
@@ -179,7 +179,7 @@ def after_a_key(cycles_before):
     session.press("b")
     session.advance(10)
     builder = ViewBuilder()
-    return session, builder, builder.build(session.snapshot(), session.now_ns)
+    return session, builder, builder.update(session.snapshot(), session.now_ns)
 
 
 def text_of(rows):
@@ -196,14 +196,14 @@ def test_too_few_cycles_before_the_key_are_not_waited_for():
 def test_cycles_that_only_reduce_positions_are_not_credited_to_the_key():
     session, builder, view = after_a_key(40)
     session.advance(10)
-    later = builder.build(replace(session.snapshot(), trading="reducing"), session.now_ns)
+    later = builder.update(replace(session.snapshot(), trading="reducing"), session.now_ns)
     assert later.change.ended == "the trading state changed"
     assert later.change.gain == view.change.gain
 
 
 def test_the_bar_from_before_the_key_is_not_shown_under_another_condition():
     session, builder, view = after_a_key(40)
-    later = builder.build(replace(session.snapshot(), condition=Condition.REGION), session.now_ns)
+    later = builder.update(replace(session.snapshot(), condition=Condition.REGION), session.now_ns)
     assert "before b" in text_of(HeadlinePanel().rows(view, 80, 5))
     assert "before b" not in text_of(HeadlinePanel().rows(later, 80, 5))
 
@@ -215,6 +215,6 @@ def test_a_baseline_from_before_an_undone_key_is_named(unbatched_cycles, is_name
     session.advance(unbatched_cycles)
     session.press("9")
     session.advance(10)
-    view = builder.build(session.snapshot(), session.now_ns)
+    view = builder.update(session.snapshot(), session.now_ns)
     assert view.change.before.batching is is_named
     assert ("Compared with batching on: off ran too briefly." in text_of(EffectPanel().rows(view, 51, 6))) is is_named

@@ -27,7 +27,7 @@ def text_of(*rows):
 
 
 def view_of(session, builder=None, **changes):
-    return (builder or ViewBuilder()).build(replace(session.snapshot(), **changes), session.now_ns)
+    return (builder or ViewBuilder()).update(replace(session.snapshot(), **changes), session.now_ns)
 
 
 def test_the_sentence_offers_only_what_this_monitor_can_do():

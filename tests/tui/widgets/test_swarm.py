@@ -17,7 +17,7 @@ def view(dropped: int = 0, later_ns: int = 0):
     first, *others = SNAPSHOT.nodes
     links = (replace(first.links[0], shed=dropped), *first.links[1:])
     first = replace(first, links=links, turned_away=(("answered with Retry", 11),))
-    return ViewBuilder().build(replace(SNAPSHOT, nodes=(first, *others)), SNAPSHOT.taken_ns + later_ns)
+    return ViewBuilder().update(replace(SNAPSHOT, nodes=(first, *others)), SNAPSHOT.taken_ns + later_ns)
 
 
 def text(rows, style: str = "") -> str:
@@ -42,7 +42,7 @@ def test_an_older_report_of_a_follower_does_not_look_like_a_lag():
     first, *others = SNAPSHOT.nodes
     replica = replace(first.replica, commit_index=585, role="pre-candidate")
     first = replace(first, replica=replica, leader_log=LogEnd(585, 585))
-    shown = ViewBuilder().build(replace(SNAPSHOT, nodes=(first, *others)), SNAPSHOT.taken_ns)
+    shown = ViewBuilder().update(replace(SNAPSHOT, nodes=(first, *others)), SNAPSHOT.taken_ns)
     for panel in (NodesPanel(), ConsensusPanel()):
         lines = [text([row]) for row in panel.rows(shown, 76, 8)]
         (line,) = (line for line in lines if line.startswith("○ 0 candidate"))
@@ -58,14 +58,14 @@ def test_message_rates_of_a_replay_follow_the_recorded_states():
         node = replace(node, replica=replace(node.replica, messages_sent=107 * state, messages_received=0))
         taken_ns, recorded_ns = SNAPSHOT.taken_ns + tick * 10**8, SNAPSHOT.taken_ns + state * 107 * 10**7
         snapshot = replace(SNAPSHOT, nodes=(node,), taken_ns=taken_ns, recorded_ns=recorded_ns)
-        rates |= {round(rate) for rate in builder.build(snapshot, taken_ns).message_rates.values()}
+        rates |= {round(rate) for rate in builder.update(snapshot, taken_ns).message_rates.values()}
     assert rates == {100}
 
 
 def test_each_gateway_has_its_own_column_of_links():
     first, *others = SNAPSHOT.nodes
     links = tuple(replace(first.links[0], peer=peer) for peer in (100, 101))
-    shown = ViewBuilder().build(replace(SNAPSHOT, nodes=(replace(first, links=links), *others)), SNAPSHOT.taken_ns)
+    shown = ViewBuilder().update(replace(SNAPSHOT, nodes=(replace(first, links=links), *others)), SNAPSHOT.taken_ns)
     panel = LinksPanel()
     assert text(panel.rows(shown, 53, 10)[:1]).endswith("node 3 gateway gateway-1")
     assert text(panel.rows(shown, 52, 10)[:1]).endswith("node 3 gateway")

@@ -19,7 +19,7 @@ def test_a_key_just_before_a_profile_is_not_marked_after_it():
     snapshot = session.snapshot()
     cycles = snapshot.cycles[:20] + snapshot.cycles[-10:]
     event = replace(snapshot.events[-1], text=profiled_cycles_text(_missing_cycles(*cycles[19:21])))
-    view = ViewBuilder().build(replace(snapshot, cycles=cycles, events=(event,)), session.now_ns)
+    view = ViewBuilder().update(replace(snapshot, cycles=cycles, events=(event,)), session.now_ns)
     marks = "".join(part.text for part in ThroughputPanel().rows(view, 60, 8)[-2])
     assert marks.strip(" ↑") == "m+profile"
 
@@ -62,5 +62,5 @@ def test_the_title_has_the_slow_rate_that_the_chart_shows():
         replace(record, started_ns=snapshot.taken_ns - round((20 - at) / 0.7 * 1e9))
         for at, record in enumerate(snapshot.cycles)
     )
-    view = ViewBuilder().build(replace(snapshot, cycles=cycles), snapshot.taken_ns)
+    view = ViewBuilder().update(replace(snapshot, cycles=cycles), snapshot.taken_ns)
     assert ThroughputPanel().heading(view) == "Throughput: 0.70 cycles/s"

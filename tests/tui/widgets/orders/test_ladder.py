@@ -81,7 +81,7 @@ def test_long_figures_stay_apart_and_leave_room_for_the_profit() -> None:
     assert "sell 8,377.56275 " in text_of(order_rows(snapshot, 60, 1))[0]
     assert "+4,123.45" in text_of(position_rows(snapshot, 44, 2))[0][:44]
     ladder = BookLadder("A", (LadderLevel(2.7709e-6, 90_148_564_830.0, 0.0),), (LadderLevel(2.7712e-6, 5.0, 0.0),))
-    view = ViewBuilder().build(snapshot, 0, book=("A", ladder, "", None))
+    view = replace(ViewBuilder().update(snapshot, 0), instrument="A", ladder=ladder)
     _, ask, _, bid = text_of(LadderPanel().rows(view, 60, 9))
     assert ask.split()[1:3] == ["0.0000027712", "5"]
     assert bid.split()[1:3] == ["0.0000027709", "90,148,564,830"]

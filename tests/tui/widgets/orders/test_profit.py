@@ -26,7 +26,7 @@ def lines(rows) -> list[str]:
 
 
 def drawn(panel, width: int = 70, height: int = 16, **changes) -> list[str]:
-    return lines(panel.rows(ViewBuilder().build(replace(SNAPSHOT, **changes), SNAPSHOT.taken_ns), width, height))
+    return lines(panel.rows(ViewBuilder().update(replace(SNAPSHOT, **changes), SNAPSHOT.taken_ns), width, height))
 
 
 def results_with(points, held):

@@ -57,7 +57,7 @@ def test_the_reason_of_a_denied_order_is_not_cut_off(width):
 def test_the_pane_says_what_happened_to_orders(width, end):
     changes = (ChangeCount("cut", "lot size", 139), ChangeCount("vetoed", "memory", 15))
     snapshot = replace(SNAPSHOT, orders_sent_total=759, results=replace(SNAPSHOT.results, changes=changes))
-    assert lines(PanePanel().rows(ViewBuilder().build(snapshot, snapshot.taken_ns), width, 6))[0].endswith(end)
+    assert lines(PanePanel().rows(ViewBuilder().update(snapshot, snapshot.taken_ns), width, 6))[0].endswith(end)
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_every_panel_has_the_same_word_for_an_order(state, reason, word, total):
     order = replace(SNAPSHOT.orders[0], state=state, reason=reason)
     change = ChangeCount(*classify_end(state, reason, has_fills=False), 1)
     snapshot = replace(SNAPSHOT, orders=(order,), results=replace(SNAPSHOT.results, changes=(change,)))
-    view = ViewBuilder().build(snapshot, snapshot.taken_ns)
+    view = ViewBuilder().update(snapshot, snapshot.taken_ns)
     totals, row = lines(PanePanel().rows(view, 140, 4))
     assert totals.endswith(f" sent  1 {total}")
     assert word in row
@@ -86,7 +86,7 @@ def test_every_panel_has_the_same_word_for_an_order(state, reason, word, total):
 
 def test_an_order_that_was_vetoed_after_its_commit_is_not_called_denied():
     order = replace(SNAPSHOT.orders[0], state=OrderState.DENIED, reason="vetoed after the commit: memory")
-    view = ViewBuilder().build(replace(SNAPSHOT, orders=(order,)), SNAPSHOT.taken_ns)
+    view = ViewBuilder().update(replace(SNAPSHOT, orders=(order,)), SNAPSHOT.taken_ns)
     assert lines(LifeCyclePanel().rows(view, 80, 9))[0].startswith("vetoed")
 
 
@@ -98,5 +98,5 @@ def test_the_totals_of_orders_add_up():
     )
     totals = {"orders_sent_total": 39, "orders_filled_total": 30, "orders_rejected_total": 9}
     snapshot = replace(SNAPSHOT, results=replace(SNAPSHOT.results, changes=changes), **totals)
-    shown = lines(OrdersPanel().rows(ViewBuilder().build(snapshot, snapshot.taken_ns), 80, 6))
+    shown = lines(OrdersPanel().rows(ViewBuilder().update(snapshot, snapshot.taken_ns), 80, 6))
     assert shown[0] == "37 sent  30 filled  4 unfilled  3 rejected  2 not sent"

@@ -35,9 +35,9 @@ def test_only_the_span_that_makes_cycles_slow_stalls(share, p99_ms, own, word):
 
 
 def test_only_a_toggle_that_is_off_is_suggested():
-    assert remedy("quic_consensus", BASELINE) == "b → on"
-    assert remedy("quic_consensus", pressed(BASELINE, "b")) == "m → Raft"
-    assert remedy("quic_consensus", OPTIMISED) == ""
+    assert remedy("quic_consensus", BASELINE, "b") == "b → on"
+    assert remedy("quic_consensus", pressed(BASELINE, "b"), "m") == "m → Raft"
+    assert remedy("quic_consensus", OPTIMISED, "b") == ""
 
 
 @pytest.fixture(scope="module")

@@ -28,7 +28,7 @@ def snapshot(cycle_ms: float = 400.0, **by_node: MarketStatus) -> SwarmSnapshot:
 
 def status_line(taken: SwarmSnapshot, width: int = 120) -> dict[str, str]:
     """The text of the status and captions lines, and their parts with their styles."""
-    view = ViewBuilder().build(taken, taken.taken_ns)
+    view = ViewBuilder().update(taken, taken.taken_ns)
     row = [part for panel in (StatusLine(), CaptionsLine()) for part in panel.rows(view, width, 1)[0]]
     return {"": "".join(part.text for part in row)} | {part.text: part.style for part in row}
 
