@@ -10,16 +10,21 @@ from core.client.client import TradingAnswer
 from core.client.profile_snapshot import PairDiff
 from core.client.source import CycleSource
 from core.model.book_ladder import BookLadder
+from core.model.conditions import Condition
 from core.model.orders.history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import Fault, ProcessUse
 from core.model.resolution import OrderInDoubt
+from core.model.signals import SignalSource
 from core.model.toggles import Toggles
 from core.state.signed_changes import TradingState
+from core.tracing.rounds.model import MeasuredRounds
 
 
 class SwarmClient(CycleSource, Protocol):
     """A source of cycles that is a swarm: it also has nodes, orders, faults and operators."""
+
+    signals: SignalSource
 
     @property
     def operator(self) -> int | None:
@@ -30,6 +35,9 @@ class SwarmClient(CycleSource, Protocol):
 
     async def give_up_control(self) -> str:
         """Give up control to the next operator who acts, and return the outcome as text."""
+
+    async def rounds(self) -> MeasuredRounds:
+        """Return the latest measured rounds of voting."""
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
         """Return the venue's order book for `instrument`. Raises an error if it is unavailable."""
@@ -51,6 +59,9 @@ class SwarmClient(CycleSource, Protocol):
 
     async def set_fault(self, node: int, fault: Fault) -> str:
         """Inject a fault into a node, or end one, and return the outcome as text. Raises an error on failure."""
+
+    async def set_condition(self, condition: Condition) -> str:
+        """Inject a condition into the whole swarm, and return the outcome as text. Raises an error on failure."""
 
     async def change_trading(
         self, state: TradingState, reason: str, on_gateway: Callable[[str], None] | None = None

@@ -166,7 +166,7 @@ def _goals(cycles: Sequence[CycleRecord]) -> tuple[Goal, ...]:
 
 
 def _measured_fill_ms(cycles: Sequence[CycleRecord]) -> float:
-    """Return the mean time to the fill, or else to the acknowledgement, which earlier releases recorded; or else 0."""
+    """Return the mean time to the fill, or else to the acknowledgement, which old recordings hold; or else 0."""
     times_ms = [time_ms for record in cycles for time_ms in fill_times_ms(record)]
     if not times_ms:
         times_ms = [record.acknowledged_ms for record in cycles if record.acknowledged_ms is not None]

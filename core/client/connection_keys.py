@@ -27,7 +27,7 @@ def take_seat(session: Session, *, read_only: bool, is_remote: bool, to_halt: bo
     Raises MissingKeyError, or SessionError if all identities are in use.
     """
     keys, seats = _keys(session, read_only, is_remote), 1 if not is_remote else SEATS if to_halt else SEATS - 1
-    for seat in range(seats):  # further seats come last, because members of earlier releases refuse them
+    for seat in range(seats):
         for identity, entry in keys:
             name = f"{entry.name}.{seat}.lock" if seat else f"{entry.name}.lock"
             if (lock := try_lock_file(session.directory / "keys" / name)) is not None:

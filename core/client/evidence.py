@@ -49,7 +49,7 @@ class MemberEvidence:
         async with self._turns[member]:
             sent_ns = time.perf_counter_ns()
             response = await self._questions.ask(member, Control.EVIDENCE, values, TIMEOUT_S)
-        if not isinstance(response, dict) or "now_ns" not in response:  # An earlier release does not know the request.
+        if not isinstance(response, dict) or "now_ns" not in response:
             return {}
         clock = MemberClock.measured(sent_ns, int(response["now_ns"]), time.perf_counter_ns())
         self.clocks[member] = self.clocks.get(member, clock).better(clock)

@@ -58,7 +58,7 @@ class GatewayNews:
 def confirmed_state(reply: Any) -> TradingState | None:
     """Return the state that a gateway reports in its reply to a change of the trading state; None for a failure.
 
-    Gateways of every release send the state only as the start of the reply's text, so that text is a wire format.
+    Gateways send the state only as the start of the reply's text, so that text is a wire format.
     """
     text = str(reply["text"]) if isinstance(reply, dict) else ""
     return next((state for state in TradingState if text.startswith(state.confirmation)), None)

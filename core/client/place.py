@@ -240,7 +240,7 @@ class RemotePlace:
         append_experiment(file, values | {"swarm": self.name, "gateway_key": self._gateway_key})
 
     def kept_experiments(self) -> list[dict[str, Any]]:
-        # Earlier releases wrote to the user's state directory even if TRADETUI_HOME was set.
+        # For stored experiments: earlier releases wrote to the user's state directory even if TRADETUI_HOME was set.
         homes = dict.fromkeys((platformdirs.user_state_path("tradetui").resolve(), home_directory()))
         stored = (each for home in homes for each in read_experiments(home / _ATTACHED_EXPERIMENTS)[0])
         return list(filter(self._is_of_this_swarm, stored))

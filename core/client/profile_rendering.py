@@ -16,7 +16,7 @@ from pyinstrument.session import Session as ProfileSession
 
 from core.client.profile.gathered import Gathered
 from core.runtime.module_command import environment_of, module_command
-from core.tracing.sampling import render
+from core.tracing.rendering import render
 
 SESSION_BYTES_MAX: Final = 512 << 20
 """Limit on the unpacked size of a sampled session. A minute of samples takes about 70 MB."""

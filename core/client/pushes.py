@@ -24,9 +24,9 @@ from core.model.messages import (
     GatewayReport,
     NodeReport,
     Telemetry,
+    cycle_from_dict,
     gateway_report,
     node_report,
-    swarm_cycle_from_dict,
     unpack,
 )
 from core.model.node_status import LogEnd, NodeStatus
@@ -152,7 +152,7 @@ class SwarmNews:
         self._heard_ns = time.time_ns()
         if kind == Telemetry.CYCLES:
             for row in unpack(body):
-                self._add_cycle(sender, swarm_cycle_from_dict(row))
+                self._add_cycle(sender, cycle_from_dict(row))
         elif kind == Telemetry.STATUS:
             report = node_report(body)
             self._follow_rest(self._nodes.get(sender), report)
@@ -338,7 +338,7 @@ class SwarmNews:
         return self._dump[1]
 
     def _fault_captions(self, reachable: list[NodeReport]) -> tuple[str, ...]:
-        reported = {report.status.node: report.exact_fault or report.fault for report in reachable}
+        reported = {report.status.node: report.fault for report in reachable}
         faults = sorted((reported | self.faults).items())
         return tuple(f"fault: node {node} {_describe_fault(fault)}" for node, fault in faults if fault != Fault.NONE)
 

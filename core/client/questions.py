@@ -22,7 +22,6 @@ REPEATABLE: Final = frozenset(
         Control.LIMITS,
         Control.PARAMETERS,
         Control.CONDITION,
-        Control.PROFILE,
     }
 )
 """Requests that are safe to execute twice, and so are repeated if the response was lost."""
@@ -89,17 +88,6 @@ def obeyed(reply: Any) -> dict[str, Any]:
     if reply.get("refused"):
         raise SessionError(str(reply["text"]))
     return reply
-
-
-def with_field(name: str, reply: Any) -> dict[str, Any]:
-    """Return `reply` if it is a successful response with the field `name`. Otherwise raise SessionError.
-
-    A node of an earlier release may omit the field.
-    """
-    values = obeyed(reply)
-    if name not in values:
-        raise SessionError(str(values.get("text")))
-    return values
 
 
 def is_to_be_repeated(kind: Control, reply: Any) -> bool:

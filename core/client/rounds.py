@@ -31,8 +31,6 @@ AGE_MIN_NS: Final = 250_000_000
 """A younger round is not requested, because its slowest messages may still be under way."""
 STALLED_NS: Final = 2_000_000_000
 """A round that has not ended is shown from this age on. One that has ended is then no longer requested again."""
-UNKNOWN_RETRY_S: Final = 60.0
-"""How long a node that refused is left alone. An unknown request ends the rest of an earlier release's node."""
 _RESPONSE: Final = msgspec.msgpack.Decoder(RoundsResponse)
 
 
@@ -51,7 +49,6 @@ class RoundReader:
         self._news = news
         self._questions = questions
         self._clocks: dict[int, MemberClock] = {}
-        self._retry_at_s: dict[int, float] = {}
         self._absent: dict[int, LaneState] = {}
         """The nodes that have failed to respond during the current `read`, which does not wait for them again."""
         self._settled: dict[SampleId, Round] = {}
@@ -61,8 +58,7 @@ class RoundReader:
     async def read(self) -> MeasuredRounds:
         """Return the latest rounds. If the nodes no longer have one, the round that was read before stays."""
         async with self._lock:
-            now_s = time.monotonic()
-            self._absent = {node: LaneState.UNKNOWN for node, at_s in self._retry_at_s.items() if now_s < at_s}
+            self._absent = {}
             responses = await self._ask_all(None)
             headers = [each for node, found in responses.items() for each in found.headers if each.id.leader == node]
             self._settled = {each.id: self._settled[each.id] for each in headers if each.id in self._settled}
@@ -141,7 +137,7 @@ class RoundReader:
 
     async def _ask_all(self, sample: SampleId | None) -> dict[int, RoundsResponse]:
         nodes = sorted(peer for peer in self._news.connected if peer < GATEWAY_ID and peer not in self._absent)
-        request = RoundsRequest(sample, knows_plans=True)
+        request = RoundsRequest(sample)
         responses = await asyncio.gather(*(self._ask(node, request) for node in nodes))
         return {node: each for node, each in zip(nodes, responses, strict=True) if each is not None}
 
@@ -157,7 +153,6 @@ class RoundReader:
             response = _RESPONSE.decode(reply["rounds"])
         except (KeyError, TypeError, ValueError, msgspec.MsgspecError):
             self._absent[node] = LaneState.UNKNOWN
-            self._retry_at_s[node] = time.monotonic() + UNKNOWN_RETRY_S
             return None
         clock = MemberClock.measured(sent_ns, response.now_ns, received_ns)
         self._clocks[node] = self._clocks.get(node, clock).better(clock)

@@ -118,9 +118,6 @@ class MonitorFeed:
         self._had[operator] = 0
         self._heard_event[operator] = last_heard(self._events, events_after_ns)
 
-    def allow_rest(self, operator: int) -> None:
-        self._schedule.allow_rest(operator)
-
     def unsubscribe(self, operator: int) -> None:
         self._schedule.remove(operator)
         self._had.pop(operator, None)

@@ -1,7 +1,6 @@
 """The requests that monitors send to a node on `Channel.CONTROL`. Both ends use these definitions.
 
-A body is a MessagePack map with the fields' names as keys. Monitors and nodes of different releases work together, so a
-field must keep its name, a new field needs a default, and unknown keys are ignored. `Control` describes the responses,
+A body is a MessagePack map with the fields' names as keys. Unknown keys are ignored. `Control` describes the responses,
 and `core.node.operators` executes the requests.
 """
 
@@ -91,13 +90,6 @@ class SetTimers(ControlRequest):
 class RaiseCycleLimit(ControlRequest):
     kind = Control.CYCLES
     cycles: int
-
-
-class TakeProfile(ControlRequest):
-    kind = Control.PROFILE
-    seconds: float
-    raw: bool = False
-    """Whether the monitor renders the samples itself. Those of earlier releases need rendered files."""
 
 
 class SampleStep(StrEnum):

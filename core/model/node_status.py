@@ -105,7 +105,7 @@ class PeerLink:
     refused: str
     """Why the last handshake was refused, empty if it was not."""
     streams: int | None = None
-    """Number of QUIC streams on which the node has recently sent; None from earlier releases."""
+    """Number of QUIC streams on which the node has recently sent; None in old recordings."""
     reconnects: int = 0
     """Number of connections to the peer after the first, since the node started."""
     reconnect_ms: float = 0.0
@@ -158,8 +158,7 @@ class Duty(StrEnum):
 PAUSED: Final = "paused"
 """The first word of `NodeStatus.activity` during an outage. Like a `Duty`, it must not change."""
 NOT_VOTING: Final = "not voting"
-"""The end of `NodeStatus.activity` while the node abstains. It is sent as text, because monitors of earlier releases
-show any activity but reject a new field. Recordings store it, so it must not change."""
+"""The end of `NodeStatus.activity` while the node abstains. Recordings store it, so it must not change."""
 
 
 def abstaining(activity: str) -> str:
@@ -217,7 +216,7 @@ class MarketStatus:
     refusal_pause_s: float = 0.0
     """Total length of the pause in requests that the exchange recently demanded; 0 if there was none."""
     next_close_ms: int = 0
-    """Unix time, on the exchange's clock, at which the current bar closes; 0 from earlier releases."""
+    """Unix time, on the exchange's clock, at which the current bar closes; 0 in old recordings."""
     exits_between_bars: bool = False
     """Whether the session's log version lets `flatten` act before that close."""
     awaits_first_bar: bool = False
@@ -331,11 +330,11 @@ class NodeStatus:
     waiting_exits: tuple[WaitingExit, ...] = ()
     """Empty unless this node leads."""
     closing: tuple[int, ...] = ()
-    """The indices of the instruments that `flatten` is closing. Release 0.4 does not report them."""
+    """The indices of the instruments that `flatten` is closing. Old recordings lack them."""
     verification: Verification | None = None
-    """How the node checks the leader's orders; None from releases before 0.6."""
+    """How the node checks the leader's orders; None in old recordings."""
     stray_fills: int | None = None
-    """Number of fills since the last `resume` that matched no open decision; None from releases before 0.6."""
+    """Number of fills since the last `resume` that matched no open decision; None in old recordings."""
     drained: tuple[tuple[str, float], ...] = ()
     """The symbol and the missing amount of each position of which a large part has left the account."""
     fired_stops: tuple[tuple[str, int], ...] = ()
@@ -389,7 +388,7 @@ def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
 
 
 def strategy_findings(nodes: Sequence[NodeStatus]) -> tuple[Finding, ...]:
-    """Return the findings that most nodes report. A node of an earlier release reports none, and is not counted."""
+    """Return the findings that most nodes report. A node that reports none is not counted."""
     reports = Counter(node.findings for node in nodes if node.findings)
     return max(reports, key=reports.__getitem__, default=())
 

@@ -37,12 +37,11 @@ PARENT: Final[dict[str, str]] = {
     "order_confirmation": "order_execution",
     "order_backpressure": "order_execution",
 }
-"""Every span but the root, with its parent, in the order in which screens and reports show them."""
+"""Every span but the root, with its parent, in the order in which screens and reports show them. Recordings identify a
+span by its index, so new spans come last."""
 
 NAMES: Final[tuple[str, ...]] = (ROOT, *PARENT)
 INDEX: Final[dict[str, int]] = {name: i for i, name in enumerate(NAMES)}
-ORIGINAL_SPANS: Final = INDEX["order_backpressure"]
-"""The number of spans that releases up to 0.4 know. Messages identify a span by its index, so new spans come last."""
 
 
 def _depth(name: str) -> int:

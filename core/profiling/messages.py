@@ -234,7 +234,7 @@ class Evidence(msgspec.Struct, frozen=True):
     """Unix time minus the probe's clock."""
     has_schedstat: bool = True
     has_syscall: bool = True
-    """Whether the process can use these two files of /proc. Earlier releases do not report that."""
+    """Whether the process can use these two files of /proc."""
 
 
 class Sighting(msgspec.Struct, frozen=True):

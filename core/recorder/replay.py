@@ -117,7 +117,7 @@ class Replay:
     async def _refuse(self, *_: Any, **__: Any) -> Any:
         raise ValueError(NOTHING_CHANGES)
 
-    take_control = give_up_control = change_trading = set_toggles = kill_node = set_fault = _refuse
+    take_control = give_up_control = change_trading = set_toggles = kill_node = set_fault = set_condition = _refuse
 
     async def trace(self) -> SwarmTrace:
         raise ValueError(

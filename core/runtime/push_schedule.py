@@ -45,8 +45,6 @@ class PushSchedule:
         self._push_bytes = push_bytes
         self._ticks_a_push: dict[int, int] = {}
         self._new: set[int] = set()
-        self._patient: set[int] = set()
-        """The subscribers that accept one push per second while this process rests."""
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -73,22 +71,16 @@ class PushSchedule:
         """
         self._ticks_a_push[operator] = _ticks(interval_s)
         self._new.add(operator)
-        self._patient.discard(operator)
         QUIET.rouse()
-
-    def allow_rest(self, operator: int) -> None:
-        """Push to `operator` only once per second at rest. A monitor of an earlier release would drop its link."""
-        self._patient.add(operator)
 
     def remove(self, operator: int) -> None:
         self._ticks_a_push.pop(operator, None)
         self._new.discard(operator)
-        self._patient.discard(operator)
 
     async def _push_forever(self) -> None:
         last = _tick_now()
         while True:
-            rests = QUIET.is_resting and self._patient.issuperset(self._ticks_a_push)
+            rests = QUIET.is_resting
             if rests:
                 await QUIET.doze(PUSH_INTERVAL_S)
             else:

@@ -19,7 +19,6 @@ from typing import Any, Final
 import numpy as np
 
 from core.model.loop import SWARM_SPANS, SpanTree
-from core.model.spans import ORIGINAL_SPANS
 from net.frozen import dataclass
 
 CYCLES_KEPT = 20
@@ -127,7 +126,7 @@ class SwarmTrace:
     work: tuple[WorkInterval, ...] = ()
     orders: tuple[OrderInterval, ...] = ()
     activity: tuple[Activity, ...] = ()
-    """The nodes' transport activity. Nodes of earlier releases report none."""
+    """The nodes' transport activity."""
 
     def orders_of(self, cycle: CycleTrace) -> list[OrderInterval]:
         """Return the intervals in which the gateway and the venue handled the orders of `cycle`."""
@@ -171,17 +170,12 @@ class TraceBuffer:
         if after_ns < 0:
             after_ns += time.perf_counter_ns()
         cycles = [
-            [c.cycle, c.leader, c.start_ns, c.end_ns, [list(i) for i in c.intervals if i[0] < ORIGINAL_SPANS], c.step]
+            [c.cycle, c.leader, c.start_ns, c.end_ns, [list(each) for each in c.intervals], c.step]
             for c in self.cycles
             if c.end_ns > after_ns
         ]
         work = [list(each) for each in takewhile(lambda each: each[2] > after_ns, reversed(self.work))]
         told = {"node": self.node, **clock_now(), "cycles": cycles, "work": work[::-1]}
-        # Earlier releases fail on a span that they do not know, but ignore an unknown key.
-        recent = (each for each in self.cycles if each.end_ns > after_ns)
-        newer = [[each.cycle, *span] for each in recent for span in each.intervals if span[0] >= ORIGINAL_SPANS]
-        if newer:
-            told["newer_spans"] = newer
         if self.activity:
             since_ns = max([after_ns, *(kept[0][2] for kept in (self.work, self.activity) if len(kept) == WORK_KEPT)])
             told["activity"] = [since_ns, self._packed_activity(after_ns)]
@@ -224,8 +218,7 @@ def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
     for answer in answers:
         shift, node = _shift_ns(answer), answer["node"]
         for cycle, leader, start, end, spans, step in answer["cycles"]:
-            newer = [each[1:] for each in answer.get("newer_spans", ()) if each[0] == cycle]
-            intervals = tuple((span, a + shift, b + shift) for span, a, b in (*spans, *newer))
+            intervals = tuple((span, a + shift, b + shift) for span, a, b in spans)
             own = tuple((name, a + shift, b + shift) for name, a, b in answer.get("own", {}).get(cycle, ()))
             cycles.append(CycleTrace(cycle, leader, start + shift, end + shift, intervals, step, own))
         work += [WorkInterval(node, Work(w), a + shift, b + shift, step) for w, a, b, step in answer["work"]]

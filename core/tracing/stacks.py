@@ -53,12 +53,6 @@ def frame_file(identifier: str) -> str:
     return identifier.partition(SEPARATOR)[2].partition(SEPARATOR)[0]
 
 
-def package_roots(start_call_stack: Sequence[str]) -> list[str]:
-    """Return the folder of tradetui's packages on the sampled host; an empty list for another program's profile."""
-    samplers = (frame for frame in start_call_stack if frame.startswith(f"profile_loop{SEPARATOR}"))
-    return [frame_file(frame).rpartition("core/")[0] for frame in samplers]
-
-
 def with_class(identifier: str) -> str:
     """Return a frame identifier whose function is `Class.method`, if pyinstrument recorded the class.
 

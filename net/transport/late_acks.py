@@ -2,7 +2,7 @@
 
 A prompt acknowledgement lets a sender notice a loss early, but costs a packet and wakes both processes. A sender that
 expects no loss therefore permits a longer delay, and extends its own probe timeout to match. Each direction of a link
-is separate. The permission travels in a repeated WELCOME frame, which earlier releases ignore.
+is separate. The permission travels in a repeated WELCOME frame.
 """
 
 from __future__ import annotations

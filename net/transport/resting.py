@@ -1,6 +1,6 @@
 """An endpoint that checks its links less often while its process has nothing to do.
 
-Nothing is negotiated. A peer that is awake, or of an earlier release, sends its own pings, which are answered.
+Nothing is negotiated. A peer that is awake sends its own pings, which are answered.
 """
 
 from __future__ import annotations

@@ -113,7 +113,7 @@ def test_what_is_unused_is_left_out_and_what_is_missing_is_named():
         assert "AAPL: bought" in text
         signals.step = AsyncMock(return_value=Missing.NOT_YET)
         assert "No step has been decided yet" in await later(client, pilot)
-        del client.signals
+        signals.step = AsyncMock(return_value=Missing.NOT_RECORDED)
         assert "Signals were not recorded" in await later(client, pilot)
 
     drive(SIZES[1], body, cycles=5)

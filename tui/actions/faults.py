@@ -8,7 +8,6 @@ from functools import partial
 from textual import work
 
 from core.analysis.captions import CaptionKind
-from core.analysis.tour import ConditionTarget
 from core.client.order_checks import order_checks
 from core.model.conditions import OUTSIDE_VENUE, Condition
 from core.model.records import Fault
@@ -80,33 +79,32 @@ def choose_condition(app: MonitorBase, obstacle: Callable[[], str]) -> None:
             ask_first(app, f"Switch the injected condition to {condition}?", partial(send, condition))
 
     def send(condition: Condition) -> None:
-        target = _target(app, obstacle())  # much can change while the dialog is open
-        if target is not None:
+        if _may_inject(app, obstacle()):  # much can change while the dialog is open
             app.post_message(Noted(f"switching the condition to {condition} after this cycle…"))
-            app.run_worker(_inject(app, target, condition), group="faults", exit_on_error=False)
+            app.run_worker(_inject(app, condition), group="faults", exit_on_error=False)
 
-    if _target(app, obstacle()) is not None:
+    if _may_inject(app, obstacle()):
         app.push_screen(ConditionDialog(app.source.snapshot().condition), ask)
 
 
-def _target(app: MonitorBase, obstacle: str) -> ConditionTarget | None:
-    """Return the client if it may inject a condition now. Otherwise show the reason and return None."""
+def _may_inject(app: MonitorBase, obstacle: str) -> bool:
+    """Return whether a condition may be injected now. If not, show the reason."""
     source = app.source
-    if source.read_only or not isinstance(source, ConditionTarget):
+    if source.read_only:
         reason = "no condition injected: this monitor is read-only"
     elif source.snapshot().settings.get("venue_address"):
         reason = OUTSIDE_VENUE
     elif obstacle:
         reason = f"no condition injected: {obstacle}"
     else:
-        return source
+        return True
     app.post_message(Noted(reason))
-    return None
+    return False
 
 
-async def _inject(app: MonitorBase, target: ConditionTarget, condition: Condition) -> None:
+async def _inject(app: MonitorBase, condition: Condition) -> None:
     try:
-        sentence = await target.set_condition(condition)
+        sentence = await app.swarm.set_condition(condition)
     except Exception as error:  # report any error and keep the monitor running
         sentence = ""
         app.notify(said_of(error), title="no condition injected", severity="error", timeout=15, markup=False)

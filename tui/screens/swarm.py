@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, cast
 
 from textual import work
 from textual.containers import Container, Horizontal
@@ -16,7 +16,7 @@ from tui.widgets.node_history import NodeHistoryPanel
 from tui.widgets.orders.trading import EventsPanel
 from tui.widgets.swarm import FaultsPanel, LinksPanel, NodesPanel, known_faults
 from tui.widgets.vote.margin import MarginPanel
-from tui.widgets.vote.poll import RoundPoll
+from tui.widgets.vote.poll import RoundPoll, RoundSource
 from tui.widgets.vote.rounds import VotePanel
 
 _TABS: Final = ("vote", "nodes", "events", "election")
@@ -71,6 +71,6 @@ class SwarmScreen(PanelScreen):
 
     @work(group="rounds")
     async def _request_rounds(self, now_ns: int) -> None:
-        await self._poll.request(self._source, now_ns)
+        await self._poll.request(cast(RoundSource, self._source), now_ns)
         self._vote.response = self._poll.at(self._shown_ns)
         self._vote.draw_again()

@@ -33,8 +33,7 @@ hold a secret, names code, a file or an address, opens a port, silences alerts o
 
 
 class PageFilter:
-    """Removes secrets, such as the alert command and credentials in URLs, from snapshots shown in a browser. This also
-    covers swarms that run an older release."""
+    """Removes secrets, such as the alert command and credentials in URLs, from snapshots shown in a browser."""
 
     def __init__(self) -> None:
         self._events: tuple[EventRow, ...] = ()

@@ -35,11 +35,11 @@ from core.bench.overhead.native_shares import (
 from core.bench.rows import ROUNDS_MIN, Figure, Row, Samples
 from core.bench.swarm import process_ids, trading_swarm
 from core.client.client import SwarmClient
+from core.client.profile.gathering import SECONDS_MAX
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, load_settings
-from core.tracing.sampling import SECONDS_MAX
 from core.tracing.stacks import stacks
 from core.tracing.tracer import timer_cost_ns
 

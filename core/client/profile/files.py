@@ -6,17 +6,17 @@ import struct
 import time
 import zlib
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
 from pyinstrument.session import Session as ProfileSession
 
 from core.analysis.stages import STAGES, plain_name
-from core.client.profile.frames import Stack, relative_frame, work_of
+from core.client.profile.frames import Stack
 from core.client.profile.gathered import SUMMARY_FILE, Gathered, ProfileSummary, Unsampled
 from core.client.profile.join import Member, PathTimes, Place, not_sampled
-from core.client.profile.samples import UNPACKED_BYTES_MAX, SampledProcess
+from core.client.profile.samples import SampledProcess
 from core.client.profile.scaling import scaled
 from core.model.toggles import from_dict, in_words
 from core.model.traced_cycles import CycleCause, Segment
@@ -25,8 +25,8 @@ from core.tracing.causes.critical_path import CriticalPath
 from core.tracing.causes.evidence import Excerpt
 from core.tracing.profile.messages import SampledCycle
 from core.tracing.profile.sampler import INTERVAL_S
-from core.tracing.sampling import library_files, render
-from core.tracing.stacks import Level, package_roots
+from core.tracing.rendering import library_files, render
+from core.tracing.stacks import Level
 
 ROOT: Final = Level.CYCLE.frame("cycle")
 PROCESSES_ROOT: Final = Level.CYCLE.frame("processes")
@@ -136,20 +136,8 @@ def _own_seconds(gathered: Gathered, processes: Mapping[int, SampledProcess]) ->
             if sample.stack:
                 seconds[top(process) + sample.stack] += (sample.end_ns - sample.start_ns) / 1e9
     for process, reason in gathered.unsampled.items():
-        if process == gathered.leader and gathered.leaders_session:
-            for stack, length_s in _untimed_samples(gathered.leaders_session):
-                seconds[top(process) + stack] += length_s
-        else:
-            seconds[*top(process), not_sampled(reason)] = INTERVAL_S
+        seconds[*top(process), not_sampled(reason)] = INTERVAL_S
     return dict(sorted(seconds.items())) or {(PROCESSES_ROOT,): INTERVAL_S}
-
-
-def _untimed_samples(packed: bytes) -> Iterator[tuple[Stack, float]]:
-    session = msgspec.json.decode(zlib.decompressobj().decompress(packed, 4 * UNPACKED_BYTES_MAX))
-    root = next(iter(package_roots(session["start_call_stack"])), "")
-    for frames, seconds in session["frame_records"]:
-        if stack := work_of([relative_frame(frame, root) for frame in frames]):
-            yield stack, seconds
 
 
 def _session(seconds: Mapping[Stack, float], about: str, processes: Mapping[int, SampledProcess]) -> ProfileSession:
@@ -167,7 +155,7 @@ def _session(seconds: Mapping[Stack, float], about: str, processes: Mapping[int,
             "target_description": about,
             "cpu_time": 0.0,
             "sys_path": sorted({folder for process in processes.values() for folder in process.raw.sys_path} - {""}),
-            "sys_prefixes": library_files(records, [""], prefixes),
+            "sys_prefixes": library_files(records, prefixes),
         }
     )
     return session

@@ -18,7 +18,6 @@ class Unsampled(StrEnum):
     """Why a process has no samples."""
 
     SILENT = "down or frozen"
-    OLDER_RELEASE = "older release"
     REFUSED = "refused"
     """It is being profiled for another monitor, takes another operator to be in control, or has restarted."""
     MALFORMED = "malformed samples"
@@ -48,8 +47,6 @@ class Gathered(msgspec.Struct, frozen=True, kw_only=True):
     samples: dict[int, bytes]
     """The compressed `ProcessSamples` of each process."""
     unsampled: dict[int, Unsampled]
-    leaders_session: bytes = b""
-    """The packed pyinstrument session of a leader of an older release, whose samples have no times."""
     former_leader: str = ""
     """The name of the leader under which the profile began, if it had to restart under another."""
 
@@ -65,8 +62,8 @@ class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The time of each stage under the profiler, before scaling."""
     unsampled_ms: float | None
     """The time to which the profile is scaled; None if too few cycles had run before it, so that it is not scaled."""
-    not_sampled: dict[str, Unsampled]
-    """The processes without samples, by name."""
+    not_sampled: dict[str, str]
+    """Why processes have no samples, by name. A stored summary may have a reason that `Unsampled` lacks."""
     former_leader: str = ""
     """The name of the leader under which the profile began, if it had to restart under another."""
 

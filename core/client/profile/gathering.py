@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
-import zlib
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -15,15 +14,13 @@ from core.client.evidence import MemberEvidence
 from core.client.profile.gathered import Gathered, Unsampled
 from core.client.profile.timing import next_cycle_s, patience_s, risk_of_expiry, until_cycle_is_near, usual_cycle
 from core.client.pushes import SwarmNews
-from core.client.questions import REPLY_TIMEOUT_S, LinkLost, Questions, obeyed
+from core.client.questions import Questions, obeyed
 from core.market.live.quiet_period import QUIET
-from core.model.control_requests import GetTrace, SampleRequest, SampleStep, TakeProfile
-from core.model.messages import Control
+from core.model.control_requests import SampleRequest, SampleStep
 from core.model.toggles import from_dict
 from core.runtime.session import SessionError
 from core.tracing.causes.evidence import VENUE_ID
 from core.tracing.causes.flight_recorder import WINDOWS_MAX
-from core.tracing.cycle_trace import CycleTrace
 from core.tracing.profile.messages import CYCLES_MAX, SampledCycle, SampleResponse
 
 SECONDS_MAX: Final = 60.0
@@ -94,11 +91,7 @@ class _Attempt:
 
     async def run(self, seconds: float) -> Gathered:
         await self._step(SampleStep.SAMPLE, [self._leader])
-        leaders_session = b""
-        if self._leader in self._sampling:
-            stopped = await self._sample(seconds)
-        else:
-            stopped, leaders_session = await self._sample_beside_older_leader(seconds)
+        stopped = await self._sample(seconds)
         cycles = stopped.cycles[-CYCLES_MAX:]
         toggles = from_dict(stopped.toggles) if stopped.toggles else self._before.toggles
         excerpts = await self._excerpts(cycles)
@@ -121,7 +114,6 @@ class _Attempt:
             excerpts=excerpts,
             samples=samples,
             unsampled=self._unsampled,
-            leaders_session=leaders_session,
         )
 
     async def _sample(self, seconds: float) -> SampleResponse:
@@ -142,36 +134,6 @@ class _Attempt:
             if left_s <= 0:
                 return (await self._step(SampleStep.STOP, self._sampling))[self._leader]
             await asyncio.sleep(min(left_s, RENEW_S))
-
-    async def _sample_beside_older_leader(self, seconds: float) -> tuple[SampleResponse, bytes]:
-        """Return the cycles of a leader that does not know `Control.SAMPLE`, and its own packed session.
-
-        Its release's kind of profile keeps the cycles out of the statistics, and its trace has their stages.
-        """
-        request = TakeProfile(min(seconds + 2 * RENEW_S, SECONDS_MAX), raw=True).to_values()
-        own = asyncio.create_task(self._questions.ask(self._leader, Control.PROFILE, request, 2 * REPLY_TIMEOUT_S))
-        try:
-            end_s = time.monotonic() + seconds
-            start_ns = int((await self._leaders_trace(after_ns=-1))["until_ns"])
-            while (left_s := end_s - time.monotonic()) > 0 and not own.done():
-                await self._step(SampleStep.SAMPLE, self._sampling)
-                await asyncio.sleep(min(left_s, RENEW_S))
-            trace = await self._leaders_trace(after_ns=start_ns)
-            await self._step(SampleStep.STOP, self._sampling)
-            response = obeyed(await own)
-        finally:
-            own.cancel()
-        decisions = self._before.cycles[-1].decisions_committed if self._before.cycles else 0
-        traces = (CycleTrace(*row) for row in trace["cycles"])
-        cycles = [SampledCycle.of(each, decisions) for each in traces if each.start_ns >= start_ns]
-        session = response.get("samples") or zlib.compress(response["files"]["profile.pyisession"], 1)
-        return SampleResponse(len(cycles), cycles, response.get("toggles") or {}), session
-
-    async def _leaders_trace(self, after_ns: int) -> dict[str, Any]:
-        request = GetTrace(after_ns)
-        return _from_leader(
-            await self._questions.ask(self._leader, request.kind, request.to_values(), COLLECT_TIMEOUT_S)
-        )
 
     async def _step(self, step: SampleStep, members: Iterable[int]) -> dict[int, SampleResponse]:
         """Have `members` take a step, and return their responses. A member that does not is asked no further."""
@@ -194,13 +156,10 @@ class _Attempt:
         if is_leader:
             reply = _from_leader(reply)
         if not isinstance(reply, dict):
-            # A gateway of an older release ignores the request, but unlike a frozen one it responds to others.
-            is_ignored = member == self._gateway and step is SampleStep.SAMPLE and not isinstance(reply, LinkLost)
-            is_older = is_ignored and await self._evidence.ask(member, {})
-            return Unsampled.OLDER_RELEASE if is_older else Unsampled.SILENT
+            return Unsampled.SILENT
         if reply.get("refused"):
             return Unsampled.REFUSED
-        return msgspec.convert(reply, SampleResponse) if "cycle_count" in reply else Unsampled.OLDER_RELEASE
+        return msgspec.convert(reply, SampleResponse)
 
     async def _excerpts(self, cycles: list[SampledCycle]) -> list[dict[int, bytes]]:
         """Return each cycle's packed excerpts, by process."""

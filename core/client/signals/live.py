@@ -54,7 +54,6 @@ class NodeArchive:
         values = msgspec.to_builtins(request)
         asked = (self._questions.ask(node, Control.SIGNALS, values, FIND_TIMEOUT_S) for node in nodes)
         copies = {}
-        missing = Missing.NOT_YET
         problem = "" if nodes else "no node can be reached"
         for node, reply in zip(nodes, await asyncio.gather(*asked), strict=True):
             if not isinstance(reply, dict):
@@ -62,8 +61,8 @@ class NodeArchive:
                 continue
             try:
                 response = msgspec.convert(reply, FindResponse)
-            except msgspec.ValidationError:  # A node of an earlier release refuses the request.
-                missing = Missing.NOT_RECORDED
+            except msgspec.ValidationError as error:
+                problem = f"node {node} did not send its signals: {reply.get('text', error)}"
                 continue
             if response.found is not None:
                 copies[node] = response.found
@@ -71,7 +70,7 @@ class NodeArchive:
                 problem = f"node {node} cannot read its signals: {response.problem}"
         if problem and not copies:
             raise SessionError(problem)
-        return copies or missing
+        return copies or Missing.NOT_YET
 
     def orders(self, names: Sequence[str]) -> Mapping[str, OrderRow]:
         return self._news.orders_named(names)

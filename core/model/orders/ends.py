@@ -96,7 +96,7 @@ class Cause(Enum):
     FORGOTTEN = auto()
     """The venue acknowledged the order, but a later lookup did not find it."""
     NEVER_COMMITTED = auto()
-    """An earlier release denied the order because the decision for which it was prepared was never committed."""
+    """Only in old journals: the decision for which the order was prepared was never committed."""
     CANCELLED_BY_GATEWAY = auto()
     CANCELLED_BY_OWNER = auto()
     """A resting stop order was cancelled, although the gateway had not requested that."""

@@ -26,7 +26,7 @@ class Missing(Enum):
     NOT_YET = auto()
     """No step has been decided so far."""
     NOT_RECORDED = auto()
-    """The recording or the nodes do not have it, for example because they are of an earlier release."""
+    """The recording or the nodes do not have it, for example because the recording is of an earlier release."""
 
 
 class Outcome(Enum):

@@ -88,7 +88,7 @@ def why(code: Code) -> Why:
     name = code.name.lower().replace("_", " ")
     if isinstance(code, Idle | Exit):
         return Why(code, name, code.value, _SETTINGS.get(code, ""))
-    if code is End.GATEWAY:  # Its value is a released constant.
+    if code is End.GATEWAY:  # Its value is stored in recordings, so it cannot be reworded.
         return Why(code, "denied by the gateway", _END_MEANINGS[code])
     if isinstance(code, End):
         return Why(code, code.value, _END_MEANINGS[code])

@@ -121,7 +121,7 @@ class Excerpt(msgspec.Struct, frozen=True):
     """Rows of `EVENT`, ordered by end."""
     has_schedstat: bool = True
     has_syscall: bool = True
-    """Whether the process can use these two files of /proc. Earlier releases do not report that."""
+    """Whether the process can use these two files of /proc."""
 
 
 class ChosenCycle(msgspec.Struct, frozen=True):

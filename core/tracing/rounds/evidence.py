@@ -133,8 +133,6 @@ class RoundSample(msgspec.Struct, frozen=True):
 class RoundsRequest(msgspec.Struct, frozen=True):
     sample: SampleId | None = None
     """The sample to return; None asks for the headers of the rounds that the node led or won."""
-    knows_plans: bool = False
-    """Whether the client can decode `RefusalId` and `PLAN_KINDS`, unlike those of releases before 0.6."""
 
 
 class RoundsResponse(msgspec.Struct, frozen=True):

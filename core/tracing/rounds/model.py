@@ -108,7 +108,7 @@ class LaneState(StrEnum):
     """The node responds to the monitor, but did not see the round begin, or has restarted since."""
     UNREACHABLE = "unreachable"
     UNKNOWN = "unknown"
-    """The node runs a release that measures no rounds, or its record is malformed."""
+    """The node's record is malformed."""
 
 
 class Lane(msgspec.Struct, frozen=True):
@@ -198,7 +198,7 @@ class Absence(StrEnum):
 
     NOT_YET = "no vote has been measured yet"
     UNREACHABLE = "no node responds"
-    UNKNOWN = "unknown: some nodes run a release that measures no votes, or sent an invalid sample"
+    UNKNOWN = "unknown: some nodes sent an invalid sample"
     NOT_RECORDED = "not recorded"
     RECORDED_LATER = "not recorded: the recording's first vote comes later"
 

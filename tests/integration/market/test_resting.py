@@ -157,7 +157,7 @@ def test_a_standby_takes_over_as_fast_at_rest(tmp_path: Path, monkeypatch: pytes
 
 
 def test_a_member_that_never_rests_keeps_its_links(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members of earlier releases expect a packet every 0.5 s."""
+    """A member that is awake expects a packet every 0.5 s."""
     is_resting = QuietPeriod.is_resting.fget
 
     async def wait() -> None:

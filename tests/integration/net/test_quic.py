@@ -173,7 +173,7 @@ def test_rounds_share_a_fixed_number_of_lasting_streams() -> None:
 
 @pytest.mark.slow
 @each_library
-def test_a_peer_of_an_earlier_release_may_open_a_stream_for_each_message() -> None:
+def test_a_peer_may_open_a_stream_for_each_message() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
             link = a.endpoint._peers[1].link

@@ -13,14 +13,17 @@ from pathlib import Path
 from typing import Any
 
 import msgpack
+import numpy as np
 
 from core.model.book_ladder import BookLadder
-from core.model.messages import cycle_to_dict, swarm_cycle_from_dict
+from core.model.messages import cycle_from_dict, cycle_to_dict
 from core.model.price_chart import PriceChart
-from core.model.records import SwarmSnapshot
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.spans import NAMES
 from core.recorder.recording import pack_snapshot, snapshot_from_dict
 from tests.support.processes.swarm import running_swarm
 
+ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
 RECORDING = Path(__file__).with_name("sitting.msgpack.z")
 BASELINE_CYCLES = 60
 OPTIMISED_CYCLES = 240
@@ -35,12 +38,20 @@ def save(snapshot: SwarmSnapshot, ladder: BookLadder, folded: bytes, chart: Pric
     path.write_bytes(zlib.compress(msgpack.packb(values), 9))
 
 
+def _cycle(values: dict[str, Any]) -> CycleRecord:
+    """Decode a cycle. Spans that were introduced after the sitting was saved took no time."""
+    record = cycle_from_dict(values)
+    missing = len(NAMES) - len(record.count)
+    arrays = {name: np.pad(getattr(record, name), (0, missing)) for name in ARRAYS}
+    return replace(record, **arrays)
+
+
 def load(path: Path = RECORDING) -> tuple[SwarmSnapshot, BookLadder | None, bytes | None]:
     """What `save` wrote; older recordings hold no book and no stacks."""
     values: dict[str, Any] = msgpack.unpackb(zlib.decompress(path.read_bytes()))
     book, folded = values.pop("ladder", None), values.pop("folded", None)
     values.pop("chart", None)
-    cycles = tuple(swarm_cycle_from_dict(row) for row in values["cycles"])
+    cycles = tuple(_cycle(row) for row in values["cycles"])
     ladder = None if book is None else BookLadder.from_dict(book)
     return replace(snapshot_from_dict(values), cycles=cycles), ladder, folded
 

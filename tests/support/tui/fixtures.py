@@ -35,7 +35,7 @@ from core.model.records import (
     SwarmSnapshot,
     VenueState,
 )
-from core.model.spans import INDEX, NAMES, ORIGINAL_SPANS, PARENT, ROOT
+from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.model.toggles import BASELINE, FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.model.trade_changes import ChangeCount
 from core.model.verification import Verification
@@ -92,7 +92,8 @@ def span_times(toggles: Toggles, random: np.random.Generator, orders: int) -> tu
     }  # fmt: skip
     count["order_backpressure"] = 0
     noise = np.ones(len(NAMES))
-    noise[:ORIGINAL_SPANS] = random.lognormal(0.0, 0.16, size=ORIGINAL_SPANS)
+    noisy = INDEX["order_backpressure"]  # This span and later ones take no time.
+    noise[:noisy] = random.lognormal(0.0, 0.16, size=noisy)
     if random.random() < 0.04:  # now and then the disk or the scheduler takes its time
         noise[INDEX["quic_consensus"]] *= 2.6
     exclusive = np.array([base.get(name, 0.0) for name in NAMES]) * noise

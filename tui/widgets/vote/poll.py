@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Final, NamedTuple, Protocol, runtime_checkable
+from typing import Final, NamedTuple, Protocol
 
 from core.tracing.rounds.model import MeasuredRounds
 from tui.view import View
@@ -15,9 +15,8 @@ SAMPLED_NS: Final = 1_500_000_000
 RESPONSES_KEPT: Final = 120
 
 
-@runtime_checkable
 class RoundSource(Protocol):
-    """A swarm or recording with measured rounds. A client written for an earlier release has none."""
+    """A swarm or recording with measured rounds."""
 
     async def rounds(self) -> MeasuredRounds: ...
 
@@ -51,13 +50,11 @@ class RoundPoll:
         self._is_in_flight = True
         return True
 
-    async def request(self, source: object, now_ns: int) -> None:
-        response = Response(now_ns, MeasuredRounds(), "this client measures no votes")
+    async def request(self, source: RoundSource, now_ns: int) -> None:
         try:
-            if isinstance(source, RoundSource):
-                response = Response(now_ns, await source.rounds())
+            response = Response(now_ns, await source.rounds())
         except Exception as error:  # report any error and keep the monitor running
-            response = response._replace(problem=f"cannot read the votes: {error}")
+            response = Response(now_ns, MeasuredRounds(), f"cannot read the votes: {error}")
         finally:
             self._is_in_flight = False
         self._responses.append(response)

@@ -16,7 +16,7 @@ from core.node.opinions import OpinionKind, claim_in
 from core.state.entries import Applied, DecisionBatch, Withdrawal
 from core.state.plan_messages import Objection, Refusal
 from core.tracing.rounds.evidence import VETOES_MAX, CommitRow, ElectionId, Label, LeaderRow, MessageRow, Row, WorkRow
-from core.tracing.rounds.model import PLAN_KINDS, MessageKind
+from core.tracing.rounds.model import MessageKind
 from net.consensus.effects import Commit, Effect, LeaderChanged, Send
 from net.messages import (
     AppendEntries,
@@ -198,12 +198,6 @@ def label_of(message: Message) -> Label | None:
         return label if label is not None and label.last <= _LABEL_MAX else None
     kind = _CHECK_KINDS.get(message.kind)
     return None if kind is None else Label(kind, message.request_id, message.request_id, tag=message.step)
-
-
-def is_about_plans(event: Event) -> bool:
-    """Return whether an event is a message of one of the `PLAN_KINDS`."""
-    label = label_of(event.message) if isinstance(event, Sent | Received) else None
-    return label is not None and label.kind in PLAN_KINDS
 
 
 def withdraws(event: Event, step: int) -> bool:

@@ -48,7 +48,6 @@ def test_a_lost_link_answers_what_was_asked_over_it_and_nothing_else() -> None:
     assert answer == {"text": "done"}
     assert is_to_be_repeated(Control.TRADING, lost), "the same signed word twice is one word"
     assert is_to_be_repeated(Control.SET_TOGGLES, lost)
-    assert is_to_be_repeated(Control.PROFILE, lost), "the samples were lost with the link"
     assert not is_to_be_repeated(Control.CHANGE_MEMBERS, lost)
     with pytest.raises(SessionError, match="was lost"):
         obeyed(lost)

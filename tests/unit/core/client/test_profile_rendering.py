@@ -11,10 +11,9 @@ from pyinstrument.session import Session as ProfileSession
 from core.client.profile_rendering import pack_session, render_in_child
 from core.profiling import messages
 from core.profiling.samples import profile_files
-from core.tracing.sampling import render
+from core.tracing.rendering import library_files, render
 
 SITE = "/venv/lib/python3.11/site-packages"
-OURS = f"{SITE}/_tradetui"
 
 
 def frames(file: str, *names: str) -> list[str]:
@@ -22,25 +21,21 @@ def frames(file: str, *names: str) -> list[str]:
 
 
 def installed_session() -> ProfileSession:
-    loop = [
-        *frames("<thread>", "MainThread"),
-        *frames(f"{OURS}/core/launch/process.py", "run_supervised", "run_process"),
-        *frames("/usr/lib/python3.11/asyncio/runners.py", "run"),
-    ]
+    loop = frames("<thread>", "MainThread")
     cycle = [
-        *frames(f"{OURS}/core/node/cycle.py", "cycle", "coordinate", "propose", "send"),
+        *frames("core/node/cycle.py", "cycle", "coordinate", "propose", "send"),
         *frames(f"{SITE}/aioquic/connection.py", "transmit", "inner_a", "inner_b", "inner_c"),
     ]
     strategy = [
         *frames("<thread>", "strategy"),
         *frames("/usr/lib/python3.11/threading.py", "_bootstrap", "_bootstrap_inner"),
-        *frames(f"{OURS}/core/strategy/guarded.py", "_run"),
+        *frames("core/strategy/guarded.py", "_run"),
         *frames(f"{SITE}/mine/strategy.py", "decide"),
         *frames(f"{SITE}/mine/signals.py", "signal_a", "signal_b", "signal_c", "signal_d"),
     ]
-    start = loop + frames(f"{OURS}/core/tracing/sampling.py", "profile_loop")
-    records = [(loop, 1.0), (loop + cycle, 0.1), (strategy, 0.1), (loop[:1] + frames("kernels/dtw.py", "dtw"), 0.1)]
-    return ProfileSession(records, 0.0, 1.3, 0.001, 0.001, 4, start, "node 0", 0.3, [SITE, OURS], ["/venv", "/usr"])
+    records = [(loop, 1.0), (loop + cycle, 0.1), (strategy, 0.1), (loop + frames("kernels/dtw.py", "dtw"), 0.1)]
+    libraries = library_files(records, ["/venv", "/usr"])
+    return ProfileSession(records, 0.0, 1.3, 0.001, 0.001, 4, loop, "node 0", 0.3, [SITE], libraries)
 
 
 def test_installed_own_code_is_shown_and_libraries_are_folded() -> None:
@@ -48,15 +43,15 @@ def test_installed_own_code_is_shown_and_libraries_are_folded() -> None:
     text = files["profile.txt"].decode()
     assert all(name in text for name in ("coordinate  core/node/cycle.py:2", "propose", "signal_b", "transmit"))
     assert "inner_b" not in text
-    folded_files = [f"{SITE}/aioquic/connection.py", "/usr/lib/python3.11/asyncio/runners.py"]
+    folded_files = [f"{SITE}/aioquic/connection.py", "/usr/lib/python3.11/threading.py"]
     assert f'"sys_prefixes": {json.dumps(sorted(folded_files))}' in files["profile.html"].decode()
 
 
 def test_wrapper_frames_are_removed_and_no_time_is_lost() -> None:
     files = render(installed_session())
-    assert not any(b"run_supervised" in data or b"_bootstrap_inner" in data for data in files.values())
+    assert not any(b"_bootstrap_inner" in data for data in files.values())
     lines = files["profile.folded"].decode().splitlines()
-    assert {"MainThread;run runners.py:1 1000000", "MainThread;dtw dtw.py:1 100000"} < set(lines)
+    assert {"MainThread 1000000", "MainThread;dtw dtw.py:1 100000"} < set(lines)
     assert sum(int(line.rpartition(" ")[2]) for line in lines) == 1_300_000
 
 

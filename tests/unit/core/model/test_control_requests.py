@@ -1,4 +1,4 @@
-"""The typed requests have the bytes of the dictionaries that release 0.6 sends and reads."""
+"""The typed requests keep their bytes, so that `stop` and `kill` reach a swarm of the last release."""
 
 from __future__ import annotations
 
@@ -24,8 +24,6 @@ SENT: list[tuple[ControlRequest, Control, dict[str, Any]]] = [
     (requests.SetFault(Fault.LYING), Control.FAULT, {"fault": "lying"}),
     (requests.SetTimers(on=False), Control.TIMERS, {"on": False}),
     (requests.RaiseCycleLimit(70_000), Control.CYCLES, {"cycles": 70_000}),
-    (requests.TakeProfile(0.5, raw=True), Control.PROFILE, {"seconds": 0.5, "raw": True}),
-    (requests.TakeProfile(2), Control.PROFILE, {"seconds": 2}),
     (requests.SampleRequest(requests.SampleStep.STOP, 7), Control.SAMPLE, {"step": "stop", "profile": 7}),
     (requests.GetEpoch(), Control.EPOCH, {}),
     (requests.GetSession(), Control.SESSION, {}),
@@ -57,7 +55,7 @@ def test_a_claim_keeps_its_own_encoding() -> None:
     assert decode_request(Control.CLAIM, {"claimed_ns": 5, "held": True, "label": "a"}) == Claim(5, True, "a")
 
 
-def test_the_keys_and_kinds_of_other_releases_are_tolerated() -> None:
+def test_unknown_keys_and_kinds_are_tolerated() -> None:
     assert decode_request(Control.CYCLES, {"cycles": 7.0, "later": 1}) == requests.RaiseCycleLimit(7)
     assert decode_request(Control.TRACE, {}) == requests.GetTrace(0)
     assert decode_request(255, {}) is None

@@ -1,15 +1,13 @@
-"""The time to the fill survives the wire and the recording, and earlier releases get records that they can read."""
+"""The time to the fill survives the wire and the recording."""
 
 from dataclasses import replace
 
 import duckdb
-import pytest
 
 from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS
-from core.model.messages import cycle_to_dict, cycle_to_first_format, pack, swarm_cycle_from_dict, unpack
+from core.model.messages import cycle_from_dict, cycle_to_dict, pack, unpack
 from core.model.order_times import OrderTimes
-from core.model.spans import NAMES
 from core.recorder.cycle_table import columns_of, cycles_of
 from tests.support.tui.fixtures import FakeSession
 
@@ -29,17 +27,8 @@ def added(record):
 
 def test_no_orders_and_not_measured_stay_distinct():
     records = [TIMED, replace(UNTIMED, order_times=OrderTimes()), UNTIMED]
-    received = [swarm_cycle_from_dict(unpack(pack(cycle_to_dict(each)))) for each in records]
+    received = [cycle_from_dict(unpack(pack(cycle_to_dict(each)))) for each in records]
     with duckdb.connect() as database:
         database.register("cycles", columns_of(received, SWARM_SPANS))
         columns = database.execute("FROM cycles").fetchnumpy()
     assert [added(each) for each in cycles_of(columns, SWARM_SPANS)] == [added(each) for each in records]
-
-
-def test_the_first_format_has_neither_new_fields_nor_new_spans_and_loses_no_time():
-    values = cycle_to_first_format(TIMED)
-    assert values.keys() == cycle_to_dict(UNTIMED).keys()
-    assert len(values["exclusive_ms"]) == 29 * 8
-    record = swarm_cycle_from_dict(values)
-    assert len(record.count) == len(NAMES)
-    assert record.exclusive_ms.sum() == pytest.approx(TIMED.exclusive_ms.sum())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -65,10 +64,9 @@ def test_an_invented_trade_suits_the_venue_and_a_spot_account(cash, held, expect
     assert not holds["side"].any()
 
 
-def test_an_earlier_release_can_read_and_clear_the_stored_fault(tmp_path) -> None:
+def test_a_fault_is_stored_until_it_is_cleared(tmp_path) -> None:
     session = Session(tmp_path)
     session.set_fault(1, Fault.INVENTING)
     assert session.read_faults() == {1: Fault.INVENTING}
-    assert json.loads(session.faults_file.read_bytes()) == {"1": "lying"}
-    session.faults_file.write_bytes(b'{"2": "slow"}')
-    assert session.read_faults() == {2: Fault.SLOW}
+    session.set_fault(1, Fault.NONE)
+    assert session.read_faults() == {}

@@ -12,6 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from core.model.control_requests import SampleRequest, SampleStep
 from core.model.messages import Claim, Control
 from core.model.toggles import BASELINE
 from core.node.operators import FREE_TO_READ, ControlClaims, LoopProfiler, OperatorCommands
@@ -51,7 +52,7 @@ def test_one_in_control_shuts_the_other_out_but_for_what_is_signed() -> None:
     heard = claims()
     heard.claim(200, Claim(NOW_NS, True, "ann@desk"))
     assert heard.refusal(200, Control.SET_TOGGLES) is None
-    for kind in (Control.SET_TOGGLES, Control.TIMERS, Control.FAULT, Control.PROFILE, Control.SAMPLE):
+    for kind in (Control.SET_TOGGLES, Control.TIMERS, Control.FAULT, Control.SAMPLE):
         assert heard.refusal(201, kind) == "operator-200 is in control; press C to take control"
     for kind in (Control.TRADING, Control.CHANGE_MEMBERS, Control.CLAIM, Control.EPOCH):
         assert heard.refusal(201, kind) is None
@@ -117,17 +118,16 @@ def test_what_is_no_claim_is_refused(values: dict[str, object]) -> None:
 def profiled_cycles(during: list[int], after: list[int]) -> tuple[list[int], list[str]]:
     """Return the excluded cycles and the events of a node that leads these cycles during and after a profile."""
     state, events = SimpleNamespace(cycles_done=9, decisions_committed=0, toggles=BASELINE), []
-    profiler = LoopProfiler(0, state, lambda _, text: events.append(text.partition(" ran")[0]))
+    profiler = LoopProfiler(state, lambda _, text: events.append(text.partition(" ran")[0]))
 
     def lead(cycles: list[int]) -> list[int]:
         state.cycles_done = max(cycles, default=state.cycles_done)
         return [cycle for cycle in cycles if profiler.slowed(SimpleNamespace(cycle=cycle))]
 
     async def profile() -> list[int]:
-        sampling = asyncio.create_task(profiler.sample(0.01))
-        await asyncio.sleep(0)
+        profiler.take_step(200, SampleRequest(SampleStep.SAMPLE, 1))
         excluded = lead(during)
-        assert (await sampling).keys() == {"samples", "decisions", "toggles"}
+        profiler.take_step(200, SampleRequest(SampleStep.COLLECT, 1))
         return excluded + lead(after)
 
     return asyncio.run(profile()), events
@@ -140,13 +140,6 @@ def test_the_cycle_that_runs_when_a_profile_ends_is_the_last_one_excluded() -> N
 def test_cycles_of_another_leader_are_not_reported_as_profiled() -> None:
     assert profiled_cycles([10, 11], [3497, 3498]) == ([10, 11], ["cycles 10 to 11"])
     assert profiled_cycles([], [3497]) == ([], [])
-
-
-@pytest.mark.slow
-def test_a_monitor_of_an_earlier_release_still_gets_rendered_files() -> None:
-    state = SimpleNamespace(cycles_done=9, decisions_committed=0, toggles=BASELINE)
-    reply = asyncio.run(LoopProfiler(0, state, print).take(0.01))
-    assert reply["files"].keys() >= {"profile.html", "profile.txt", "profile.folded"}
 
 
 def execute(kind: Control, values: dict[str, Any], **parts: Any) -> object:

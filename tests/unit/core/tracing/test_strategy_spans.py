@@ -98,7 +98,7 @@ def test_built_in_spans_that_do_not_run_are_hidden_only_beside_a_strategy(cycles
 def test_wire_and_recording_keep_it(cycles: tuple[CycleRecord, ...], tmp_path: Path) -> None:
     assert cycle_from_dict(unpack(pack(cycle_to_dict(cycles[0])))).own_spans == cycles[0].own_spans
     plain = replace(cycles[0], own_spans=())
-    assert "own_spans" not in cycle_to_dict(plain), "an earlier release reads it"
+    assert "own_spans" not in cycle_to_dict(plain)
     state = FakeSession(seed=3, cycles=40).snapshot()
     recording = SessionRecording(tmp_path / "recording.duckdb")
     recording.append([Moment(state, (plain, *cycles[1:]))])

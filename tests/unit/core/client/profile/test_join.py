@@ -79,7 +79,7 @@ def test_a_sync_that_the_path_has_missed_is_the_disk():
 
 def test_a_member_without_samples_says_why_and_keeps_its_known_waits():
     path = [(0, 4, COMPUTING, "gateway"), (4, 10, CycleCause.DISK, "gateway")]
-    assert joined([(ORDERS, 0, 10)], path, {"gateway": Member(Unsampled.OLDER_RELEASE, 0)}) == {
-        "order_execution gateway [not sampled, older release]": 4,
+    assert joined([(ORDERS, 0, 10)], path, {"gateway": Member(Unsampled.REFUSED, 0)}) == {
+        "order_execution gateway [not sampled, refused]": 4,
         "order_execution gateway [disk]": 6,
     }

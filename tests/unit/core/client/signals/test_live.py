@@ -1,4 +1,4 @@
-"""A monitor tells nodes without steps from nodes of an earlier release, and from nodes that fail."""
+"""A monitor tells nodes without steps from nodes that fail."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ def latest_step(reply):
 
 def test_each_cause_of_a_missing_step_is_reported():
     assert latest_step({"found": None}) is Missing.NOT_YET
-    assert latest_step({"text": "refused: an observer has read-only access", "refused": True}) is Missing.NOT_RECORDED
+    with pytest.raises(SessionError, match="node 0 did not send its signals: refused: malformed request"):
+        latest_step({"text": "refused: malformed request", "refused": True})
     with pytest.raises(SessionError, match="node 0 cannot read its signals: disk I/O error"):
         latest_step({"found": None, "problem": "disk I/O error"})
