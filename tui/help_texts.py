@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from core.model.trade_changes import VETO_MEANINGS
-
 
 class Key(NamedTuple):
     key: str
@@ -467,7 +465,6 @@ DETAILS: Final[Rows] = (
 )  # fmt: skip
 """The help for the details pages that Enter opens, by kind of row."""
 
-REFUSALS: Final = VETO_MEANINGS
 
 GLOSSARY: Final[Rows] = (
     ("0-RTT", "resuming a connection with data in the first packet, without waiting for a handshake"),

@@ -25,7 +25,6 @@ from core.model.spans import INDEX
 from core.model.toggles import Toggles
 from tui.figures import bar_scale
 
-WINDOW_CYCLES = RECENT_CYCLES
 PROGRAM_TABLE_NS: Final = 500_000_000
 HISTORY_S = 600
 NODE_HISTORY_S = 180
@@ -351,9 +350,9 @@ class SpanFigures:
             return
         cycles: Sequence[CycleRecord] = snapshot.cycles
         if not is_experiment:  # an earlier run under the same toggles would contradict the effect of the last key
-            latest = islice(reversed(cycles), 2 * WINDOW_CYCLES)
+            latest = islice(reversed(cycles), 2 * RECENT_CYCLES)
             cycles = [*takewhile(lambda record: is_current(record, snapshot), latest)][::-1] or cycles
-        chosen = under(in_condition(cycles, snapshot.condition), snapshot.toggles, WINDOW_CYCLES)
+        chosen = under(in_condition(cycles, snapshot.condition), snapshot.toggles, RECENT_CYCLES)
         self.table, self.path = span_table(chosen), median_path(chosen)
         self.fills = Fills.of(chosen)
         self.pace = summarise_pace(chosen[-PACE_CYCLES:])

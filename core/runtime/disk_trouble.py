@@ -62,10 +62,5 @@ class FullDisk(NamedTuple):
         return cls(found + rest) if found else None
 
 
-def full_disk_in(phase: str) -> str:
-    """Return the full-disk note in a swarm's status text, or an empty string."""
-    return note.message if (note := FullDisk.in_phase(phase)) else ""
-
-
 def names_full_disk(cause: str) -> bool:
     return any(words in cause for words in _NO_ROOM)

@@ -112,9 +112,6 @@ def proof_frame(proof: Proof) -> bytes:
     return frame(_PROOF.pack(LinkFrame.PROOF, role, proof.dialler, proof.acceptor, proof.signature))
 
 
-PROOF_BODY_BYTES: Final = _PROOF.size
-
-
 def parse_proof(body: bytes) -> Proof:
     """Parse the body of a PROOF frame; raise FrameError if it is malformed."""
     if len(body) != _PROOF.size:

@@ -37,7 +37,7 @@ from tests.support.tiers import sized
 from tests.support.tui.fixtures import FakeSession
 from tui.experiments import Experiments
 from tui.view import ViewBuilder
-from tui.widgets.compare import ResultsPanel
+from tui.widgets.compare.results import ResultsPanel
 from tui.widgets.overview.effect import EffectPanel
 
 pytestmark = pytest.mark.slow

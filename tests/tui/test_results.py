@@ -32,7 +32,7 @@ from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, is_as_stored, settle
 from tui.app import MonitorApp
 from tui.results import Past, ResultTracker
-from tui.widgets.compare import ResultsPanel
+from tui.widgets.compare.results import ResultsPanel
 
 pytestmark = pytest.mark.slow
 RUNS = {"0": 40, "b": 1_000, "s": 60, "m": 30, "c": 50}

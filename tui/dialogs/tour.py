@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from rich.text import Text
 from textual import events
 from textual.app import ComposeResult
@@ -61,15 +59,3 @@ def _page(is_swarm: bool) -> Text:
         page.append(f" {key:<{KEY_CELLS}} ", "bold")
         page.append(f"{meaning}\n")
     return page
-
-
-def is_first_start(mark: Path) -> bool:
-    """Create the marker file `mark`. Return False if it already existed, otherwise True, even on an error."""
-    try:
-        mark.parent.mkdir(parents=True, exist_ok=True)
-        mark.touch(exist_ok=False)
-    except FileExistsError:
-        return False
-    except OSError:
-        return True
-    return True

@@ -13,7 +13,9 @@ from core.analysis.results.table import ResultRow
 from tui.panel_screen import PanelScreen
 from tui.view import View
 from tui.widgets.chrome import Mode
-from tui.widgets.compare import ExperimentPanel, ResultsPanel, SpanRatiosPanel
+from tui.widgets.compare.experiment import ExperimentPanel
+from tui.widgets.compare.results import ResultsPanel
+from tui.widgets.compare.spans import SpanRatiosPanel
 from tui.widgets.profile.flame import FunctionsPanel
 
 

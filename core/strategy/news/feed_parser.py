@@ -79,10 +79,6 @@ def _entries(document: bytes, content_type: str) -> list[FeedEntry]:
     return [entry for entry in entries if entry.title]
 
 
-def parse_titles(document: bytes) -> list[str]:
-    return [entry.title for entry in parse_entries(document)]
-
-
 def _title(entry: Any) -> str:
     text = entry.get("title") or ""
     if "html" in (entry.get("title_detail") or {}).get("type", ""):

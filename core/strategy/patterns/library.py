@@ -205,25 +205,6 @@ class PatternForecast:
     """Confidence from 0 to 1, which grows with the ratio of `expected_return` to its standard error."""
 
 
-def forecast_from_distances(
-    distances: NDArray[np.float32], forward_return: NDArray[np.float64], config: PatternConfig | None = None
-) -> PatternForecast:
-    """Forecast from all `distances`, [instruments, patterns], and the return that followed each pattern.
-
-    Raises ValueError when the shapes do not fit.
-    """
-    chosen = config or PatternConfig()
-    if distances.ndim != 2 or distances.shape[1] != len(forward_return):
-        raise ValueError(
-            f"`distances` has shape {distances.shape}: must be 2-D, with one column for each of the "
-            f"{len(forward_return)} patterns"
-        )
-    from kernels.nearest import nearest  # imported late, so that starting a swarm does not load numba
-
-    indices, least = nearest(distances, min(chosen.neighbours, distances.shape[1]))
-    return forecast_from_neighbours(indices, least, forward_return, chosen)
-
-
 def forecast_from_neighbours(
     indices: NDArray[np.int64],
     distances: NDArray[np.float32],

@@ -143,7 +143,7 @@ def test_nothing_is_read_on_another_stream_before_the_proof(monkeypatch: pytest.
     "data",
     [
         frame(bytes((framing.LinkFrame.PROOF,)) + b"short"),
-        frame(bytes((framing.LinkFrame.PROOF, 9)) + bytes(framing.PROOF_BODY_BYTES - 2)),
+        frame(bytes((framing.LinkFrame.PROOF, 9)) + bytes(framing._PROOF.size - 2)),
         framing.LENGTH.pack(2**32 - 1),
         framing.LENGTH.pack(0),
     ],

@@ -7,9 +7,10 @@ from textual import events
 from textual.widgets import Input
 
 from core.model.proposals import Veto
+from core.model.trade_changes import VETO_MEANINGS
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text
 from tui.dialogs.help import HelpScreen
-from tui.help_texts import GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
+from tui.help_texts import GLOSSARY, KEY_GROUPS, SCREENS
 from tui.keys import bindings
 from tui.screens import KEY_OF_SCREEN
 
@@ -19,7 +20,7 @@ def test_every_screen_has_its_help_and_every_short_text_fits() -> None:
     assert all(len(key.short) <= 20 for keys in KEY_GROUPS.values() for key in keys)
     named = [name for keys in KEY_GROUPS.values() for key in keys for name in key.names.split()]
     assert sorted(named) == sorted({each.id for each in bindings() if each.id}), "each key is explained once"
-    assert list(REFUSALS) == [veto.name.lower().replace("_", " ") for veto in Veto if veto]
+    assert list(VETO_MEANINGS) == [veto.name.lower().replace("_", " ") for veto in Veto if veto]
     words = [word.lower() for word, _ in GLOSSARY]
     assert words == sorted(words)
 

@@ -17,7 +17,7 @@ from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
 from tui.dialogs.settings import SettingsScreen
-from tui.dialogs.tour import TourScreen, is_first_start
+from tui.dialogs.tour import TourScreen
 from tui.keys import keys_file, own_keys
 
 
@@ -244,12 +244,6 @@ def test_a_second_key_that_waited_for_the_tour_leaves_the_monitor_under_it_alone
             assert len(app.screen_stack) == 1
 
     asyncio.run(session())
-
-
-def test_the_first_start_is_the_first_one_only(tmp_path):
-    mark = tmp_path / "state" / "seen"
-    assert is_first_start(mark)
-    assert not is_first_start(mark)
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ from core.model.toggles import parse_toggles
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode
-from tui.widgets.compare import ResultsPanel
+from tui.widgets.compare.results import ResultsPanel
 from tui.widgets.overview.effect import EffectPanel
 from tui.widgets.overview.headline import HeadlinePanel
 from tui.widgets.panel import row_cells

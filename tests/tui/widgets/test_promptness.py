@@ -10,7 +10,7 @@ from core.model.order_times import OrderTimes
 from core.model.spans import INDEX
 from tests.support.recorded.key_gains import snapshot_of
 from tui.view import ViewBuilder
-from tui.widgets.compare import ResultsPanel
+from tui.widgets.compare.results import ResultsPanel
 from tui.widgets.overview.headline import HeadlinePanel
 from tui.widgets.panel import row_cells
 from tui.widgets.profile.ranking import RankingPanel

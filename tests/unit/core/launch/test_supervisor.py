@@ -108,7 +108,7 @@ def test_a_monitor_names_the_full_disk_by_itself(tmp_path: Path, monkeypatch: py
     monkeypatch.setattr(disk_trouble, "is_full", lambda folder: True)
     news = place.read_news()
     assert [event.severity for event in news.events] == [Severity.ERROR]
-    assert str(tmp_path) in disk_trouble.full_disk_in(news.phase)
+    assert str(tmp_path) in disk_trouble.FullDisk.in_phase(news.phase).message
     assert place.read_news().events == (), "once"
     monkeypatch.setattr(disk_trouble, "is_full", lambda folder: False)
-    assert not disk_trouble.full_disk_in(place.read_news().phase)
+    assert disk_trouble.FullDisk.in_phase(place.read_news().phase) is None

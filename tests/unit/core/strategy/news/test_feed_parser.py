@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from core.strategy.news import feed_parser
-from core.strategy.news.feed_parser import parse_titles
+from tests.support.feeds import parse_titles
 
 
 def feed(title: str, entities: str = "") -> bytes:
