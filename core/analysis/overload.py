@@ -40,6 +40,8 @@ SWARM_LIMITS: Final = LoadLimits(0.45, 1.35)
 """On two otherwise idle cores, the swarm's own processes make the leader wait for up to a third of its time."""
 OTHER_SHARE_MAX: Final = 0.1
 """Largest share of the cores that other programs, such as the terminal, may use on a machine that counts as idle."""
+OVERLOAD_CAPTION: Final = CaptionKind.OVERLOAD.value
+"""The start of the caption that marks a result as unreliable."""
 _LEAST_MS: Final = 1e-6
 """Keeps logarithms finite where a coarse clock reports 0."""
 
@@ -80,10 +82,9 @@ class ProcessorUse:
         if not self.is_overloaded:
             return ""
         if self.other_cores is None:
-            return f"{CaptionKind.OVERLOAD} ({self._waited}; if other programs caused that, repeat it with less load)"
+            return f"{OVERLOAD_CAPTION} ({self._waited}; if other programs caused that, repeat it with less load)"
         cause = f"other programs used {self.other_cores:.1f} cores"
-        advice = "do not trust this result, repeat it with less load"
-        return f"{CaptionKind.OVERLOAD} ({self._waited}, and {cause}; {advice})"
+        return f"{OVERLOAD_CAPTION} ({self._waited}, and {cause}; do not trust this result, repeat it with less load)"
 
     def own_load_note(self, noun: str) -> str:
         """Return a sentence on the wait that the `swarm` or `program` caused itself; empty if it was small."""

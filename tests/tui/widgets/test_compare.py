@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.captions import CaptionKind
 from core.analysis.designs import chosen_design, default_sides
 from core.analysis.experiment_log import from_dict, to_dict
 from core.analysis.interleaved import InterleavedExperiment
+from core.analysis.overload import OVERLOAD_CAPTION
 from core.model.loop import swarm_loop
 from core.model.spans import NAMES, PARENT, ROOT
 from core.model.toggles import OPTIMISED
@@ -106,11 +106,11 @@ def test_a_stored_factorial_result_names_the_chosen_values():
 
 def test_an_overload_warning_follows_the_sentence_that_it_qualifies():
     state = ended(InterleavedExperiment(DESIGN), lambda n, each: record(n, 10.0, each))
-    state = replace(state, captions=(f"{CaptionKind.OVERLOAD} (do not trust this result)",))
+    state = replace(state, captions=(f"{OVERLOAD_CAPTION} (do not trust this result)",))
     snapshot = FakeSession(cycles=3).snapshot()
     view = replace(ViewBuilder().update(snapshot, snapshot.taken_ns), experiment=state)
     lines = ["".join(part.text for part in row) for row in ExperimentPanel().rows(view, 100, 12)]
     assert lines[1] == "Warning: overloaded machine (do not trust this result)."
-    assert CaptionKind.OVERLOAD not in "".join(lines[2:])
+    assert OVERLOAD_CAPTION not in "".join(lines[2:])
     first, *_ = ExperimentPanel().rows(view, 116, 5)
     assert "(1.00–1.00)" in "".join(part.text for part in first)
