@@ -6,6 +6,7 @@ import codecs
 import csv
 import io
 import json
+import math
 import re
 import shutil
 import tempfile
@@ -49,9 +50,9 @@ _JSON_BRACKET: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[\[\]{}]')
 _JSON_GAP: Final = re.compile(r"[\s,]*")
 _JSON_REMEDY: Final = "Write one object per line, or one array of objects or of [time, open, high, low, close, volume]"
 _SEPARATORS: Final = (",", ";", "\t", "|")
-_UTF16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-_OLD_CODE_PAGE: Final = "latin-1"
-"""Fallback for text that is not Unicode. A file does not name its code page, so only ASCII characters are reliable."""
+_OLD_CODE_PAGE: Final = "latin_1"
+"""Stands for every code page. A file does not name its own, so only ASCII characters are reliable."""
+_ENCODINGS: Final = ("utf_8", "utf_16", _OLD_CODE_PAGE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,16 +217,16 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
     file, packing = path, PACKED.get(path.suffix.lower(), _PLAIN)
     head, is_cut = _head(path)
     size = unpacked_bytes(path, budget, has_lines=not _is_array(head))
+    encoding = _encoding(_whole_characters(head) if is_cut else head)
     head = head.removesuffix(b"\r")  # the \n of a \r\n pair may have been cut off
     returns, pairs = head.count(b"\r"), head.count(b"\r\n")
     one_line_end = returns == pairs and pairs in (0, head.count(b"\n"))
-    encoding = _encoding(head)
     no_header = head.startswith(codecs.BOM_UTF8) and head[3:4] in b"[{0123456789"
-    if encoding != "utf-8-sig" or no_header or not one_line_end:
+    if encoding != "utf_8" or no_header or not one_line_end:
         # DuckDB cannot read other encodings, mixed line endings, or a byte order mark directly before values.
         file, packing = Path(tempfile.mkdtemp(dir=scratch)) / "utf8.csv", _PLAIN
         with open_unpacked(path) as old, file.open("w", encoding="utf-8", newline="\n") as new:
-            shutil.copyfileobj(io.TextIOWrapper(old, encoding), new)
+            shutil.copyfileobj(io.TextIOWrapper(old, "utf-8-sig" if encoding == "utf_8" else encoding), new)
         head, is_cut = _head(file)
     text = codecs.getincrementaldecoder("utf-8-sig")().decode(head)
     lines = text.splitlines()
@@ -236,8 +237,8 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
     elif text.lstrip().startswith("{") or _suffix(path) in (".json", ".jsonl", ".ndjson"):
         sheet = _json_lines(connection, path, file, packing, lines)
     else:
-        sheet = replace(_separated(connection, path, file, packing, lines), letters_known=encoding != _OLD_CODE_PAGE)
-    return replace(sheet, size_bytes=size)
+        sheet = _separated(connection, path, file, packing, lines)
+    return replace(sheet, size_bytes=size, letters_known=encoding != _OLD_CODE_PAGE)
 
 
 def _head(path: Path) -> tuple[bytes, bool]:
@@ -254,13 +255,18 @@ def _head(path: Path) -> tuple[bytes, bool]:
 
 
 def _encoding(head: bytes) -> str:
-    if head.startswith(_UTF16):
-        return "utf-16"
-    try:
-        codecs.getincrementaldecoder("utf-8")().decode(head)
-    except UnicodeDecodeError:
-        return _OLD_CODE_PAGE
-    return "utf-8-sig"
+    from charset_normalizer import from_bytes  # Parquet files, such as the bundled ones, do not need it.
+
+    # Sampling one byte turns off the guess by letter statistics, which takes some short UTF-8 names for Latin-1.
+    sampling: dict[str, Any] = {"steps": 1, "chunk_size": 1, "threshold": math.inf}
+    match = from_bytes(head, cp_isolation=list(_ENCODINGS), preemptive_behaviour=False, **sampling).best()
+    return match.encoding if match else _OLD_CODE_PAGE
+
+
+def _whole_characters(head: bytes) -> bytes:
+    """Cut `head` after its last pair of ASCII bytes, where a character ends in both UTF-8 and UTF-16."""
+    ends = range(len(head), 0, -2)
+    return head[: next((end for end in ends if head[end - 2 : end].isascii()), 0)]
 
 
 def _text_columns(identifiers: Sequence[str]) -> str:

@@ -190,11 +190,8 @@ def body_of(message: FixMessage) -> list[tuple[int, str]]:
 
 
 def _text(value: bytes) -> str:
-    """Decode a field as UTF-8, which `encode` writes, or else as Latin-1."""
-    try:
-        return value.decode()
-    except UnicodeDecodeError:
-        return value.decode("latin-1")
+    """Decode a field as UTF-8, which `encode` writes. Any other byte is shown as an escape."""
+    return value.decode(errors="backslashreplace")
 
 
 def timestamp(unix_s: float) -> str:

@@ -26,7 +26,7 @@ from tests.released.ports import free_port
 TEXT = 'data = "données.csv"\nnodes = 5\n'
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_config_file_is_read_as_an_editor_saved_it(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "tradetui.toml"
     path.write_text(TEXT, encoding=encoding)
@@ -37,11 +37,14 @@ def test_a_config_file_is_read_as_an_editor_saved_it(tmp_path: Path, encoding: s
     assert (Path(settings.data).name, settings.nodes) == ("données.csv", 7)
 
 
-def test_a_config_file_in_another_encoding_is_refused_with_its_line(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("encoding", "line"), [("latin-1", 2), ("utf-16", 1)])
+def test_a_config_file_in_another_encoding_is_refused_with_its_line(tmp_path: Path, encoding: str, line: int) -> None:
     path = tmp_path / "tradetui.toml"
-    path.write_text("nodes = 5\n" + TEXT, encoding="latin-1")
+    path.write_text("nodes = 5\n" + TEXT, encoding=encoding)
     for attempt in (lambda: load_settings(path), lambda: write_changes(path, {"nodes": 7})):
-        with pytest.raises(ConfigError, match=r"tradetui\.toml, line 2: this is not UTF-8; save the file as UTF-8"):
+        with pytest.raises(
+            ConfigError, match=rf"tradetui\.toml, line {line}: this is not UTF-8; save the file as UTF-8"
+        ):
             attempt()
     with pytest.raises(ConfigError, match="Is a directory; give the path of a file in it"):
         load_settings(tmp_path)

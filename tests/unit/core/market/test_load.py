@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import pickle
 import shutil
 from collections.abc import Callable
@@ -13,6 +14,7 @@ import pytest
 
 from core.market.errors import MarketDataError
 from core.market.load import DATA_DIRECTORY, load_market, verify_checksum
+from core.market.spec import Instruments
 from tests.support.market.recordings import Sheet, panel, refused, ticks
 
 SUFFIXES = (".csv", ".parquet")
@@ -250,3 +252,26 @@ def test_a_csv_with_a_byte_order_mark_is_read_and_one_of_another_encoding_refuse
     assert load_market(path).spec.symbols == ("BBB", "CCC", "Ä")
     path.write_text(text, encoding="latin-1")
     refused(path, None, "instrument", "'Ä' may be another name", "Save the file as UTF-8")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_names_in_unicode_are_exact_wherever_the_sample_ends(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str
+) -> None:
+    path = panel().write(tmp_path / "prices.csv")
+    path.write_text(path.read_text(encoding="utf-8").replace("AAA", "Ä€🚀"), encoding=encoding)
+    rocket = "🚀".encode("utf-16-le" if encoding == "utf-16" else encoding)
+    inside_character = path.read_bytes().index(rocket, 400) + 2
+    monkeypatch.setattr("core.market.files.sheet._HEAD_BYTES", inside_character + inside_character % 2)
+    assert load_market(path).spec.symbols == ("BBB", "CCC", "Ä€🚀")
+
+
+def test_json_in_an_old_code_page_is_refused_unless_a_session_already_trades_it(tmp_path: Path) -> None:
+    rows = [
+        {"date": date, "instrument": name.replace("AAA", "Ä"), "close": close} for date, name, close in panel().rows
+    ]
+    path = tmp_path / "prices.json"
+    path.write_text(json.dumps(rows, ensure_ascii=False), encoding="latin-1")
+    refused(path, None, "instrument", "'Ä' may be another name", "Save the file as UTF-8")
+    traded = Instruments(("BBB", "CCC", "Ä"), 0.01, 1.0)
+    assert load_market(path, traded).spec.symbols == traded.symbols
