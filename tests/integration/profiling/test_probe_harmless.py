@@ -238,6 +238,23 @@ def test_a_subinterpreter_starts_no_second_probe(tmp_path: Path) -> None:
     assert "<string>" not in [frame.file for frame in probed.program.frames]
 
 
+def test_a_signal_that_the_program_blocks_waits_for_it(tmp_path: Path) -> None:
+    """The system gives such a signal to any thread that accepts it, where SIGTERM would end the process."""
+    source = """
+        import os, signal
+        def step(): pass
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+        step()
+        input()
+        os.kill(os.getpid(), signal.SIGTERM)
+        print(signal.Signals(signal.sigwait({signal.SIGTERM})).name)
+    """
+    with started(tmp_path, source, Config(cycles=("bot:step",), find=False)) as probed:
+        probed.until(lambda: probed.cycles)  # The probe's thread has sent the cycle, so it is running.
+        probed.release()
+        assert (probed.finish().process.returncode, probed.stdout) == (0, "SIGTERM\n")
+
+
 def test_a_program_that_closes_all_descriptors_gets_no_bytes_in_its_files(tmp_path: Path) -> None:
     source = """
         import os, socket, time
