@@ -46,11 +46,11 @@ class Phase(IntEnum):
     FINALIZE = 2
     NULLIFY = 3
     FAST = 4
-    """Fast path (`net.consensus.simplex.fast_path`): a single vote that both notarizes and finalizes."""
+    """Only in stored logs: a single vote that both notarized and finalized (`net.consensus.simplex.fast_epoch`)."""
 
 
 DECIDING = (Phase.FINALIZE, Phase.FAST)
-"""The vote phases in which a quorum proves a commit. Only the fast path casts FAST votes."""
+"""The vote phases in which a quorum proves a commit."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,8 @@ from net.messages import Mode
 
 _FAST_PATH_LABEL: Final = b"tradetui.fast-path.1"
 
+_RULES_WITHOUT_FAST_PATH: Final = 8
+
 
 @dataclass(frozen=True, slots=True)
 class Epoch:
@@ -43,7 +45,7 @@ class Epoch:
     context: bytes
     witness_context: bytes
     fast_path: bool = False
-    """Whether the log was started with the fast path on (`ConsensusSettings.fast_path`)."""
+    """Whether this is an epoch of the retired fast path (`with_fast_path`)."""
     rules: int = FIRST_RULES
     """The log version: the version of the rules by which the state machine applies this epoch's entries."""
 
@@ -71,8 +73,8 @@ def make_epoch(
 
 
 def with_fast_path(epoch: Epoch) -> Epoch:
-    """Return `epoch` with the Byzantine fast path on. Signatures made with the fast path off are not valid in it."""
-    if epoch.fast_path:
+    """Return `epoch` as it is in a log that began with the fast path: with other contexts, until the log's upgrade."""
+    if epoch.fast_path or epoch.rules >= _RULES_WITHOUT_FAST_PATH:
         return epoch
     return replace(
         epoch,

@@ -170,12 +170,3 @@ def byzantine_quorum(n: int) -> int:
     Two such quorums share at least f + 1 nodes, and so an honest one. The size is 2f + 1 only if n = 3f + 1.
     """
     return (n + byzantine_faults(n) + 2) // 2
-
-
-def fast_path_possible(n: int) -> bool:
-    """Return whether `n` nodes can use the fast path (`net.consensus.simplex.fast_path`).
-
-    It requires n >= 5f - 1 and a quorum of n - f, which holds for 4 and 5 nodes (f = 1).
-    """
-    faults = byzantine_faults(n)
-    return faults >= 1 and n >= 5 * faults - 1 and byzantine_quorum(n) == n - faults

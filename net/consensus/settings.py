@@ -28,9 +28,6 @@ class ConsensusSettings:
     late, or if it has measured slow links (`net.consensus.simplex.route`). Swarms always run this way. False: every
     vote is broadcast at once and no certificate is relayed, so all nodes commit after three delays, but the number of
     messages grows with the square of the number of nodes."""
-    fast_path: bool = False
-    """Byzantine: decide in one round of votes instead of two (`net.consensus.simplex.fast_path`), with 4 or 5 voters
-    only. All nodes must agree on it: it is part of what every signature of the log covers."""
     bft_window: int = 16
     """Byzantine: maximum number of blocks in flight; 1 is the sequential baseline."""
     progress_timeout_s: float = 1.0
@@ -55,6 +52,8 @@ class ConsensusSettings:
     """Maximum number of waiting payloads that a leader combines into one BATCH entry; 1: one entry each."""
     first_rules: int = FIRST_RULES
     """The log version of the first epoch (`net.consensus.epoch`). All nodes must agree on it."""
+    began_with_fast_path: bool = False
+    """Whether a stored log began with the retired fast path (`net.consensus.simplex.fast_epoch`)."""
     spare_batch_s: float = 0.005
     """Raft: while entries keep coming faster than this, a follower that the last commit did not need gets them in
     batches at this interval. If another follower stalls, one commit waits up to this long. 0: never batch."""

@@ -45,10 +45,9 @@ class Adversary:
     operator signed, and send malformed messages (`net.simulation.malformed`).
     """
 
-    def __init__(self, liars: tuple[int, ...], n: int, fast_path: bool = False) -> None:
+    def __init__(self, liars: tuple[int, ...], n: int) -> None:
         self.liars = liars
         self.n = n
-        self._fast_path = fast_path
         self._said: list[ConsensusMessage] = []
         self._blocks: list[tuple[int, bytes]] = [(0, GENESIS_DIGEST)]
         self._chunk: SnapshotChunk | None = None
@@ -164,7 +163,7 @@ class Adversary:
         return [vote]
 
     def _context(self, epoch: int) -> bytes:
-        return context_of(epoch, self._fast_path)
+        return context_of(epoch)
 
     def _false_history(self, message: CommittedEntries) -> ConsensusMessage:
         entries = tuple(

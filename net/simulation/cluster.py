@@ -444,10 +444,6 @@ class Cluster(Truth):
         sender = node.id
         if node.side is not None and self._side(to) != node.side:
             return
-        if isinstance(message, Vote) and message.phase is Phase.FAST and sender not in self.byzantine:
-            replica = node.replica
-            if message.voter == sender and replica is not None and replica.mode is Mode.BFT:
-                self.check_fast_vote(message, len(replica.membership.voters))
         if isinstance(message, Vote) and message.phase is Phase.NULLIFY and message.voter == sender:
             self._given_up.add((sender, message.epoch, message.view))
         messages = [message]

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from nacl.signing import SigningKey
 
-from net.consensus.epoch import first_epoch, with_fast_path
+from net.consensus.epoch import first_epoch
 from net.consensus.membership import Membership
 from net.messages import Mode
 
@@ -31,7 +31,7 @@ def roster_of(n: int) -> dict[int, bytes]:
 AUTHORITIES = {OPERATOR: roster_of(OPERATOR_KEY + 1)[OPERATOR_KEY]}
 
 
-def context_of(epoch: int, fast_path: bool = False, witness: bool = False) -> bytes:
+def context_of(epoch: int, witness: bool = False) -> bytes:
     """Return the signing context of a simulated cluster's first Byzantine epoch, the only one that adversaries attack.
 
     With `witness`, return the context of the Byzantine votes in a cluster that starts in AUTO mode.
@@ -40,5 +40,4 @@ def context_of(epoch: int, fast_path: bool = False, witness: bool = False) -> by
         raise ValueError(f"adversaries know the context of epoch 1 only, not {epoch}")
     if witness:
         return first_epoch(Mode.AUTO, 0, Membership(())).witness_context
-    first = first_epoch(Mode.BFT, 0, Membership(()))
-    return (with_fast_path(first) if fast_path else first).context
+    return first_epoch(Mode.BFT, 0, Membership(())).context

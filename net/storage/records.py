@@ -80,7 +80,7 @@ class BlockRecord:
     parent: bytes
     entry: Entry
     signature: bytes = b""
-    """Fast path only: the leader's signature on the proposal, which peers need to verify a NULLIFY report."""
+    """The leader's signature on the proposal. It is stored only in an epoch of the retired fast path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +126,7 @@ class ViewRecord:
 
 @dataclass(frozen=True, slots=True)
 class NullifyRecord:
-    """BFT fast path: another node's NULLIFY vote, stored because it may justify this node's votes in later views."""
+    """Another node's NULLIFY vote. Only the retired fast path wrote this record, and recovery skips it."""
 
     epoch: int
     witness: bool
@@ -290,7 +290,7 @@ def _plain_fields(kind: RecordKind) -> list[tuple[str, Any]]:
 def encode_record(record: Record) -> bytes:
     fields = _row(record)
     if isinstance(record, BlockRecord) and not record.signature:
-        fields = fields[:-1]  # keep the format of logs from before the fast path
+        fields = fields[:-1]  # only an epoch of the retired fast path stores a signature
     elif isinstance(record, AppendRecord):  # convert here: msgpack's callback per entry would double the time
         fields = (*fields[:2], [*map(_fields_of(Entry), record.entries)], record.commit_index)
     packed: bytes = _pack((_KIND_OF[type(record)], *fields))

@@ -173,11 +173,9 @@ class Censoring(Cluster):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("others_propose", [False, True])
-@pytest.mark.parametrize("fast_path", [False, True])
-def test_a_byzantine_leader_cannot_censor_one_node(fast_path: bool, others_propose: bool) -> None:
+def test_a_byzantine_leader_cannot_censor_one_node(others_propose: bool) -> None:
     """PBFT §4.5.2: a payload that every honest node wants costs the leader its view where it is not decided in time."""
-    settings = ConsensusSettings(fast_path=fast_path)
-    cluster = Censoring(4, 1, Mode.BFT, Faults(), settings, byzantine=(0,))
+    cluster = Censoring(4, 1, Mode.BFT, byzantine=(0,))
     cluster.run(1.0)
     cluster.propose(3, [b"censored"])
     for number in range(60):

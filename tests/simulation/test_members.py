@@ -8,7 +8,6 @@ from random import Random
 import pytest
 
 from net.consensus.membership import Membership
-from net.consensus.settings import ConsensusSettings
 from net.messages import EntryKind, Mode
 from net.simulation.cluster import Cluster, Faults
 
@@ -25,13 +24,12 @@ def is_made_for(kind: EntryKind, payload: bytes, members: Membership, index: int
     return not payload.startswith(b"critical for") or payload.startswith(made_for(members.voters, ""))
 
 
-def cluster_of(mode: Mode, seed: int, *, fast_path: bool = False) -> Cluster:
+def cluster_of(mode: Mode, seed: int) -> Cluster:
     return Cluster(
         5,
         seed,
         mode,
         Faults(delay_min_s=0.0005, delay_max_s=0.006),
-        ConsensusSettings(fast_path=fast_path),
         validate=is_made_for,
         critical=lambda payload, applied: payload.startswith(b"critical"),
     )
@@ -50,12 +48,11 @@ def voters_applied(cluster: Cluster, node: int) -> tuple[int, ...]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fast_path", [False, True])
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.ci_cases("1-False", "1-True")
-def test_no_honest_leader_is_accused_over_whom_a_batch_was_made_for(seed: int, fast_path: bool) -> None:
+@pytest.mark.ci_cases("1")
+def test_no_honest_leader_is_accused_over_whom_a_batch_was_made_for(seed: int) -> None:
     """Who heard of the change and of a batch behind it in one turn judged that batch by the members before."""
-    cluster = cluster_of(Mode.BFT, seed, fast_path=fast_path)
+    cluster = cluster_of(Mode.BFT, seed)
     random = Random(seed)
     made: list[bytes] = []
     for number in range(240):

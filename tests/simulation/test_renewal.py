@@ -20,11 +20,11 @@ from net.simulation.scenario import Kind, Scenario, Step
 OUTAGE_S = 1.2
 RETURN_S = 1.5
 SETTINGS = ConsensusSettings()
-PROTOCOLS = [(Mode.BFT, False), (Mode.BFT, True), (Mode.AUTO, False), (Mode.AUTO, True)]
+MODES = [Mode.BFT, Mode.AUTO]
 
 
-def started(n: int = 4, mode: Mode = Mode.BFT, fast: bool = False, **options) -> Cluster:
-    settings = ConsensusSettings(fast_path=fast, checkpoint_interval_entries=8)
+def started(n: int = 4, mode: Mode = Mode.BFT, **options) -> Cluster:
+    settings = ConsensusSettings(checkpoint_interval_entries=8)
     cluster = Cluster(
         n, 0, mode, settings=settings, critical=lambda payload, applied: payload.startswith(b"at"), **options
     )
@@ -73,9 +73,9 @@ def feign_outage(cluster: Cluster, liar: int, listeners: list[int], requests: bo
 
 
 @pytest.mark.parametrize("busy", [False, True], ids=["idle", "busy"])
-@pytest.mark.parametrize(("mode", "fast"), PROTOCOLS)
-def test_a_follower_votes_again_under_the_same_leader(mode: Mode, fast: bool, busy: bool) -> None:
-    cluster = started(4, mode, fast)
+@pytest.mark.parametrize("mode", MODES)
+def test_a_follower_votes_again_under_the_same_leader(mode: Mode, busy: bool) -> None:
+    cluster = started(4, mode)
     cut_off(cluster, 3, busy=busy)
     assert cluster.nodes[3].replica.abstains
     run_for(cluster, RETURN_S, busy)
@@ -118,9 +118,9 @@ def test_the_tenth_outage_ends_as_quickly_as_the_first() -> None:
 
 
 @pytest.mark.parametrize("busy", [False, True], ids=["idle", "busy"])
-@pytest.mark.parametrize(("mode", "fast"), PROTOCOLS)
-def test_a_leader_that_was_cut_off_votes_again(mode: Mode, fast: bool, busy: bool) -> None:
-    cluster = started(4, mode, fast)
+@pytest.mark.parametrize("mode", MODES)
+def test_a_leader_that_was_cut_off_votes_again(mode: Mode, busy: bool) -> None:
+    cluster = started(4, mode)
     cut_off(cluster, 0, busy=busy)
     run_for(cluster, RETURN_S, busy)
     assert absent(cluster) == []
@@ -137,11 +137,9 @@ def test_a_long_outage_of_one_link_does_not_delay_the_return() -> None:
 
 
 @pytest.mark.parametrize("entries_s", [0, 3], ids=["whole log", "checkpoint"])
-@pytest.mark.parametrize(("mode", "fast"), PROTOCOLS)
-def test_an_advance_vote_survives_a_restart_and_leaves_the_view_unchanged(
-    mode: Mode, fast: bool, entries_s: float
-) -> None:
-    cluster = started(4, mode, fast)
+@pytest.mark.parametrize("mode", MODES)
+def test_an_advance_vote_survives_a_restart_and_leaves_the_view_unchanged(mode: Mode, entries_s: float) -> None:
+    cluster = started(4, mode)
     cluster.nodes[3].replica.log.bft._views.nullify_in_advance(7, cluster.now)
     run_for(cluster, entries_s + 0.2, busy=True)
     cluster.crash(3)
@@ -155,9 +153,9 @@ def test_an_advance_vote_survives_a_restart_and_leaves_the_view_unchanged(
     assert state_of(cluster, 3).view == 8, "view 7 is skipped, because its leader gave it up in advance"
 
 
-@pytest.mark.parametrize(("mode", "fast"), PROTOCOLS)
-def test_a_node_that_restarts_while_it_abstains_votes_again(mode: Mode, fast: bool) -> None:
-    cluster = started(4, mode, fast)
+@pytest.mark.parametrize("mode", MODES)
+def test_a_node_that_restarts_while_it_abstains_votes_again(mode: Mode) -> None:
+    cluster = started(4, mode)
     cut_off(cluster, 3, busy=True)
     cluster.crash(3)
     cluster.boot(3)
@@ -250,9 +248,8 @@ def test_the_simulation_finds_a_vote_in_a_view_that_was_given_up() -> None:
         absent(cluster)
 
 
-@pytest.mark.parametrize("fast", [False, True])
-def test_a_node_that_caught_up_does_not_forget_in_a_restart_that_it_gave_up_a_view(fast: bool) -> None:
-    cluster = Cluster(4, 0, Mode.BFT, settings=ConsensusSettings(fast_path=fast))
+def test_a_node_that_caught_up_does_not_forget_in_a_restart_that_it_gave_up_a_view() -> None:
+    cluster = Cluster(4, 0, Mode.BFT)
     cluster.run(2)
     cluster.cut([3], [0, 1, 2])
     run_for(cluster, OUTAGE_S, busy=True)

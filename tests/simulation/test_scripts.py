@@ -10,12 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from net.consensus.simplex.deciding import SafetyViolation
 from tests.support.simulation import bft_script, raft_script
 from tests.support.simulation.mutations import (
     commit_old_terms_by_counting,
     extend_anything,
-    fast_count_the_equivocator,
     start_a_view_from_the_decided,
 )
 
@@ -46,13 +44,6 @@ def test_the_false_start_shows_what_rule_r3_is_for(
 ) -> None:
     plant(monkeypatch)
     with pytest.raises(AssertionError, match="decides"):
-        run_script(FOLDER / script)
-
-
-@pytest.mark.parametrize("script", ["bft_fast_equivocation.txt", "bft_relayed_fast_equivocation.txt"])
-def test_the_fast_equivocation_shows_what_rule_f5_is_for(script: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    fast_count_the_equivocator(monkeypatch)
-    with pytest.raises(SafetyViolation, match="does not extend the log"):
         run_script(FOLDER / script)
 
 

@@ -21,7 +21,6 @@ from core.bench.consensus.peers import PeerSystem, installed_peers
 from core.bench.harness import Rows, Run, Side, alternate, scratch
 from core.bench.rows import ROUNDS_MIN, Figure, Row, Samples
 from core.bench.worker import ClusterError
-from net.consensus.membership import fast_path_possible
 from net.transport.loopback import loopback
 from net.transport.loopback_probe import delivers_large_datagrams
 from net.transport.settings import QuicLibrary
@@ -42,8 +41,7 @@ class Case:
     """One benchmark configuration: `in_flight` concurrent proposals of `batch` payloads each.
 
     Payloads that queue at the leader share a log entry. `sequential` selects the baseline, in which a decision finishes
-    all rounds before the next starts and every vote goes to every node. `fast_path` decides two message delays after
-    the proposal (`net.consensus.simplex.fast_path`). `quic` is the QUIC library of the links.
+    all rounds before the next starts and every vote goes to every node. `quic` is the QUIC library of the links.
     """
 
     mode: str
@@ -52,7 +50,6 @@ class Case:
     batch: int
     durable: bool
     sequential: bool = False
-    fast_path: bool = False
     quic: QuicLibrary = "aioquic"
 
     @property
@@ -62,22 +59,20 @@ class Case:
     @property
     def label(self) -> str:
         disk = ("durable" if self.durable else "in memory") + (", sequential" if self.sequential else "")
-        disk += (", fast path" if self.fast_path else "") + (", qh3" if self.quic == "qh3" else "")
+        disk += ", qh3" if self.quic == "qh3" else ""
         return f"{self.mode.lower()} n={self.nodes} {self.in_flight}×{self.batch} {disk}"
 
 
-def _with_variants(cases: list[Case], fast_path: bool, qh3: bool) -> Iterator[Case]:
+def _with_variants(cases: list[Case], qh3: bool) -> Iterator[Case]:
     """Yield each case, and a sequential baseline for each standard pipelined case.
 
-    `fast_path` and `qh3` each add a copy of every case that can use that option.
+    `qh3` adds a copy of every case that uses this library.
     """
     baselines = [replace(case, in_flight=1, sequential=True) for case in cases if case == _pipelined(case.mode)]
     for case in (*cases, *baselines):
-        may_be_fast = fast_path and case.mode == "BFT" and fast_path_possible(case.nodes) and not case.sequential
-        for variant in (case, replace(case, fast_path=True)) if may_be_fast else (case,):
-            yield variant
-            if qh3:
-                yield replace(variant, quic="qh3")
+        yield case
+        if qh3:
+            yield replace(case, quic="qh3")
 
 
 def _pipelined(mode: str) -> Case:
@@ -94,7 +89,6 @@ async def bench_consensus(
     durability: Sequence[str],
     seconds: float,
     repetitions: int,
-    fast_path: bool = False,
     qh3: bool = False,
     failovers: int = 0,
 ) -> Rows:
@@ -103,7 +97,7 @@ async def bench_consensus(
     delivers_large_datagrams(loopback())
     modes, durable = [mode.upper() for mode in modes], [each == "strict" for each in durability]
     combinations = [Case(*values) for values in itertools.product(modes, nodes, in_flight, batch, durable)]
-    cases = list(dict.fromkeys(_with_variants(combinations, fast_path, qh3)))
+    cases = list(dict.fromkeys(_with_variants(combinations, qh3)))
     peers = {case: [peer for peer in installed_peers() if _comparable(case, peer)] for case in cases}
 
     async def measure(label: str, side: Side[dict[str, Any]]) -> dict[str, float]:
@@ -125,9 +119,7 @@ async def bench_consensus(
     run.settings["results"] = [{"case": asdict(case), **result} for case, result in results.items()]
     run.details.append(_table(results))
     for case in filter(_comparable, cases):
-        name = (
-            f"{case.mode.lower()}.{case.disk}.{case.batch}" + ".fast" * case.fast_path + ".qh3" * (case.quic == "qh3")
-        )
+        name = f"{case.mode.lower()}.{case.disk}.{case.batch}" + (".qh3" if case.quic == "qh3" else "")
         rows = [
             RATE.row(name, found[case], p.name, found[p.name, case.batch])
             for p in peers[case]
@@ -154,16 +146,12 @@ def _comparable(case: Case, peer: PeerSystem | None = None) -> bool:
 
 
 def _rows_against_our_own(case: Case, found: Mapping[object, Samples]) -> Iterator[Row]:
-    """Yield rows that compare `case` with our own variants: aioquic, no fast path, sequential, or Byzantine mode."""
+    """Yield rows that compare `case` with our own variants: aioquic, sequential, or Byzantine mode."""
     ours = found[case]
     if case.quic == "qh3":
         name = case.label.replace(",", "").replace(" ", ".")
         for suffix, figure in (("", RATE), (".latency", LATENCY), (".cpu", CPU)):
             yield figure.row(name + suffix, ours, "aioquic", found[replace(case, quic="aioquic")])
-    if case.fast_path:
-        name = f"bft.{case.disk}.{case.nodes}.{case.in_flight}x{case.batch}.fast"
-        for suffix, figure in (("", RATE), (".latency", LATENCY)):
-            yield figure.row(name + suffix, ours, "no fast path", found[replace(case, fast_path=False)])
     if case == _pipelined(case.mode):
         sequential = found[replace(case, in_flight=1, sequential=True)]
         yield RATE.row(f"{case.mode.lower()}.pipelined", ours, "sequential", sequential)
@@ -173,8 +161,6 @@ def _rows_against_our_own(case: Case, found: Mapping[object, Samples]) -> Iterat
 
 async def _load_cluster(case: Case, seconds: float) -> dict[str, Any]:
     settings: dict[str, Any] = {"batch_payloads": case.in_flight * case.batch}
-    if case.fast_path:
-        settings["fast_path"] = True
     if case.sequential:
         settings |= {"relay_votes": False, "bft_window": 1, "window_entries": 1}
     load = {"first_id": 1, "in_flight": case.in_flight, "batch": case.batch, "warm_up_s": WARM_UP_S, "seconds": seconds}

@@ -116,11 +116,6 @@ def add_consensus_benches(subjects: Commands) -> None:
         low=1,
     )
     consensus.add_argument(
-        "--fast-path",
-        action="store_true",
-        help="also measure the one-phase fast path of Byzantine consensus, with 4 or 5 nodes",
-    )
-    consensus.add_argument(
         "--qh3",
         action="store_true",
         help="also measure node links that use the QUIC library qh3 (installed with the `fast` extra)",

@@ -57,7 +57,7 @@ class ReplicaCatchUp:
         self._receiver = SnapshotReceiver(
             2 * settings.resend_interval_s, settings.progress_timeout_max_s, settings.snapshot_chunk_bytes
         )
-        self._warrants = Warrants(log.vouchers, fast_path=settings.fast_path)
+        self._warrants = Warrants(log.vouchers, fast_path=settings.began_with_fast_path)
         self._stranded: dict[int, int] = {}
         """By peer, this node's commit index when it last reported `Stranded`. Prevents repeating the report."""
 

@@ -36,7 +36,7 @@ from types import MappingProxyType
 from net.consensus.certificate import Verifier
 from net.consensus.effects import Effect, Evidence, ReadReady, ReplicaStatus, RestoreState, Send
 from net.consensus.epoch import Epoch, SwitchOrder, check_log_stays, check_rules_known, encode_switch
-from net.consensus.membership import Membership, all_voters, byzantine_faults, fast_path_possible
+from net.consensus.membership import Membership, all_voters, byzantine_faults
 from net.consensus.replica.catch_up import ReplicaCatchUp
 from net.consensus.replica.checkpointing import Checkpointing
 from net.consensus.replica.epoch_cores import EarlyMessages, EpochCores
@@ -144,11 +144,6 @@ class Replica:
             raise ValueError(f"node {node} is not in the roster {sorted(roster)}")
         if mode is not Mode.RAFT and byzantine_faults(len(roster)) < 1:
             raise ValueError(f"consensus mode {mode.name} needs at least 4 nodes, the roster has {len(roster)}")
-        if settings is not None and settings.fast_path and not fast_path_possible(len(roster)):
-            raise ValueError(
-                f"the fast path of Byzantine consensus needs 4 or 5 nodes, the roster has {len(roster)}: turn "
-                "fast_path off"
-            )
         settings = settings or ConsensusSettings()
         self._settings = settings
         self.log = ReplicaLog(

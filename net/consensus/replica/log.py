@@ -10,7 +10,7 @@ from random import Random
 
 from net.consensus.certificate import GENESIS_DIGEST, Verifier, unwrapped
 from net.consensus.epoch import Epoch, SwitchError, first_epoch, next_epoch, switched_epoch, with_fast_path
-from net.consensus.membership import Membership, MembershipError, fast_path_possible
+from net.consensus.membership import Membership, MembershipError
 from net.consensus.payload_batch import contents_of
 from net.consensus.raft.core import RaftCore
 from net.consensus.replica.auto_queue import AutoQueue
@@ -20,7 +20,7 @@ from net.consensus.replica.snapshot_transfer import CertifiedCheckpoint
 from net.consensus.replica.warrant import warrant_for
 from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.core import BftCore
-from net.consensus.simplex.fast_path import FastBftCore
+from net.consensus.simplex.fast_epoch import FAST_PATH_VOTERS, FastEpochCore
 from net.consensus.simplex.route import VoteRoute
 from net.consensus.simplex.state import MayFollow, follows_anything
 from net.messages import ENDS_EPOCH, Certificate, Committed, Entry, EntryKind, Mode
@@ -38,7 +38,7 @@ _SINGLE = (EntryKind.DATA, EntryKind.SWITCH)
 Validate = Callable[[EntryKind, bytes, Membership, int | None], bool | None]
 """Checks whether an honest leader may propose an entry. Arguments: kind, payload, members, and index if known.
 
-None means that this node cannot tell yet: it abstains, and checks again at its next tick. The fast path forbids None.
+None means that this node cannot tell yet: it abstains, and checks again at its next tick.
 """
 
 
@@ -165,7 +165,7 @@ class ReplicaLog:
 
     def enter_epoch(self, epoch: Epoch) -> None:
         """Make `epoch` the running epoch and create its cores, without starting them."""
-        self.running_epoch = epoch = with_fast_path(epoch) if self._settings.fast_path else epoch
+        self.running_epoch = epoch = with_fast_path(epoch) if self._settings.began_with_fast_path else epoch
         members = epoch.membership
         self.removed = self.node not in members.nodes and (self.removed or self.node in self.nodes)
         self.nodes = members.nodes
@@ -177,8 +177,7 @@ class ReplicaLog:
             self.raft = RaftCore(self.node, epoch, self._sign, self._random, self._settings, self.voting)
         if epoch.mode is not Mode.RAFT:
             witness = epoch.mode is Mode.AUTO
-            # If the number of voters does not allow the fast path, all nodes use the ordinary protocol.
-            core = FastBftCore if epoch.fast_path and fast_path_possible(len(members.voters)) else BftCore
+            core = FastEpochCore if epoch.fast_path and len(members.voters) in FAST_PATH_VOTERS else BftCore
             self.bft = core(
                 self.node,
                 epoch,
@@ -223,8 +222,8 @@ class ReplicaLog:
         return self._validate(kind, payload, self.running_epoch.membership, index)
 
     def _verdict_in_chain(self, entry: Entry, ancestors: Iterator[Entry]) -> bool | None:
-        """Apply `MayFollow`, except where blocks are not the log's entries, or where a voter may not abstain."""
-        if self.mode is Mode.AUTO or self.running_epoch.fast_path:
+        """Apply `MayFollow`, except where blocks are not the log's entries."""
+        if self.mode is Mode.AUTO:
             return True
         return self._may_follow(entry, ancestors)
 

@@ -216,7 +216,7 @@ class BftDeciding:
         state = self._state
         if (
             certificate.context != state.context
-            or certificate.phase not in (state.vote_phase, Phase.FINALIZE)
+            or certificate.phase is Phase.NULLIFY
             or certificate.index <= state.committed_height
         ):
             return
@@ -262,6 +262,6 @@ class BftDeciding:
 
     def _verified_votes(self, slot: Slot | None, certificate: Certificate) -> Mapping[int, bytes]:
         """Return the signatures, by voter, that this node already holds and trusts for the same phase and block."""
-        if slot is None:
+        if slot is None or certificate.phase is Phase.FAST:
             return {}
         return slot.tally(certificate.phase).signatures.get(certificate.digest, {})

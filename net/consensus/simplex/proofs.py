@@ -7,7 +7,7 @@ from net.consensus.effects import Evidence
 from net.consensus.outbox import Outbox
 from net.consensus.simplex.state import BftState
 from net.consensus.simplex.votes import PROOFS_PER_CULPRIT_MAX, Contradiction, EvidenceError
-from net.messages import EvidenceNotice, Phase
+from net.messages import EvidenceNotice
 
 
 class Proofs:
@@ -32,9 +32,6 @@ class Proofs:
 
     def on_notice(self, sender: int, notice: EvidenceNotice) -> None:
         state = self._state
-        if state.vote_phase is Phase.FAST and notice.first.phase is not notice.second.phase:
-            # On the fast path a FINALIZE vote only confirms a decision (F3), so it is valid even in an abandoned view.
-            return
         contradiction = Contradiction(state.context, notice.first, notice.second)
         reasons = self._reasons.get(contradiction.culprit, ())
         known = contradiction.reason in reasons or contradiction.culprit == state.node

@@ -39,7 +39,7 @@ MayFollow = Callable[[Entry, Iterator[Entry]], bool | None]
 """Checks a valid entry against its ancestors, which come newest first and end before the first one that is missing.
 
 Unless the result is True, a voter abstains and checks again at its next tick. A leader does the same after None, which
-means that it cannot tell yet, and drops the content after False. Neither the fast path nor AUTO mode uses this check.
+means that it cannot tell yet, and drops the content after False. AUTO mode does not use this check.
 """
 
 
@@ -50,8 +50,8 @@ def follows_anything(entry: Entry, ancestors: Iterator[Entry]) -> bool:
 class BftState:
     """A Byzantine replica's state above the last decided height: the blocks, the peers' votes and its own votes."""
 
-    vote_phase = Phase.NOTARIZE
-    """The phase in which a replica votes on a proposal."""
+    views_skipped = 0
+    """The distance from the epoch's `lowest_view` to this protocol's `first_view` (`fast_epoch`)."""
 
     def __init__(
         self,
@@ -76,12 +76,13 @@ class BftState:
         self.faults = byzantine_faults(len(self.nodes))
         hint = epoch.leader_hint if epoch.leader_hint in self.nodes else self.nodes[0]
         # Views count from 1. The first view is chosen so that the previous epoch's leader leads it.
-        self.first_view = self.nodes.index(hint) or len(self.nodes)
+        self.lowest_view = self.nodes.index(hint) or len(self.nodes)
+        self.first_view = self.lowest_view + self.views_skipped
         self.view = self.first_view
         self.elections = 0
         self.committed_height = 0 if witness else epoch.base_index
         self.committed_digest = epoch.base_digest
-        self.committed_view = self.first_view - 1
+        self.committed_view = self.lowest_view - 1
         self.peer_heights: dict[int, int] = {}
         self.slots: dict[tuple[int, int], Slot] = {}
         self.past_slots: OrderedDict[tuple[int, int], Slot] = OrderedDict()
@@ -143,7 +144,7 @@ class BftState:
             return False
         if self.wanted or self.queue or self.finalized:
             return True
-        if self.view > self.first_view and self.committed_view < self.view:
+        if not self.in_first_view and self.committed_view < self.view:
             return True
         return any(slot.view == self.view and self._is_under_way(slot) for slot in self.slots.values())
 
@@ -196,7 +197,7 @@ class BftState:
     def start_parent(self) -> tuple[int, bytes] | None:
         """Return the height and digest that this view's first block must extend (R3), or None if not yet known."""
         view = self.view - 1
-        while view > self.committed_view:
+        while view > self.committed_view and view >= self.first_view:
             lowest = self.nullifications.lowest_height(view)
             if lowest is None:
                 return None
@@ -239,8 +240,11 @@ class BftState:
             return False
         if parent_view >= self.first_view and not self.nullifications.gives_up(parent_view, height):
             return False
-        between = range(max(parent_view + 1, self.first_view), self.view)
-        return all(self.nullifications.gives_up(view, self.committed_height + 1) for view in between)
+        return self.may_skip(range(max(parent_view + 1, self.first_view), self.view))
+
+    def may_skip(self, views: range) -> bool:
+        """Return whether a quorum gave up every undecided height in each of `views` (R3)."""
+        return all(self.nullifications.gives_up(view, self.committed_height + 1) for view in views)
 
     def is_sought(self, slot: Slot, digest: bytes) -> bool:
         """Return whether a certificate or f + 1 votes refer to the block `digest`.
@@ -270,7 +274,7 @@ class BftState:
         """
         if slot.voted is not None or slot.notarization is not None or slot.finalization is not None:
             return True
-        voters = slot.notarize.digest_of.keys() | slot.fast.digest_of.keys() | slot.finalize.digest_of.keys()
+        voters = slot.notarize.digest_of.keys() | slot.finalize.digest_of.keys()
         return self.leader_of(slot.view) in voters or len(voters) > self.faults
 
     def certificate(self, slot: Slot, phase: Phase, tally: Tally) -> Certificate | None:
@@ -293,7 +297,7 @@ class BftState:
         return None
 
     def bind(self, slot: Slot, phase: Phase, digest: bytes) -> None:
-        if phase is self.vote_phase:
+        if phase is Phase.NOTARIZE:
             slot.voted = digest
             if slot.view == self.view:
                 self.voted_in_view = True
@@ -369,7 +373,7 @@ class BftState:
     def _own_votes(self, slot: Slot) -> list[Record]:
         number, witness = self.epoch.number, self.witness
         votes = (
-            (self.vote_phase, slot.voted, slot.tally(self.vote_phase)),
+            (Phase.NOTARIZE, slot.voted, slot.notarize),
             (Phase.FINALIZE, slot.finalize_voted, slot.finalize),
         )
         return [
@@ -410,7 +414,7 @@ class BftState:
         return BlockRecord(self.epoch.number, self.witness, block.parent, block.entry)
 
     def _restored_block(self, entry: Entry, parent: bytes, digest: bytes, signature: bytes) -> Block:
-        # Only this node's own blocks can be proposed again: other leaders' signatures are stored on the fast path only.
+        # Only this node's own blocks can be proposed again: other leaders' signatures are not stored.
         leader = self.leader_of(entry.term)
         message = Propose(
             self.epoch.number, entry.term, entry.index, parent, entry.kind, entry.payload, leader, signature
@@ -439,10 +443,10 @@ class BftState:
         self.bind(slot, vote.phase, vote.digest)
         slot.tally(vote.phase).add(self.node, vote.digest, vote.signature)
         block = self.blocks.get(vote.digest)
-        if vote.phase is self.vote_phase and self.leader_of(vote.view) == self.node:
+        if vote.phase is Phase.NOTARIZE and self.leader_of(vote.view) == self.node:
             if vote.view == self.view:
                 self.tip = max(self.tip or (0, b""), (vote.height, vote.digest))
-            if block is not None and vote.phase is Phase.NOTARIZE:
+            if block is not None:
                 block.proposal = replace(block.proposal, signature=vote.signature)
 
     def restore_view(self, view: int) -> None:

@@ -177,24 +177,21 @@ class BftViews:
         state = self._state
         if state.nullified or state.sealed or not state.voting:
             return
-        self._cast_nullify(state.view, *self._report())
+        self._cast_nullify(state.view, state.finalize_top + 1)
         self.check_nullified(now)
 
     def nullify_in_advance(self, view: int, now: float) -> None:
         """Give up all of `view`, which this node has not reached, and stay in the current view (R9)."""
         assert view > self._state.view
-        self._cast_nullify(view, 0, NO_DIGEST)
+        self._cast_nullify(view, 0)
         self.check_nullified(now)
 
-    def _report(self) -> tuple[int, bytes]:
-        return self._state.finalize_top + 1, NO_DIGEST
-
-    def _cast_nullify(self, view: int, height: int, digest: bytes) -> None:
+    def _cast_nullify(self, view: int, height: int) -> None:
         state = self._state
         number = state.epoch.number
-        signature = self._sign(signed_bytes(state.context, Phase.NULLIFY, view, height, digest))
-        vote = Vote(number, Phase.NULLIFY, view, height, digest, state.node, signature)
-        record = VoteRecord(number, state.witness, Phase.NULLIFY, view, height, digest, signature)
+        signature = self._sign(signed_bytes(state.context, Phase.NULLIFY, view, height, NO_DIGEST))
+        vote = Vote(number, Phase.NULLIFY, view, height, NO_DIGEST, state.node, signature)
+        record = VoteRecord(number, state.witness, Phase.NULLIFY, view, height, NO_DIGEST, signature)
         self._out.persist(record, sync=True)
         state.nullifications.add(vote)
         self._out.send_all(nullify_messages(state, vote))
@@ -208,26 +205,18 @@ class BftViews:
         before = state.nullifications.of(vote.view, vote.voter)
         if before is None or (before.height, before.digest) != (vote.height, vote.digest):
             said = signed_bytes(state.context, Phase.NULLIFY, vote.view, vote.height, vote.digest)
-            unfit = vote.digest != NO_DIGEST and state.vote_phase is Phase.NOTARIZE
-            if unfit or not self._verifier.verifies(vote.voter, said, vote.signature):
+            if vote.digest != NO_DIGEST or not self._verifier.verifies(vote.voter, said, vote.signature):
                 if sender == vote.voter:
                     self._out.suspect(sender, "NULLIFY vote with a wrong signature")
                 return
             if before is not None:
                 self._proofs.add(Contradiction(state.context, before, vote))
-                self._on_second_nullify(sender, vote, now)
                 return
-            self._keep_nullify(vote)
+            state.nullifications.add(vote)
             self.check_nullified(now)
             self._go_on(now)
         if vote.view < state.view and sender == vote.voter:
             self.answer_laggard(sender, vote.view, now)
-
-    def _keep_nullify(self, vote: Vote) -> None:
-        self._state.nullifications.add(vote)
-
-    def _on_second_nullify(self, sender: int, vote: Vote, now: float) -> None:
-        """Ignore a voter's second NULLIFY in one view. The fast path overrides this."""
 
     def check_nullified(self, now: float) -> None:
         """Enter the next view if a quorum has voted to NULLIFY this one.
@@ -253,7 +242,7 @@ class BftViews:
         # Nullify skipped views too, or a Byzantine vote could leave the next leader unable to justify its first block.
         for left in range(max(state.view, view - VIEWS_AHEAD), view):
             if state.voting and state.nullifications.of(left, state.node) is None:
-                self._cast_nullify(left, *(self._report() if left == state.view else (0, NO_DIGEST)))
+                self._cast_nullify(left, state.finalize_top + 1 if left == state.view else 0)
         if (ignored_at := self._ignored_at()) is not None and now >= ignored_at:
             self._ignoring_views += 1
         state.enter_view(view)
@@ -283,7 +272,7 @@ class BftViews:
             return False
         if view < state.view:
             self.answer_laggard(sender, view, now)
-        return state.first_view <= view <= state.view + VIEWS_AHEAD and view >= state.committed_view
+        return state.lowest_view <= view <= state.view + VIEWS_AHEAD and view >= state.committed_view
 
     def answer_laggard(self, peer: int, view: int, now: float) -> None:
         """Send a lagging peer the messages that it needs to leave an old view or height, at a limited rate."""
@@ -297,7 +286,7 @@ class BftViews:
 # Messages that a replica resends, because they may have been lost and are still needed.
 
 _HEIGHTS = 16
-"""Maximum number of heights, blocks or views that one resend covers."""
+"""Maximum number of heights, missing blocks or views that one resend covers."""
 
 
 def nullify_messages(state: BftState, vote: Vote) -> Iterator[ConsensusMessage]:
@@ -306,13 +295,6 @@ def nullify_messages(state: BftState, vote: Vote) -> Iterator[ConsensusMessage]:
     slot = state.slots.get((vote.view, vote.height - 1))
     if slot is not None and slot.notarization is not None:
         yield CertificateNotice(state.epoch.number, slot.notarization)
-    block = state.blocks.get(vote.digest)
-    for _ in range(_HEIGHTS):
-        # Fast path only: the blocks that the vote reports, highest first.
-        if block is None:
-            break
-        yield block.proposal
-        block = state.blocks.get(block.parent)
 
 
 def for_everybody(state: BftState) -> Iterator[ConsensusMessage]:
@@ -326,8 +308,7 @@ def for_everybody(state: BftState) -> Iterator[ConsensusMessage]:
     live.sort(key=lambda slot: (slot.height, slot.view))
     for slot in live[:_HEIGHTS]:
         yield from _slot_messages(state, slot)
-    grounds = state.leader == state.node or state.vote_phase is Phase.FAST
-    if grounds and not state.in_first_view and state.committed_view < state.view:
+    if state.leader == state.node and not state.in_first_view and state.committed_view < state.view:
         yield from _grounds(state)
     for height, digest in _missing_blocks(state)[:_HEIGHTS]:
         yield FetchBlock(state.epoch.number, height, digest)
@@ -337,7 +318,7 @@ def for_laggard(state: BftState, view: int) -> Iterator[ConsensusMessage]:
     """Yield what a lagging peer in `view` needs to catch up: the last certificate and the missed NULLIFY votes."""
     if state.last_certificate is not None:
         yield CertificateNotice(state.epoch.number, state.last_certificate)
-    for old in range(max(view, state.committed_view), state.view):
+    for old in range(max(view, state.committed_view, state.first_view), state.view):
         yield from state.nullifications.votes(old)
 
 
@@ -356,12 +337,11 @@ def _slot_messages(state: BftState, slot: Slot) -> Iterator[ConsensusMessage]:
     number = state.epoch.number
     if slot.voted is not None:
         block = state.blocks.get(slot.voted)
-        signature = slot.tally(state.vote_phase).signatures.get(slot.voted, {}).get(state.node)
-        own = block is not None and block.proposal.leader == state.node
-        if block is not None and own:
+        signature = slot.notarize.signatures.get(slot.voted, {}).get(state.node)
+        if block is not None and block.proposal.leader == state.node:
             yield block.proposal
-        if signature is not None and not (own and state.vote_phase is Phase.NOTARIZE):
-            yield Vote(number, state.vote_phase, slot.view, slot.height, slot.voted, state.node, signature)
+        elif signature is not None:
+            yield Vote(number, Phase.NOTARIZE, slot.view, slot.height, slot.voted, state.node, signature)
     if slot.notarization is not None:
         yield CertificateNotice(number, slot.notarization)
     if slot.finalize_voted is not None:
@@ -373,7 +353,7 @@ def _slot_messages(state: BftState, slot: Slot) -> Iterator[ConsensusMessage]:
 def _grounds(state: BftState) -> Iterator[ConsensusMessage]:
     """Yield the NULLIFY votes and the notarization that justify the first block of the current view (R3)."""
     for view in range(max(state.committed_view, state.first_view), state.view):
-        yield from state.nullifications.every(view)
+        yield from state.nullifications.votes(view)
     older = [certificate for certificate in state.notarized.values() if certificate.term < state.view]
     if older:
         yield CertificateNotice(state.epoch.number, max(older, key=lambda each: (each.term, each.index)))
@@ -386,13 +366,10 @@ def _missing_blocks(state: BftState) -> list[tuple[int, bytes]]:
         for certificate in (slot.notarization, slot.finalization):
             if certificate is not None:
                 sought[certificate.digest] = slot.height
-        for tally in (slot.tally(state.vote_phase), slot.finalize):
+        for tally in (slot.notarize, slot.finalize):
             for digest, votes in tally.signatures.items():
                 if len(votes) > state.faults:
                     sought[digest] = slot.height
-    for vote in state.nullifications.reports():
-        if vote.height > state.committed_height and vote.view <= state.view:
-            sought[vote.digest] = vote.height
     for block in state.blocks.values():
         if block.entry.index > state.committed_height + 1:
             sought.setdefault(block.parent, block.entry.index - 1)

@@ -52,14 +52,11 @@ class Slot:
     finalize: Tally = field(default_factory=Tally)
     notarization: Certificate | None = None
     finalization: Certificate | None = None
-    fast: Tally = field(default_factory=Tally)
     late: dict[tuple[Phase, int], Vote] = field(default_factory=dict)
     """Each voter's first vote that arrived after the quorum, unverified. It is kept to detect equivocation."""
 
     def tally(self, phase: Phase) -> Tally:
-        if phase is Phase.NOTARIZE:
-            return self.notarize
-        return self.finalize if phase is Phase.FINALIZE else self.fast
+        return self.notarize if phase is Phase.NOTARIZE else self.finalize
 
     def has_vote(self, phase: Phase, voter: int) -> bool:
         return voter in self.tally(phase).digest_of or (phase, voter) in self.late
@@ -84,7 +81,6 @@ class Nullifications:
     def __init__(self, quorum: int) -> None:
         self._quorum = quorum
         self._votes: dict[int, dict[int, Vote]] = {}
-        self._others: dict[int, list[Vote]] = {}
 
     def add(self, vote: Vote) -> None:
         self._votes.setdefault(vote.view, {}).setdefault(vote.voter, vote)
@@ -94,27 +90,6 @@ class Nullifications:
 
     def votes(self, view: int) -> list[Vote]:
         return list(self._votes.get(view, {}).values())
-
-    def add_other(self, vote: Vote, most: int) -> bool:
-        """Store a further NULLIFY vote from a voter that has already cast a different one in this view. Return False,
-        storing nothing, if the vote is a duplicate or the view already has `most` such votes."""
-        others = self._others.setdefault(vote.view, [])
-        if vote in others or len(others) >= most:
-            return False
-        others.append(vote)
-        return True
-
-    def every(self, view: int) -> list[Vote]:
-        """Return all votes of `view`, including the extra votes of equivocating nodes."""
-        return [*self._votes.get(view, {}).values(), *self._others.get(view, ())]
-
-    @property
-    def views(self) -> list[int]:
-        return sorted(self._votes)
-
-    def reports(self) -> list[Vote]:
-        """Return the NULLIFY votes that name the block for which their sender last voted (rule F4 of the fast path)."""
-        return [vote for view in self._votes for vote in self.every(view) if any(vote.digest)]
 
     def all_of(self, voter: int) -> list[Vote]:
         return [votes[voter] for votes in self._votes.values() if voter in votes]
@@ -139,7 +114,6 @@ class Nullifications:
     def forget_below(self, view: int) -> None:
         for old in [each for each in self._votes if each < view]:
             del self._votes[old]
-            self._others.pop(old, None)
 
 
 # Proof of equivocation: two votes by one node, of which an honest node would sign at most one.

@@ -219,14 +219,10 @@ class BftVoting:
         if not state.may_follow(block.entry, block.parent):
             state.has_abstained = True
             return
-        self._vote(slot, block, now)
-
-    def _vote(self, slot: Slot, block: Block, now: float) -> None:
-        state = self._state
-        signature = self._sign(signed_bytes(state.context, state.vote_phase, slot.view, slot.height, block.digest))
-        self._cast(slot, state.vote_phase, block.digest, signature, block)
-        self._tell_vote(state.vote_phase, slot.view, slot.height, block.digest, signature)
-        self._count(slot, state.vote_phase, block.digest, state.node, signature, now)
+        signature = self._sign(signed_bytes(state.context, Phase.NOTARIZE, slot.view, slot.height, block.digest))
+        self._cast(slot, Phase.NOTARIZE, block.digest, signature, block)
+        self._tell_vote(Phase.NOTARIZE, slot.view, slot.height, block.digest, signature)
+        self._count(slot, Phase.NOTARIZE, block.digest, state.node, signature, now)
 
     def finalize(self, slot: Slot, digest: bytes, now: float) -> None:
         """FINALIZE-vote for `digest`, unless this node already has, may not vote, or the slot is finalized."""
@@ -245,9 +241,11 @@ class BftVoting:
     ) -> None:
         """Record this node's vote and persist it, which must happen before it is sent (R7)."""
         state = self._state
-        if block is not None and not block.persisted:
+        # A vote also supports the block's ancestors, so this node must be able to supply them after a restart.
+        while block is not None and not block.persisted:
             block.persisted = True
             self._out.persist(state.block_record(block))
+            block = state.blocks.get(block.parent)
         state.bind(slot, phase, digest)
         self._blocks_in_flight_max = max(self._blocks_in_flight_max, slot.height - state.committed_height)
         vote = VoteRecord(state.epoch.number, state.witness, phase, slot.view, slot.height, digest, signature)
@@ -295,7 +293,7 @@ class BftVoting:
         if vote.phase is Phase.NULLIFY:
             self._views.on_nullify(sender, vote, now)
             return
-        if vote.phase not in (state.vote_phase, Phase.FINALIZE):
+        if vote.phase not in (Phase.NOTARIZE, Phase.FINALIZE):
             return
         past = state.past_slots.get((vote.view, vote.height))
         # Some votes of every round arrive after the commit. Only a repeated one shows that its sender needs help.

@@ -26,15 +26,14 @@ from net.consensus.replica.catch_up import ReplicaCatchUp
 from net.consensus.replica.core import Replica
 from net.consensus.replica.log import ReplicaLog
 from net.consensus.replica.warrant import Warrants
-from net.consensus.simplex import fast_path, state
+from net.consensus.simplex import state
 from net.consensus.simplex.core import BftCore
 from net.consensus.simplex.deciding import BftDeciding
-from net.consensus.simplex.fast_path import FastBftState, FastBftViews, FastBftVoting, Grounds
 from net.consensus.simplex.state import BftState
 from net.consensus.simplex.views import BftViews
 from net.consensus.simplex.votes import Nullifications, Slot
 from net.consensus.simplex.voting import BftVoting
-from net.messages import Certificate, Committed, Mode, Phase
+from net.messages import Certificate, Committed, Mode
 from net.simulation.invariants import Disk
 from net.simulation.scenario import Kind
 from net.storage.records import VoteRecord
@@ -328,61 +327,6 @@ def switch_whenever_it_was_signed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(epoch, "_switch_bytes_to_sign", lambda context, mode: bytes([mode]))
 
 
-def fast_ignore_reports(patch: pytest.MonkeyPatch) -> None:
-    """F5 left out: a view starts from what is decided."""
-    patch.setattr(Grounds, "extendable", lambda self, view: {None})
-
-
-def fast_count_the_equivocator(patch: pytest.MonkeyPatch) -> None:
-    """F5 (b): the report of the leader that is proven to lie counts like the others'."""
-    original = fast_path.extendable
-    patch.setattr(
-        fast_path, "extendable", lambda reports, leader, quorum, enough: original(reports, -1, quorum, enough)
-    )
-
-
-def fast_accept_fewer_reports(patch: pytest.MonkeyPatch) -> None:
-    """F5 (b): after an equivocation any reported block will do."""
-    original = fast_path._after_equivocation
-    patch.setattr(fast_path, "_after_equivocation", lambda chains, enough: original(chains, len(chains) + 1))
-
-
-def fast_forget_reports_on_restart(patch: pytest.MonkeyPatch) -> None:
-    """R7 in part left out: a node that restarts votes for nothing else, and reports nothing."""
-    original = FastBftState.restore
-
-    def restore(self: FastBftState, record: Any) -> Sequence[Committed]:
-        decided = original(self, record)
-        if isinstance(record, VoteRecord) and record.phase is Phase.FAST:
-            self.finalize_top = -1
-        return decided
-
-    patch.setattr(FastBftState, "restore", restore)
-
-
-def fast_start_anywhere(patch: pytest.MonkeyPatch) -> None:
-    """F5 in part left out: replicas do not check where a view starts."""
-    patch.setattr(Grounds, "may_start", lambda self, view, parent: True)
-
-
-def fast_vote_after_giving_up(patch: pytest.MonkeyPatch) -> None:
-    """F1 in part left out: a node FAST-votes in a view that it gave up."""
-    original = FastBftVoting.vote_where_possible
-
-    def vote_where_possible(self: FastBftVoting, now: float) -> None:
-        with pytest.MonkeyPatch.context() as inner:
-            if self._state.nullified:
-                inner.setattr(FastBftState, "nullified", False)
-            original(self, now)
-
-    patch.setattr(FastBftVoting, "vote_where_possible", vote_where_possible)
-
-
-def fast_report_what_is_certified_only(patch: pytest.MonkeyPatch) -> None:
-    """F4 left out: a node reports what it knows to be decided, as it would without the fast path."""
-    patch.setattr(FastBftViews, "_report", lambda self: (0, bytes(32)))
-
-
 def answer_from_the_page_cache(patch: pytest.MonkeyPatch) -> None:
     """What a process finds as it starts may be in the page cache alone, and counts as synced."""
     patch.setattr(Disk, "read_back", lambda self: list(self.records))
@@ -431,15 +375,6 @@ PLANTED: dict[str, tuple[Mutation, Kind]] = {
     "believe one checkpoint signature": (believe_one_checkpoint_signature, Kind(4, Mode.BFT, liars=1)),
     "let a lost disk vote": (let_a_lost_disk_vote, Kind(4, Mode.RAFT, switching=True, members=True)),
     "finalize after giving up": (finalize_after_giving_up, Kind(4, Mode.BFT, liars=1)),
-    "fast: ignore reports": (fast_ignore_reports, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: count the equivocator": (fast_count_the_equivocator, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: accept fewer reports": (fast_accept_fewer_reports, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: forget reports on restart": (fast_forget_reports_on_restart, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: quorum minus one": (byzantine_quorum_minus_one, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: start anywhere": (fast_start_anywhere, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: vote after giving up": (fast_vote_after_giving_up, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: report nothing": (fast_report_what_is_certified_only, Kind(4, Mode.BFT, liars=1, fast=True)),
-    "fast: skip syncs": (skip_syncs, Kind(4, Mode.BFT, liars=1, fast=True)),
     "believe the epoch of a certificate": (believe_the_epoch_of_a_certificate, Kind(4, Mode.BFT, liars=1)),
     "take a change of any type": (take_a_change_of_membership_of_any_type, Kind(4, Mode.BFT, liars=1)),
     "believe any signature": (believe_any_signature, Kind(4, Mode.BFT, liars=1)),

@@ -21,7 +21,7 @@ def add_sim_command(commands: Commands) -> None:
     )
     add_number(sim, "--seeds N", 200, "number of simulated clusters, one for each random seed", low=1)
     add_number(sim, "--first SEED", 0, "the first seed")
-    families = ("raft", "reads", "bft", "fast", "auto", "switching", "members", "gateways", "all")
+    families = ("raft", "reads", "bft", "auto", "switching", "members", "gateways", "all")
     sim.add_argument(
         "--family",
         choices=families,

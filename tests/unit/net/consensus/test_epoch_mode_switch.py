@@ -240,8 +240,8 @@ def test_an_order_that_waits_ends_with_its_epoch() -> None:
     assert cluster.nodes[away].replica.pending == 0
 
 
-def test_the_fast_path_has_signatures_of_its_own() -> None:
-    cluster = Cluster(4, 5, Mode.BFT, settings=ConsensusSettings(fast_path=True))
+def test_a_log_that_began_with_the_fast_path_has_signatures_of_its_own() -> None:
+    cluster = Cluster(4, 5, Mode.BFT, settings=ConsensusSettings(began_with_fast_path=True))
     cluster.propose(0, [b"before"])
     assert cluster.run(2.0, lambda: cluster.all_decided([b"before"]))
     with pytest.raises(SwitchError, match="not signed"):

@@ -79,9 +79,8 @@ def test_a_leader_that_cannot_tell_yet_proposes_at_its_next_tick() -> None:
     assert leader.last_index == 1
 
 
-@pytest.mark.parametrize(("mode", "fast_path"), [(Mode.AUTO, False), (Mode.BFT, True)])
-def test_witnesses_and_the_fast_path_are_exempt(mode: Mode, fast_path: bool) -> None:
-    cluster = started(mode, fast_path=fast_path)
+def test_witnesses_are_exempt() -> None:
+    cluster = started(Mode.AUTO)
     cluster.propose(0, [b"a1", b"a2"])
     cluster.run(2.0)
     assert logged(cluster) == [b"a1", b"a2"]

@@ -8,7 +8,6 @@ from random import Random
 import pytest
 
 from net.consensus.payload_batch import PIPELINED_BATCH_BYTES, payloads_of
-from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.route import SAMPLES_KEPT, SAMPLES_MIN, VoteRoute, broadcast_cost_s
 from net.messages import Mode
 from net.simulation.cluster import Cluster, Faults
@@ -98,13 +97,12 @@ def test_a_far_peer_counts_once_a_near_one_is_lost() -> None:
     assert links.route.broadcasts
 
 
-def started(broadcasting, mode=Mode.BFT, *, fast_path=False, delay_s=DELAY_S) -> Cluster:
+def started(broadcasting, mode=Mode.BFT, *, delay_s=DELAY_S) -> Cluster:
     cluster = Cluster(
         n=4,
         seed=1,
         mode=mode,
         faults=Faults(delay_min_s=delay_s, delay_max_s=delay_s),
-        settings=ConsensusSettings(fast_path=fast_path),
         critical=lambda payload, applied: payload == b"buy",
     )
     cluster.run(0.3)
@@ -130,31 +128,29 @@ def delays_to_commit(cluster: Cluster, later=None) -> list[int]:
 
 
 @pytest.mark.parametrize(
-    ("mode", "fast_path", "relayed", "broadcast"),
+    ("mode", "relayed", "broadcast"),
     [
-        (Mode.BFT, False, [4, 5, 5, 5], [3, 3, 3, 3]),
-        (Mode.BFT, True, [2, 3, 3, 3], [2, 2, 2, 2]),
-        (Mode.AUTO, False, [6, 7, 7, 7], [5, 6, 6, 6]),
+        (Mode.BFT, [4, 5, 5, 5], [3, 3, 3, 3]),
+        (Mode.AUTO, [6, 7, 7, 7], [5, 6, 6, 6]),
     ],
 )
-def test_broadcasting_saves_delays(mode, fast_path, relayed, broadcast) -> None:
-    assert delays_to_commit(started((), mode, fast_path=fast_path)) == relayed
-    assert delays_to_commit(started(ALL, mode, fast_path=fast_path)) == broadcast
+def test_broadcasting_saves_delays(mode, relayed, broadcast) -> None:
+    assert delays_to_commit(started((), mode)) == relayed
+    assert delays_to_commit(started(ALL, mode)) == broadcast
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_one_down", [False, True])
-@pytest.mark.parametrize(("fast_path", "relayed"), [(False, 4), (True, 2)])
-def test_no_mixture_or_change_of_choices_is_slower_than_the_relay(fast_path, relayed, is_one_down) -> None:
-    cluster = started((), fast_path=fast_path)
+def test_no_mixture_or_change_of_choices_is_slower_than_the_relay(is_one_down) -> None:
+    cluster = started(())
     if is_one_down:
         cluster.crash(3)
     for first in MIXTURES:
         for later in (first, set(ALL) - set(first), (), ALL):
             cluster.measure_links(first)
             leader, *followers = delays_to_commit(cluster, later)
-            assert leader <= relayed, (first, later)
-            assert max(followers) <= relayed + 1, (first, later)
+            assert leader <= 4, (first, later)
+            assert max(followers) <= 5, (first, later)
 
 
 def test_the_choice_outlasts_its_epoch() -> None:
