@@ -90,9 +90,6 @@ def shortened_spans(key: str, after: Toggles, spans: Iterable[str]) -> tuple[str
     # In a single round, the peers judge during the vote.
     if after.optimistic_execution and key == "o":
         return (OPINIONS, "quic_network_send")
-    # Byzantine mode still waits for opinions on the fast path, and under earlier rules.
-    if after.optimistic_execution and after.consensus is not Consensus.BFT and key == "m":
-        return (*found, OPINIONS)
     return found
 
 

@@ -68,7 +68,7 @@ def flags_of(name: str) -> list[str]:
 
 
 def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = SETTINGS_FLAGS) -> None:
-    from core.runtime.settings import Settings
+    from core.runtime.settings import RETIRED_SETTINGS, Settings
 
     group = parser.add_argument_group(SETTINGS_GROUP)
     group.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
@@ -77,7 +77,7 @@ def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = S
         options: dict[str, Any] = {"action": "store_true"} if field.annotation is bool else {}
         if name == "strategy":
             options["action"] = "append"
-        description = (field.description or "").replace("%", "%%")
+        description = argparse.SUPPRESS if name in RETIRED_SETTINGS else (field.description or "").replace("%", "%%")
         if name == "account":
             options["metavar"] = "{margin,spot}"
         elif name in TRADING_FLAGS:

@@ -18,7 +18,7 @@ from core.commands.usage.overview import GROUPS
 from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
 from core.model.trade_changes import CUT, NOT_SENT, REJECTED, UNFILLED, known_changes
-from core.runtime.settings import ENVIRONMENT_PREFIX, Settings
+from core.runtime.settings import ENVIRONMENT_PREFIX, RETIRED_SETTINGS, Settings
 from tui.cli.commands import build_parser
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, SCREENS
 from tui.widgets.toggles import value_word
@@ -44,6 +44,8 @@ def reference() -> str:
     lines += ["", "## Flags for settings", "", _SETTINGS_FLAGS, "", _flag_list(flags._actions)]
     lines += ["", "## Settings", "", _SETTINGS, "", "| setting | default | |", "|---|---|---|"]
     for name, field in Settings.model_fields.items():
+        if name in RETIRED_SETTINGS:
+            continue
         default = "empty" if field.default == "" else f"`{field.default!s}`"
         lines.append(f"| `{name}` | {default} | {_cell(field.description or '')} |")
     return "\n".join(lines).rstrip() + "\n"
@@ -120,7 +122,7 @@ _SETTINGS = (
 )
 _SETTINGS_FLAGS = (
     "The commands that start or check a swarm share these flags. `--config FILE` reads settings from a TOML file. Each "
-    "other flag overrides the [setting](#settings) of the same name, and takes its value; `--fast-path` takes none."
+    "other flag overrides the [setting](#settings) of the same name, and takes its value."
 )
 _SESSION = (
     "`SESSION` is the directory or name of a session. Wherever a command takes the argument `[SESSION]`, you can write "
@@ -214,7 +216,8 @@ def _arguments(parser: argparse.ArgumentParser, common_rows: list[str], flags_pa
 
 def _flag_list(actions: Iterable[argparse.Action]) -> str:
     """List the flags of `actions`, with all their spellings."""
-    return ", ".join(" or ".join(f"`{flag}`" for flag in each.option_strings) for each in actions)
+    shown = [each for each in actions if each.help != argparse.SUPPRESS]
+    return ", ".join(" or ".join(f"`{flag}`" for flag in each.option_strings) for each in shown)
 
 
 def _usage(action: argparse.Action) -> str:

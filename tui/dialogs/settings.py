@@ -16,7 +16,7 @@ from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
 from core.commands.usage.setting_groups import grouped_settings
-from core.runtime.settings import ConfigError, Settings, shown_value
+from core.runtime.settings import RETIRED_SETTINGS, ConfigError, Settings, shown_value
 from core.runtime.settings.editing import overridden, settings_of, with_text, write_changes
 from tui.keys import parse_keys
 from tui.web.privacy import PAGE_SETTINGS
@@ -161,7 +161,8 @@ class SettingsScreen(ModalScreen[str]):
     @on(Input.Changed)
     def _find(self, event: Input.Changed) -> None:
         """Go to the first setting whose name begins with the text, or else contains it."""
-        found = [name for name in Settings.model_fields if event.value.strip() in name]
+        offered = [name for name in Settings.model_fields if name not in RETIRED_SETTINGS]
+        found = [name for name in offered if event.value.strip() in name]
         if self._searching and event.value and found:
             best = min(found, key=lambda name: not name.startswith(event.value.strip()))
             listed = self.query_one(OptionList)

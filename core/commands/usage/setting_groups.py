@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fnmatch import fnmatchcase
 
-from core.runtime.settings import Settings
+from core.runtime.settings import RETIRED_SETTINGS, Settings
 
 _PATTERNS = {
     "Swarm": "nodes gateways toggles pace cycles restart_delay_ms",
@@ -13,7 +13,7 @@ _PATTERNS = {
     "Account": "account starting_* existing_holdings capital",
     "Risk limits": "*_notional_max gross_exposure_max price_band_bps short_max_bps target_* var_* daily_loss_* "
     "order_rate_max_s clock_skew_max_ms kill_after_*",
-    "Consensus and network": "batch_* fast_path durability election_* checkpoint_* rules quic congestion_control",
+    "Consensus and network": "batch_* durability election_* checkpoint_* rules quic congestion_control",
     "Orders and venue": "orders_in_flight order_lifetime_s reconcile_* gateway_protocol venue_address venue_keys "
     "venue_*_bps venue_depth_* venue_cancel_* venue_rules_*",
     "FIX": "fix_*",
@@ -27,7 +27,7 @@ _PATTERNS = {
 def grouped_settings() -> dict[str, list[str]]:
     """Return the names of all settings by heading. Each is listed once, at the first pattern that matches it."""
     groups: dict[str, list[str]] = {}
-    left = list(Settings.model_fields)
+    left = [name for name in Settings.model_fields if name not in RETIRED_SETTINGS]
     for heading, patterns in _PATTERNS.items():
         if names := [name for pattern in patterns.split() for name in left if fnmatchcase(name, pattern)]:
             groups[heading] = names

@@ -98,7 +98,7 @@ class WastedOrders:
         return planned_report is not None and firing.report > planned_report
 
     def _has_false_limits(self, batch: DecisionBatch) -> bool:
-        """Return whether the leader denied an order that the limits allowed. With `fast_path`, no vote checks that."""
+        """Return whether the leader denied an order that the limits allowed. A voter that lags cannot check that."""
         if not any(batch.limit_vetoes):
             return False
         then = self._state.recent.at(max(batch.judged_index, batch.planned_index or 0))

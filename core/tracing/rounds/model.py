@@ -22,7 +22,7 @@ class MessageKind(StrEnum):
     ACKNOWLEDGEMENT = "acknowledgement"
     """A Raft follower has stored the entry."""
     VOTE = "vote"
-    """The first Byzantine vote, which on the fast path is the only one."""
+    """The first Byzantine vote."""
     CERTIFICATE = "certificate"
     """The proof that a quorum cast the first Byzantine vote."""
     FINAL_VOTE = "final vote"

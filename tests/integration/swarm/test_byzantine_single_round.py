@@ -100,12 +100,6 @@ def test_a_strategy_gets_the_same_orders_in_one_round_as_in_two(tmp_path: Path) 
     assert orders_of(one) == orders_of(two)
 
 
-@pytest.mark.parametrize("flags", [{"rules": 4}, {"fast_path": True}], ids=["rules 4", "fast path"])
-def test_earlier_rules_and_the_fast_path_keep_two_rounds(tmp_path: Path, flags: dict[str, object]) -> None:
-    _, book = trade(tmp_path, 5, toggles=ONE_ROUND, **flags)
-    assert single_round_share(book) == 0
-
-
 def test_three_nodes_return_to_one_round_after_their_leader_is_lost(tmp_path: Path) -> None:
     async def run() -> tuple[int, NodeBook]:
         async with virtual_swarm(tmp_path, toggles=ONE_ROUND, link="delay=20ms") as swarm:

@@ -27,13 +27,11 @@ VALUES_RATE = 0.6
 """How often the first trick is aimed at the remembered values, if the strategy has some."""
 POLL_S = 0.1
 FALSE_VALUES = "has false remembered values"
-STRAY_FILL = "no decision"
 VARIANTS = {
     "one-round": "b,s,o,x,p,c",
     "two-rounds-unbatched": "baseline",
     "two-rounds": "b,s,x,p,c",
     "one-round-unbatched": "s,o,x,p",
-    "fast-path": "b,s,o,x,p,c",
 }
 """The toggles of each variant of Byzantine mode."""
 
@@ -44,7 +42,8 @@ class Scenario:
 
     @property
     def variant(self) -> str:
-        return list(VARIANTS)[self.seed % len(VARIANTS)]
+        turns = [*VARIANTS, "one-round"]  # An odd number of turns pairs each variant with each script.
+        return turns[self.seed % len(turns)]
 
     @property
     def script(self) -> Script:
@@ -60,9 +59,7 @@ class Scenario:
 def find_violations(scenario: Scenario, folder: Path, patch: pytest.MonkeyPatch) -> list[str]:
     """Return the broken promises at the first bar that has any, and print the tricks. Needs a virtual machine."""
     script = scenario.script
-    flags = {"toggles": VARIANTS[scenario.variant], "fast_path": scenario.variant == "fast-path"}
-    if not flags["fast_path"]:
-        flags["recording_mb_max"] = 0  # The recorder costs CPU time, and only the fast path needs its alerts.
+    flags = {"toggles": VARIANTS[scenario.variant], "recording_mb_max": 0}  # The recorder costs CPU time.
     returns = script.returns
     if script.remembers:
         flags["strategy"] = write_strategy(folder, script.members)
@@ -107,7 +104,7 @@ class _Trial:
             if violations := self._violations(bar):
                 return violations
             if self._has_unbooked_order():
-                return await self._judge_unbooked_order(bar)
+                return [f"bar {bar}: the exchange received an order that the log denies"]
         assert strikes, "no trick took effect"
         return []
 
@@ -184,11 +181,3 @@ class _Trial:
     def _has_unbooked_order(self) -> bool:
         unbooked = self._liar.unbooked
         return bool(unbooked) and any(order.name in unbooked for order in self._rig.orders())
-
-    async def _judge_unbooked_order(self, bar: int) -> list[str]:
-        """With `fast_path`, a copy may be sent in place of its original. The books then differ, so the run ends."""
-        await until(lambda: any(STRAY_FILL in alert for alert in self._rig.alerts), what="an alert about the fill")
-        found = self._violations(bar)
-        if self._scenario.variant != "fast-path":
-            found.append(f"bar {bar}: the exchange received an order that the log denies")
-        return found

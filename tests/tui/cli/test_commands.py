@@ -292,7 +292,7 @@ def test_of_several_swarms_the_one_that_is_taken_is_named(
     assert f"session {sessions[1].directory.name}, the newest of 2" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("words", [(), ("--nodes", "5", "--live"), ("--session", "x", "--fast-path", "--trust")])
+@pytest.mark.parametrize("words", [(), ("--nodes", "5", "--live"), ("--session", "x", "--nodes", "5", "--trust")])
 def test_monitor_is_the_same_as_no_command_wherever_its_flags_stand(words: tuple[str, ...]) -> None:
     parser = build_parser()
     expected = vars(parser.parse_args(words)) | {"command": "monitor"}

@@ -86,12 +86,12 @@ def test_a_second_monitor_did_not_start_the_swarm_and_says_which_settings_are_no
     session_that_runs(session.directory, monkeypatch)
     config = session.directory / "my.toml"
     config.write_text("nodes = 5\n", encoding="utf-8")
-    shown.command("--nodes", 7, "--fast-path", "--config", config)
+    shown.command("--nodes", 7, "--gateways", 2, "--config", config)
     assert shown.started == []
     assert shown.monitor["directory"] == session.directory
     assert not shown.monitor["owns_swarm"]
     notice = shown.monitor["notice"]
-    assert notice.startswith("not applied: --config, --fast-path, --nodes; one has its own settings")
+    assert notice.startswith("not applied: --config, --gateways, --nodes; one has its own settings")
     assert notice in shown.said.getvalue()
     shown.command()
     assert shown.monitor["notice"] == ""

@@ -23,7 +23,10 @@ def test_every_command_and_setting_is_in_it():
     commands = next(action.choices for action in build_parser()._actions if action.dest == "command")
     assert all(f"## tradetui {name}\n" in text for name in commands)
     rows = text.partition("## Settings")[2].splitlines()[6:]
-    assert [row.split(" | ")[0] for row in rows] == [f"| `{name}`" for name in Settings.model_fields]
+    assert [row.split(" | ")[0] for row in rows] == [
+        f"| `{name}`" for name in Settings.model_fields if name != "fast_path"
+    ]
+    assert "--fast-path" not in text
     assert "%%" not in text
     assert "/root" not in text and "/home" not in text  # noqa: PT018
 
@@ -37,7 +40,7 @@ def test_every_table_row_is_on_one_line():
 def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_take_them():
     text = reference()
     sections = {section.partition("\n")[0]: section for section in text.split("\n## ")}
-    for name in SETTINGS_FLAGS:
+    for name in set(SETTINGS_FLAGS) - {"fast_path"}:
         assert all(f"`{flag}`" in sections["Flags for settings"] for flag in flags_of(name))
     assert text.count("`--venue-keys`") == 1  # `join` has a flag of its own, `--venue-keys FILE`
     assert {title for title, section in sections.items() if "(#flags-for-settings)" in section} == {

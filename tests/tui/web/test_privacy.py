@@ -88,8 +88,8 @@ def test_other_settings_are_written_and_the_withheld_ones_stay(on_page):
 @pytest.mark.slow
 def test_errors_quote_no_withheld_value(on_page):
     async def conflicting(app, pilot):
-        message = await edit(app, pilot, "nodes", "enter", "7", "enter")
-        assert "fast_path needs 4 or 5 nodes" in message
+        message = await edit(app, pilot, "capital", "enter", "1000", "enter")
+        assert "need an exchange's account" in message
         assert SECRET not in message
 
     async def invalid_file(app, pilot):
@@ -99,7 +99,7 @@ def test_errors_quote_no_withheld_value(on_page):
         message = await edit(app, pilot, "nodes", "enter", "5", "ctrl+s")
         assert message == "not written: press S in a terminal on the server to see the cause"
 
-    on_page(conflicting, f"{CONFIG}fast_path = true\n")
+    on_page(conflicting, CONFIG)
     on_page(invalid_file, f'on_alert = "tell {SECRET} > file"\n')
 
 

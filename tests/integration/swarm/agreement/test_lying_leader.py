@@ -9,9 +9,8 @@ back once no order is outstanding. A seed fails if:
 - an exit takes more than a minute, or an entry is more than one bar late;
 - an honest node checks only the limits, or a process crashes.
 
-With `fast_path`, the exchange may receive an order of the strategy that the log does not book. The seed then requires
-an alert, and ends. The full tier removes the check of duplicates, the debt of a step and the comparison of plans in
-turn, and requires a seed to fail.
+The full tier removes the check of duplicates, the debt of a step and the comparison of plans in turn, and requires a
+seed to fail.
 """
 
 from __future__ import annotations

@@ -262,7 +262,6 @@ def test_a_stop_in_the_middle_of_a_step_leaves_no_order_to_expire(
     [
         (1, {"toggles": AUTO}),
         (1, {"toggles": BYZANTINE}),
-        (EVERY, {"toggles": BYZANTINE, "fast_path": True}),
     ],
 )
 @pytest.mark.full

@@ -98,8 +98,5 @@ def test_a_new_setting_gets_new_advice_once_enough_cycles_have_run():
         assert tracker.update(snapshot.cycles, span_table(snapshot.cycles), snapshot)[0].key == key
 
 
-@pytest.mark.parametrize(
-    ("settings", "is_advised"), [({"rules": 5}, True), ({"rules": 4}, False), ({"rules": 5, "fast_path": True}, False)]
-)
-def test_o_is_advised_in_byzantine_mode_if_it_saves_a_round(settings, is_advised):
-    assert ("o" in keys_for(snapshot_of("b,s,p,c@CONTINENTS"), settings=settings)) is is_advised
+def test_o_is_advised_in_byzantine_mode():
+    assert "o" in keys_for(snapshot_of("b,s,p,c@CONTINENTS"))

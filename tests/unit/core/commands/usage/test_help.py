@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from core.commands.usage.setting_groups import grouped_settings
-from core.runtime.settings import Settings
+from core.runtime.settings import RETIRED_SETTINGS, Settings
 from tests.support.command_line import said
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import GROUPS, build_parser
@@ -55,7 +55,8 @@ def test_every_help_names_its_flags_or_points_to_the_settings_that_do(whole, tra
         text = parser.format_help()
         if "`tradetui help settings`" in " ".join(text.split()):
             text += settings
-        assert set(parser._option_string_actions) <= set(re.findall(r"-[\w-]+", text)), parser.prog
+        flags = set(parser._option_string_actions) - {"--fast-path"}  # retired
+        assert flags <= set(re.findall(r"-[\w-]+", text)), parser.prog
 
 
 def test_every_help_begins_with_what_the_command_does_and_an_example(whole, tradetui):
@@ -97,9 +98,11 @@ def test_a_mistyped_topic_gets_a_suggestion(tradetui):
 def test_every_setting_is_explained_under_a_heading(tradetui):
     code, out, _ = tradetui("help", "settings")
     assert code == 0
-    assert set(Settings.model_fields) <= {word.lstrip("-").replace("-", "_") for word in out.split()}
+    offered = set(Settings.model_fields) - set(RETIRED_SETTINGS)
+    assert offered <= {word.lstrip("-").replace("-", "_") for word in out.split()}
     assert out.index("Market data:") < out.index("--data ") < out.index("Strategy:")
-    assert sorted(name for names in grouped_settings().values() for name in names) == sorted(Settings.model_fields)
+    listed = [name for names in grouped_settings().values() for name in names]
+    assert sorted([*listed, *RETIRED_SETTINGS]) == sorted(Settings.model_fields)
     assert "Other" not in grouped_settings(), "give the new setting a heading in core/commands/usage/setting_groups.py"
 
 

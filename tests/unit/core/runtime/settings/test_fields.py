@@ -105,7 +105,7 @@ def test_huge_values_from_flags_and_the_environment_are_refused(monkeypatch):
         {"on_alert": f"{WEBHOOK} x"},
         {"on_alert": WEBHOOK.replace("http", "htp")},
         {"on_alert": "curl -u me:letmein localhost > out"},
-        {"headlines": FEED, "nodes": 7, "fast_path": True},
+        {"headlines": FEED, "capital": 1_000},
         {"headlines": [FEED]},
         {"market_address": FEED},
     ],
