@@ -1,0 +1,124 @@
+"""A stored session of each format resumes with `tradetui start`, is upgraded, trades on and verifies clean."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from core.accounting.node_book import replay_node
+from core.accounting.verify import verify
+from core.client.client import running_epoch
+from core.model.rules import NEWEST_RULES
+from core.runtime.session import Session
+from tests.released.write_resumable import SESSIONS
+from tests.support.processes.books import check_books
+from tests.support.sessions.stored import go_back_to, resumed, stored_account, unpack
+from tests.support.virtual.account import VirtualAccount
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.virtual, pytest.mark.slow]
+
+
+@pytest.fixture(autouse=True)
+def own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+
+
+def trade_on(session: Session) -> None:
+    """Resume a session on recorded prices until it has filled new orders, and compare its books with the venue's."""
+    before = replay_node(session, 0).state
+    assert before.rules < NEWEST_RULES
+    orders_before = verify(session).counts["orders at the venue"]
+    go_back_to(session)
+
+    async def trade() -> None:
+        async with resumed(session) as swarm:
+            await swarm.first_cycle()
+            await swarm.cycles(4)
+            await swarm.rest()
+            epoch = await running_epoch(swarm.client)
+            assert epoch.rules == NEWEST_RULES
+
+    asyncio.run(trade())
+    after = check_books(session).state
+    assert after.rules == NEWEST_RULES
+    assert after.portfolio.positions.tolist() != before.portfolio.positions.tolist()
+    assert verify(session).counts["orders at the venue"] > orders_before
+
+
+@pytest.mark.parametrize("name", [name for name in SESSIONS if name.endswith("-recorded")])
+@pytest.mark.ci_cases("0.1-recorded", "0.4-recorded")
+def test_a_stopped_session_trades_on(name: str, tmp_path: Path) -> None:
+    trade_on(unpack(name, tmp_path))
+
+
+@pytest.mark.parametrize("name", ["0.2-crashed", "0.7-crashed"])
+def test_orders_that_were_in_flight_at_a_crash_are_settled_once(name: str, tmp_path: Path) -> None:
+    session = unpack(name, tmp_path)
+    assert verify(session).counts["orders in doubt"] > 1
+    trade_on(session)
+    assert verify(session).counts["orders in doubt"] == 0
+
+
+def test_a_session_that_crashed_on_the_fast_path_trades_on(tmp_path: Path) -> None:
+    session = unpack("0.7-fast-path", tmp_path)
+    assert replay_node(session, 0).undecided
+    trade_on(session)
+
+
+async def holdings(account: VirtualAccount) -> dict[str, object]:
+    """Return the account's balances and its resting orders."""
+    orders = await account.request("openOrders.status")
+    balances = {asset: await account.balance(asset) for asset in ("USDT", "AAA", "BBB")}
+    return balances | {"orders": [(each["orderId"], each["stopPrice"], each["origQty"]) for each in orders]}
+
+
+def test_a_live_session_keeps_its_position_and_its_resting_stop_order(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with stored_account("0.7-stop", tmp_path) as (account, session):
+            positions = replay_node(session, 0).state.portfolio.positions.tolist()
+            before = await holdings(account)
+            assert before["AAA"] > 590
+            assert len(before["orders"]) == 1
+            async with resumed(session) as swarm:
+                await swarm.first_cycle()
+                await swarm.cycles(5)
+                assert (await running_epoch(swarm.client)).rules == NEWEST_RULES
+            assert await holdings(account) == before
+            assert replay_node(session, 0).state.portfolio.positions.tolist() == positions
+            assert verify(session).findings == []
+
+            async with resumed(session) as swarm:
+                await swarm.cycles(1)
+                account.venue.control.inject("price AAAUSDT 80")
+                await until(lambda: not any(row.quantity >= 1 for row in swarm.snapshot().positions), what="the sale")
+            assert 500 <= await account.balance("AAA") < 501, "the owner's coins stay"
+            assert verify(session).findings == []
+
+    asyncio.run(trade())
+
+
+def test_coins_that_the_owner_withdraws_from_a_resumed_session_are_not_bought_again(tmp_path: Path) -> None:
+    """Under its own rules, a session of release 0.5 bought them again."""
+
+    async def trade() -> None:
+        async with stored_account("0.5-live", tmp_path) as (account, session):
+            before = await holdings(account)
+            async with resumed(session) as swarm:
+                await swarm.first_cycle()
+                await swarm.cycles(3)
+                assert await holdings(account) == before
+                account.venue.control.inject("withdraw BBB 99")
+
+                def is_booked() -> bool:
+                    rows = swarm.snapshot().positions
+                    return not any(row.instrument == "BBBUSDT" and row.quantity >= 1 for row in rows)
+
+                await until(is_booked, 120, "the withdrawal")
+                await swarm.cycles(5)
+            assert await holdings(account) == before | {"BBB": before["BBB"] - 99}
+            assert verify(session).findings == []
+
+    asyncio.run(trade())
