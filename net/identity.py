@@ -8,7 +8,6 @@ the key: peers are pinned by public key, never by name, date or issuer.
 from __future__ import annotations
 
 import datetime
-import json
 import stat
 import sys
 import time
@@ -312,7 +311,9 @@ class Roster:
 
     def save(self, path: Path) -> None:
         """Write the roster to `path` as TOML, atomically."""
-        text = "\n".join(_entry_as_toml(entry) for entry in self)
+        import tomlkit  # Members only read rosters.
+
+        text = tomlkit.dumps({"member": [_entry_as_table(entry) for entry in self]})
         if len(text.encode()) > ROSTER_BYTES_MAX:
             raise IdentityError(f"{path} would be larger than {size_text(ROSTER_BYTES_MAX)}, the limit for a roster")
         replace_file(path, text.encode(), mode=0o644)
@@ -421,18 +422,11 @@ def parse_address(text: str) -> tuple[str, int]:
     return host, int(port)
 
 
-def _entry_as_toml(entry: RosterEntry) -> str:
-    lines = [
-        "[[member]]",
-        f"id = {entry.id}",
-        f"name = {json.dumps(entry.name, ensure_ascii=False)}",
-        f'role = "{entry.role}"',
-        f'public_key = "{entry.public_key.hex()}"',
-    ]
+def _entry_as_table(entry: RosterEntry) -> dict[str, object]:
+    table = {"id": entry.id, "name": entry.name, "role": entry.role, "public_key": entry.public_key.hex()}
     if entry.address is not None:
         host, port = entry.address
-        lines.append(f"address = {json.dumps(f'[{host}]:{port}' if ':' in host else f'{host}:{port}')}")
+        table["address"] = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     if entry.expires_s is not None:
-        moment = datetime.datetime.fromtimestamp(entry.expires_s, datetime.UTC)
-        lines.append(f"expires = {moment.isoformat(timespec='microseconds')}")
-    return "\n".join(lines) + "\n"
+        table["expires"] = datetime.datetime.fromtimestamp(entry.expires_s, datetime.UTC)
+    return table

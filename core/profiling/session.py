@@ -13,11 +13,11 @@ from pathlib import Path
 
 import msgspec
 import psutil
+import tomlkit
 
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
 from core.runtime.session import JSON_BYTES_MAX, Session, SessionError, machine, sessions_root
-from core.runtime.settings import toml_value
 from net.bounded import LimitError, read_bytes
 from net.storage.files import PRIVATE, replace_file
 
@@ -83,7 +83,7 @@ def create_program_session(command: str, directory: Path | None, recording_mb_ma
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         ProgramFile(command).write(session)
         session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
-        text = f"recording_mb_max = {toml_value(recording_mb_max)}\n"
+        text = tomlkit.dumps({"recording_mb_max": recording_mb_max})
         replace_file(session.settings_file, text.encode(), mode=PRIVATE)
     except OSError as error:
         if not was_there:

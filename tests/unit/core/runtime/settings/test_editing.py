@@ -30,12 +30,19 @@ def test_comments_order_and_everything_else_stay(tmp_path: Path) -> None:
     assert lines[0] == "# my swarm"
     assert lines[2] == "nodes = 7   # enough"
     assert lines[3] == 'headlines = "a#b" # a feed'
-    assert lines[4] == "venue_latency_ms = 0.5"
+    assert lines[4] == "  venue_latency_ms=0.5"
     assert lines[5] == '# pace = "1/s"'
     assert lines[-1] == 'pace = "20/s"'
     assert path.stat().st_mode & 0o777 == 0o640
     settings = load_settings(path)
     assert (settings.nodes, settings.headlines, settings.venue_latency_ms, settings.pace) == (7, "a#b", 0.5, "20/s")
+
+
+def test_a_line_inside_a_string_is_not_taken_for_a_setting(tmp_path: Path) -> None:
+    path = tmp_path / "swarm.toml"
+    path.write_text('headlines = """\nnodes = 5"""', encoding="utf-8")
+    write_changes(path, {"nodes": 7})
+    assert tomllib.loads(path.read_text(encoding="utf-8")) == {"headlines": "nodes = 5", "nodes": 7}
 
 
 def test_a_file_that_is_missing_is_made(tmp_path: Path) -> None:
@@ -51,7 +58,6 @@ def test_a_file_that_is_missing_is_made(tmp_path: Path) -> None:
     [
         ("nodes = 99\n", {"pace": "max"}),
         ("nodes = 4\n", {"nodes": 3}),
-        ('headlines = """\nnodes = 5\n"""\n', {"nodes": 7}),
         ("this is no toml\n", {"nodes": 7}),
         ("[table]\nx = 1\n", {"nodes": 7}),
     ],
