@@ -8,6 +8,7 @@ from enum import Enum, StrEnum
 from typing import Final, NamedTuple
 
 from core.client.fits import awaited_fit, holding_fits
+from core.client.releases import outdated_members, upgrade_advice
 from core.client.swarm_facts import STALE_AFTER_S, has_failed, has_started, market_of, voters
 from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.orders import FINAL
@@ -83,6 +84,8 @@ class Observed:
     """Whether cycles are due, but none completes."""
     are_strategies_silent: bool = False
     """Whether all of the user's strategies failed at the latest steps."""
+    outdated: frozenset[int] = frozenset()
+    """The nodes and gateways that have told this client that they run an earlier release."""
 
 
 class RefusalStreak:
@@ -123,7 +126,10 @@ def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -
     fit = awaited_fit(snapshot)
     if fit is not None:
         observed = replace(observed, is_stalled=False)
-    obstacle = _obstacle(snapshot, observed)
+    outdated = outdated_members(snapshot) | observed.outdated
+    obstacle = _obstacle(snapshot, observed, outdated)
+    if obstacle is not None and outdated:
+        obstacle = obstacle._replace(reason=f"{obstacle.reason}; {upgrade_advice(snapshot, outdated)}")
     if obstacle is not None:
         # A failure alone decides nothing, because the members can trade on without their supervisor.
         return TradingVerdict(Activity.FAILED, snapshot.phase) if has_failed(snapshot) else obstacle
@@ -134,7 +140,7 @@ def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -
     return TradingVerdict(Activity.TRADING, f"node {snapshot.leader} leads")
 
 
-def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> TradingVerdict | None:
+def _obstacle(snapshot: SwarmSnapshot, observed: Observed, outdated: frozenset[int]) -> TradingVerdict | None:
     """Return what keeps the swarm from trading. A cause takes precedence over its consequences."""
     if observed.is_stalled and not has_started(snapshot):
         return TradingVerdict(Activity.STARTING, "the swarm is starting")
@@ -150,6 +156,9 @@ def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> TradingVerdict | N
     if disk := FullDisk.in_phase(snapshot.phase):
         return TradingVerdict(Activity.DISK_FULL, disk.message)
     voting = voters(snapshot)
+    if _is_split(nodes, voting, outdated):
+        reason = f"no quorum: {byzantine_quorum(len(voting))} of {len(voting)} voting nodes must run the same release"
+        return TradingVerdict(Activity.NO_QUORUM, reason)
     leader = next((node for node in nodes if node.node == snapshot.leader), None)
     if leader is None or not _has_quorum(leader, voting):
         return _without_leader(nodes, voting)
@@ -158,6 +167,16 @@ def _obstacle(snapshot: SwarmSnapshot, observed: Observed) -> TradingVerdict | N
         reason = f"no quorum: {needed} of {len(voting)} voting nodes must check each decision"
         return TradingVerdict(Activity.NO_QUORUM, reason)
     return _pause(snapshot, leader) or _price_trouble(snapshot, nodes) or _cycle_trouble(snapshot, leader, observed)
+
+
+def _is_split(nodes: Sequence[NodeStatus], voting: Sequence[int], outdated: frozenset[int]) -> bool:
+    """Return whether some voters are outdated, and neither they nor the others are enough to decide."""
+    needed = byzantine_quorum(len(voting))
+    current = [node for node in voting if node not in outdated]
+    if not 0 < len(voting) - len(current) < needed:
+        return False
+    linked = [_linked_voters(node, current) for node in nodes if node.node in current]
+    return max(linked, default=len(current)) < needed
 
 
 def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> TradingVerdict | None:

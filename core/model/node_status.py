@@ -345,6 +345,8 @@ class NodeStatus:
     """Whether the node leads, and postpones a step until a strategy without a model has started."""
     findings: tuple[Finding, ...] = ()
     """What the repeat check found in the session's trial."""
+    outdated_peers: tuple[int, ...] = ()
+    """The connected nodes and gateways that run an earlier release than this node."""
 
     @property
     def duty(self) -> Duty | None:

@@ -21,6 +21,7 @@ class Verification(StrEnum):
     NEWS = "news"
     BOOKS = "books"
     OLD_RULES = "old rules"
+    """Occurs only in the recordings of earlier releases."""
 
     @property
     def exemption(self) -> str:
@@ -33,7 +34,7 @@ _EXEMPTIONS: Final = {
     Verification.MEMORY: "each node weights several agents by its own memory",
     Verification.NEWS: "the strategy reads news",
     Verification.BOOKS: "the strategy reads order books",
-    Verification.OLD_RULES: "the session has older rules; run `tradetui members rules`",
+    Verification.OLD_RULES: "the session ran under older rules",
 }
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from enum import IntEnum
 from functools import lru_cache
 from random import Random
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgpack
 
@@ -24,7 +24,6 @@ from core.model.rules import NEWEST_RULES
 from core.node.faults import Wire
 from core.state.limits import worst_exposure
 from core.state.machine import SwarmState
-from net.consensus.certificate import FIRST_RULES
 from net.consensus.gossip import Gossip
 from net.messages import GossipDigest, GossipMessage
 
@@ -173,6 +172,8 @@ class NodeGossip:
                 self._other_strategies.add(entry.origin)
                 self._on_other_strategy(entry.origin)
         for origin, said in self._liveness().items():
+            if said.rules != NEWEST_RULES:  # An earlier release ignores the upgrade, so its state differs from there.
+                continue
             for index, told in said.hashes:
                 ours = self._hashes.get(index)
                 if ours is None or ours == told or origin in self.disagreements:
@@ -205,7 +206,7 @@ class NodeGossip:
         self._gossip.publish(Topic.FAILED_STRATEGIES, bytes([min(count, 255)]))
 
     def failed_strategies(self, peer: int) -> int:
-        """Return how many strategies are failing on `peer`; 0 if it does not report that, as in release 0.3."""
+        """Return how many strategies are failing on `peer`; 0 until it has reported that."""
         return int.from_bytes(self._gossip.value(peer, Topic.FAILED_STRATEGIES) or b"")
 
     def rules_known(self) -> dict[int, int]:
@@ -227,15 +228,10 @@ class NodeGossip:
 def _decode_liveness(value: bytes) -> Liveness | None:
     """Decode a liveness report. Return None if it is malformed."""
     try:
-        step, applied, hashes, last = msgpack.unpackb(value, use_list=False)
+        step, applied, hashes, (_, rules) = msgpack.unpackb(value, use_list=False)
         rows = tuple((index, told) for index, told in hashes if type(index) is int and type(told) is bytes)
     except (ValueError, TypeError, msgpack.UnpackException):
         return None
-    if type(step) is not int or type(applied) is not int:
+    if type(step) is not int or type(applied) is not int or type(rules) is not int:
         return None
-    return Liveness(step, applied, rows, _rules_in(last))
-
-
-def _rules_in(last: Any) -> int:
-    """Return the log version from a liveness report's last field; `FIRST_RULES` if it has none, as in release 0.1."""
-    return last[1] if type(last) is tuple and len(last) == 2 and type(last[1]) is int else FIRST_RULES
+    return Liveness(step, applied, rows, rules)

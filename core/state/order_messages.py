@@ -317,12 +317,24 @@ class Refused(OrderBody):
     """Whether the fault lies with the gateway rather than the orders, so that the leader may resend them."""
 
 
+class Offer(OrderBody):
+    """A gateway's request to become the active one."""
+
+    kind = OrderKind.CANDIDACY
+    candidacy: bytes
+    """The result of `core.state.generations.encode_candidacy`."""
+    rules: int
+    """The log version under which the gateway trades."""
+
+
 class VenueStatus(OrderBody, omit_defaults=False):
     """The state of a gateway's connection to the venue, and the number of that gateway's appointment."""
 
     kind = OrderKind.VENUE
     state: VenueState
-    generation: int = 0
+    generation: int
+    rules: int
+    """The log version under which the gateway trades."""
 
 
 class UncommittedChange(OrderBody, omit_defaults=False):

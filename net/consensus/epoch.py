@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
@@ -185,13 +185,16 @@ def switched_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, auth
 # A change is signed over the context of the epoch that it ends, so it cannot be replayed. Its author is either an
 # operator (one of the `authorities` that every node was started with), who may admit, promote, demote and remove nodes,
 # or a voter that lost its disk, which may only register its replacement disk.
-# An operator upgrades the log version in the same way, with or without changing the members. The payload then has
-# format 2, which release 0.1 cannot read, so every voter must have reported support for the new version
-# (`check_rules_known`).
+# Stored logs also hold changes of format 2, in which an operator raised the log version. Now the voters do that, with
+# an `Upgrade` (format 3).
 
 _MEMBERS_LABEL: Final = b"tradetui.members.1"
 
 _RULES_LABEL: Final = b"tradetui.rules.1"
+
+_CONSENT_LABEL: Final = b"tradetui.upgrade.1"
+
+_UPGRADE_FORMAT: Final = 3
 
 _RULES_MAX: Final = (1 << 16) - 1
 
@@ -211,6 +214,67 @@ class MembershipChange:
     author: int
     signature: bytes
     rules: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Upgrade:
+    """A request to use log version `rules` from the next epoch on, and to change nothing else.
+
+    It is valid if a quorum of the voters has signed it. An honest voter signs only for a version that it supports, so
+    no faulty node can force another one, or leave an entry in the log that only a later release would obey.
+    """
+
+    rules: int
+    consents: tuple[tuple[int, bytes], ...]
+    """Pairs of a node and its signature (`sign_consent`)."""
+
+
+def _said_of_upgrade(epoch: Epoch, rules: int) -> bytes:
+    return _CONSENT_LABEL + struct.pack("<H", rules) + epoch.context
+
+
+def sign_consent(epoch: Epoch, rules: int, sign: Callable[[bytes], bytes]) -> bytes:
+    """Return a member's signature that it supports log version `rules`, and agrees to end `epoch` for it."""
+    return sign(_said_of_upgrade(epoch, rules))
+
+
+def is_consent(epoch: Epoch, rules: int, node: int, signature: bytes) -> bool:
+    return Verifier(epoch.membership.keys).verifies(node, _said_of_upgrade(epoch, rules), signature)
+
+
+def encode_upgrade(upgrade: Upgrade) -> bytes:
+    packed: bytes = msgpack.packb((_UPGRADE_FORMAT, upgrade.rules, upgrade.consents))
+    return packed
+
+
+def _decode_upgrade(rules: object, consents: Iterable[tuple[object, object]]) -> Upgrade:
+    pairs = []
+    for node, signature in consents:
+        if type(node) is not int or type(signature) is not bytes:
+            raise MembershipError("a consent must be a node and its signature")
+        pairs.append((node, signature))
+    return Upgrade(_checked_rules(rules), tuple(pairs))
+
+
+def _checked_rules(rules: object) -> int:
+    if type(rules) is not int or not FIRST_RULES < rules <= _RULES_MAX:
+        raise MembershipError(f"invalid version of the rules {rules!r:.20}: must be {FIRST_RULES + 1} to {_RULES_MAX}")
+    return rules
+
+
+def _check_consents(epoch: Epoch, upgrade: Upgrade) -> None:
+    voters = epoch.membership.voters
+    signatures = dict(upgrade.consents)
+    signers = [node for node in voters if is_consent(epoch, upgrade.rules, node, signatures.get(node, b""))]
+    if not signers or len(signers) < voter_quorum(epoch.mode, len(voters)):
+        raise MembershipError(
+            f"the upgrade to version {upgrade.rules} is signed by only {len(signers)} of {len(voters)} voters"
+        )
+
+
+def voter_quorum(mode: Mode, voters: int) -> int:
+    """Return how many of `voters` can commit every kind of entry in `mode`."""
+    return majority(voters) if mode is Mode.RAFT else byzantine_quorum(voters)
 
 
 def _said_of_members(context: bytes, membership: Membership, leader_hint: int | None, rules: int | None) -> bytes:
@@ -244,10 +308,12 @@ def sign_change(
     return packed
 
 
-def decode_change(payload: bytes) -> MembershipChange:
-    """Decode a payload made by `sign_change`; raise `MembershipError` if it is malformed."""
+def decode_change(payload: bytes) -> MembershipChange | Upgrade:
+    """Decode a payload made by `sign_change` or `encode_upgrade`; raise `MembershipError` if it is malformed."""
     try:
         version, *rest = msgpack.unpackb(payload, use_list=False)
+        if version == _UPGRADE_FORMAT:
+            return _decode_upgrade(*rest)
         members, hint, author, signature, rules = rest if version == 2 else (*rest, None)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise MembershipError(f"invalid membership change ({len(payload)} bytes): {error}") from error
@@ -255,8 +321,8 @@ def decode_change(payload: bytes) -> MembershipChange:
     # Require exact types: 1.0 and True equal 1, so they would pass as a voter's id and fail later, in packing.
     if any(type(value) is not kind for value, kind in fields) or version not in (1, 2):
         raise MembershipError("unsupported version or format of a membership change")
-    if version == 2 and (type(rules) is not int or not FIRST_RULES < rules <= _RULES_MAX):
-        raise MembershipError(f"invalid version of the rules {rules!r:.20}: must be {FIRST_RULES + 1} to {_RULES_MAX}")
+    if version == 2:
+        rules = _checked_rules(rules)
     membership = decode_membership(members)
     if hint is not None and hint not in membership.voters:
         raise MembershipError(f"invalid membership change: node {hint!r:.20} is named as leader but is not a voter")
@@ -304,7 +370,7 @@ def check_log_stays(running: Epoch, following: Membership) -> None:
     voters = following.voters
     if set(running.membership.voters) <= set(voters):
         return
-    quorum = majority(len(voters)) if running.mode is Mode.RAFT else byzantine_quorum(len(voters))
+    quorum = voter_quorum(running.mode, len(voters))
     strangers = [node for node in voters if running.membership.member(node) is None]
     if len(voters) - len(strangers) < quorum:
         raise MembershipError(
@@ -319,8 +385,11 @@ def next_epoch(epoch: Epoch, payload: bytes, index: int, digest: bytes, authorit
     `digest` is the hash chain up to the entry. The result is the same on every node with the same log.
     """
     change = decode_change(payload)
-    check_size(epoch.mode, change.membership)
     _check_later(epoch, change.rules)
+    if isinstance(change, Upgrade):
+        _check_consents(epoch, change)
+        return make_epoch(epoch.number + 1, epoch.mode, index, digest, None, epoch.membership, change.rules)
+    check_size(epoch.mode, change.membership)
     if change.membership.roster is not None and epoch.rules < RULES_OF_ROSTERS:
         raise MembershipError(f"the roster can only change under version {RULES_OF_ROSTERS} or later of the log rules")
     authorities = epoch.membership.authorities(authorities)

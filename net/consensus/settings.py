@@ -54,6 +54,8 @@ class ConsensusSettings:
     """The log version of the first epoch (`net.consensus.epoch`). All nodes must agree on it."""
     began_with_fast_path: bool = False
     """Whether a stored log began with the retired fast path (`net.consensus.simplex.fast_epoch`)."""
+    newest_rules: int = FIRST_RULES
+    """The log version to which the voters upgrade a log of an earlier one (`net.consensus.replica.upgrade`)."""
     spare_batch_s: float = 0.005
     """Raft: while entries keep coming faster than this, a follower that the last commit did not need gets them in
     batches at this interval. If another follower stalls, one commit waits up to this long. 0: never batch."""

@@ -1,85 +1,119 @@
-"""A running swarm changes over to later rules at one entry, and not before every voter has said that it knows them."""
+"""The voters upgrade a log of an earlier version by themselves, at one entry, as soon as a quorum of them can."""
 
 from __future__ import annotations
 
-from random import Random
+from collections.abc import Iterable
+from dataclasses import replace
 
 import pytest
 
-from core.state.machine import SwarmState
-from net.consensus.effects import Commit
-from net.consensus.replica.core import Replica
 from net.consensus.settings import ConsensusSettings
 from net.messages import Mode
-from net.simulation.cluster import AUTHORITIES, Cluster
-from net.simulation.keys import roster_of, signer
-from tests.support.state.machine import make_state
+from net.simulation.cluster import Cluster
+
+NEWEST = 8
 
 
-def rules_of(cluster: Cluster) -> list[tuple[int, int, int]]:
-    """Each node's epoch, its rules, and the entry that it began behind."""
-    epochs = [node.replica.running_epoch for node in cluster.nodes if node.replica is not None]
-    return [(epoch.number, epoch.rules, epoch.base_index) for epoch in epochs]
+def stopped_swarm(mode: Mode, rules: int) -> Cluster:
+    """Return four stopped nodes whose release knows no later version than `rules`. Node 0 was their leader."""
+    settings = ConsensusSettings(checkpoint_interval_entries=8, first_rules=rules, newest_rules=rules)
+    cluster = Cluster(4, 3, mode, settings=settings)
+    assert commits(cluster, 0, "before")
+    for node in range(4):
+        cluster.crash(node)
+    return cluster
+
+
+def start(cluster: Cluster, nodes: Iterable[int], newest_rules: int) -> None:
+    cluster.settings = replace(cluster.settings, newest_rules=newest_rules)
+    for node in nodes:
+        cluster.crash(node)
+        cluster.boot(node)
+
+
+def commits(cluster: Cluster, node: int, name: str) -> bool:
+    """Submit more entries than lie between two checkpoints, and return whether `node` commits them."""
+    before = cluster.nodes[node].replica.commit_index
+    for number in range(20):
+        cluster.propose(node, [f"{name} {number}".encode()])
+        cluster.run(cluster.now + 0.05)
+    return cluster.run(cluster.now + 10.0, lambda: cluster.nodes[node].replica.commit_index >= before + 20)
+
+
+def epochs(cluster: Cluster, nodes: Iterable[int]) -> set[tuple[int, int, int]]:
+    """Return the log version, the number and the base index of the running epochs of `nodes`."""
+    running = [cluster.nodes[node].replica.running_epoch for node in nodes]
+    return {(epoch.rules, epoch.number, epoch.base_index) for epoch in running}
+
+
+def upgrades(cluster: Cluster, nodes: list[int]) -> bool:
+    """Return whether `nodes` enter the same second epoch, and it has the newest version."""
+    cluster.run(cluster.now + 10.0, lambda: {rules for rules, _, _ in epochs(cluster, nodes)} == {NEWEST})
+    return [each[:2] for each in epochs(cluster, nodes)] == [(NEWEST, 2)]
+
+
+@pytest.mark.parametrize("rules", [1, 7])
+@pytest.mark.parametrize("mode", list(Mode))
+def test_a_restarted_swarm_upgrades_its_log_once(mode: Mode, rules: int) -> None:
+    cluster = stopped_swarm(mode, rules)
+    start(cluster, range(4), NEWEST)
+    assert upgrades(cluster, [0, 1, 2, 3])
+    start(cluster, range(4), NEWEST)
+    assert commits(cluster, 1, "after")
+    assert upgrades(cluster, [0, 1, 2, 3])
 
 
 @pytest.mark.parametrize("mode", list(Mode))
-def test_later_rules_begin_everywhere_at_one_entry(mode: Mode) -> None:
-    cluster = Cluster(4, 3, mode, settings=ConsensusSettings(checkpoint_interval_entries=8))
-    cluster.propose(0, [b"before"])
-    assert cluster.run(2.0, lambda: cluster.all_decided([b"before"]))
-    cluster.rules_known = {0: 2, 1: 2, 2: 2}
-    cluster.change_members(0, lambda members: members, 2)
-    cluster.run(cluster.now + 2.0)
-    assert {rules for _, rules, _ in rules_of(cluster)} == {1}, "node 3 has said nothing"
-    cluster.rules_known[3] = 2
-    cluster.change_members(1, lambda members: members, 2)
-    assert cluster.run(cluster.now + 3.0, lambda: {rules for _, rules, _ in rules_of(cluster)} == {2})
-    assert len(set(rules_of(cluster))) == 1, "one epoch, behind one entry"
-    after = [b"after %d" % number for number in range(20)]
-    for payload in after:
-        cluster.propose(0, [payload])
-        cluster.run(cluster.now + 0.05)
-    cluster.crash(2)
-    cluster.run(cluster.now + 0.5)
-    cluster.boot(2)
-    assert cluster.run(cluster.now + 3.0, lambda: cluster.all_decided(after))
-    assert {rules for _, rules, _ in rules_of(cluster)} == {2}, "from the log or a checkpoint too"
+def test_a_quorum_upgrades_without_a_dead_node_which_catches_up_from_a_checkpoint(mode: Mode) -> None:
+    cluster = stopped_swarm(mode, 7)
+    start(cluster, [1, 2, 3], NEWEST)
+    assert upgrades(cluster, [1, 2, 3])
+    assert commits(cluster, 1, "after")
+    start(cluster, [0], NEWEST)
+    assert upgrades(cluster, [0, 1, 2, 3])
 
 
-def test_a_node_of_an_earlier_release_stops_and_its_log_goes_on_with_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node hands each decided entry to its state; where that raises, the process ends (`ReplicaShell`)."""
-    cluster = Cluster(4, 3)
-    cluster.rules_known = dict.fromkeys(range(4), 2)
-    cluster.propose(0, [b"before"])
-    assert cluster.run(2.0, lambda: cluster.all_decided([b"before"]))
-    cluster.change_members(0, lambda members: members, 2)
-    assert cluster.run(cluster.now + 3.0, lambda: {rules for _, rules, _ in rules_of(cluster)} == {2})
-    cluster.propose(0, [b"after"])
-    assert cluster.run(cluster.now + 2.0, lambda: cluster.all_decided([b"after"]))
+@pytest.mark.parametrize("mode", list(Mode))
+def test_a_quorum_upgrades_although_a_node_of_the_earlier_release_leads(mode: Mode) -> None:
+    cluster = stopped_swarm(mode, 7)
+    start(cluster, range(4), 7)
+    assert commits(cluster, 0, "again")
+    others = [node for node in range(4) if node != cluster.nodes[0].replica.leader]
+    start(cluster, others, NEWEST)
+    assert upgrades(cluster, others)
+
+
+@pytest.mark.parametrize("mode", list(Mode))
+def test_nothing_is_committed_while_neither_release_has_a_quorum(mode: Mode) -> None:
+    cluster = stopped_swarm(mode, 7)
+    start(cluster, [0, 1], 7)
+    start(cluster, [2, 3], NEWEST)
     cluster.run(cluster.now + 1.0)
-    state = make_state()
-    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 1)
-    with pytest.raises(
-        ValueError,
-        match="version 2 of the log rules, which needs a newer release of tradetui; this release supports versions up "
-        "to 1",
-    ):
-        apply_log(cluster, state)
-    monkeypatch.undo()
-    state = make_state()
-    apply_log(cluster, state)
-    assert state.rules == 2
-    assert state.applied_index >= rules_of(cluster)[0][2], "all of the log that was decided by the first rules too"
+    before = max(node.replica.commit_index for node in cluster.nodes)
+    for node in (0, 2):
+        cluster.propose(node, [b"mixed %d" % node])
+    cluster.run(cluster.now + 10.0)
+    assert max(node.replica.commit_index for node in cluster.nodes) == before
+    start(cluster, [0, 1], NEWEST)
+    assert upgrades(cluster, [0, 1, 2, 3])
 
 
-def apply_log(cluster: Cluster, state: SwarmState) -> None:
-    """What node 3 does with its disk when its process starts."""
-    cluster.crash(3)
-    records = list(cluster.nodes[3].disk.records)
-    replica = Replica.recover(
-        records, 3, roster_of(4), signer(3), Random(0), mode=Mode.RAFT, leader_hint=0, authorities=AUTHORITIES
-    )
-    for effect in replica.start(0.0):
-        if isinstance(effect, Commit):
-            for entry in effect.entries:
-                state.apply(entry, denied=entry.entry.index in effect.denied)
+@pytest.mark.parametrize("mode", list(Mode))
+def test_one_node_that_wants_an_unknown_version_neither_gets_it_nor_stalls_the_others(mode: Mode) -> None:
+    cluster = stopped_swarm(mode, 7)
+    start(cluster, [0], NEWEST + 1)
+    start(cluster, [1, 2, 3], NEWEST)
+    assert upgrades(cluster, [1, 2, 3])
+    assert commits(cluster, 1, "after")
+
+
+def test_the_consent_of_a_node_that_went_back_to_the_earlier_release_lapses() -> None:
+    cluster = stopped_swarm(Mode.RAFT, 7)
+    start(cluster, [2, 3], 7)
+    start(cluster, [0, 1], NEWEST)
+    cluster.run(cluster.now + 1.0)
+    start(cluster, [1], 7)
+    cluster.run(cluster.now + 3.0)
+    start(cluster, [2], NEWEST)
+    cluster.run(cluster.now + 10.0)
+    assert {rules for rules, _, _ in epochs(cluster, range(4))} == {7}

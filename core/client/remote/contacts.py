@@ -10,6 +10,7 @@ import msgspec
 
 from core.client.link import REACH_S, SwarmLink
 from core.model.messages import Control
+from core.model.rules import NEWEST_RULES
 from core.runtime.plain_text import without_controls
 from core.runtime.session import SessionError
 from core.runtime.waiting import wait_until
@@ -44,8 +45,8 @@ class Contact:
     """Ids of the recorders that are connected to this node."""
     problem: str = ""
     """Why the member cannot be sent requests; empty if it can."""
-    rules_known: int = 1
-    """The newest version of the rules that the member is known to support. Releases before 0.6 report none."""
+    is_outdated: bool = False
+    """Whether the member has responded, and does not support this release's log version."""
 
     @classmethod
     def of(cls, link: SwarmLink, entry: RosterEntry, *, responds: bool) -> Contact:
@@ -84,10 +85,6 @@ async def contact_members(link: SwarmLink) -> list[Contact]:
     return [*contacts, *await asyncio.gather(*(_greet(recorders[name]) for name in sorted(recorders)))]
 
 
-async def contact_gateways(link: SwarmLink) -> list[Contact]:
-    return await asyncio.gather(*(_dial(link, entry) for entry in link.members() if entry.role == "gateway"))
-
-
 async def _dial(link: SwarmLink, entry: RosterEntry) -> Contact:
     return await _greet(Contact.of(link, entry, responds=await link.reach(entry.id)))
 
@@ -106,5 +103,5 @@ async def _greet(contact: Contact) -> Contact:
         version=version,
         nonce=told.nonce,
         recorders=tuple(told.recorders),
-        rules_known=told.rules_known,
+        is_outdated=told.rules_known < NEWEST_RULES,
     )

@@ -42,6 +42,8 @@ def member_status(contact: Contact, snapshot: SwarmSnapshot) -> MemberStatus:
             detail += f", orders in doubt: {snapshot.orders_in_doubt:,}"
     elif contact.role == "recorder" and not contact.problem:
         state, detail = "recording", ""
+    if contact.is_outdated:
+        detail = "; ".join(filter(None, ("earlier release", detail)))
     return MemberStatus(
         entry.id, entry.name, contact.role, contact.host, state, lag, contact.version or UNKNOWN, detail
     )

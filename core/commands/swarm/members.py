@@ -1,4 +1,4 @@
-"""`tradetui members`: lists the voters, adds and removes nodes, and upgrades the rules while the swarm trades."""
+"""`tradetui members`: lists the voters, and adds and removes nodes while the swarm trades."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ from rich.table import Table
 
 from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import add_session_argument, running_session
-from core.model.rules import NEWEST_RULES
 from core.runtime.errors import SessionError
 from core.runtime.waiting import wait_until
 from net.consensus.membership import Member, Membership, MembershipError
@@ -51,15 +50,6 @@ def add_members_command(commands: Commands) -> None:
     )
     remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
     add_session_argument(remove)
-    add_session_argument(
-        add_command(
-            actions,
-            "rules",
-            "upgrade the swarm to the newest version of the rules by which nodes apply log entries; every "
-            "voting node must support it",
-            example="tradetui members rules desk",
-        )
-    )
     members.set_defaults(run=_members, session=None)
 
 
@@ -69,8 +59,6 @@ def _members(arguments: argparse.Namespace, console: Console) -> int:
         asyncio.run(add_node(session, console))
     elif arguments.action == "remove":
         asyncio.run(remove_node(session, arguments.id, console))
-    elif arguments.action == "rules":
-        asyncio.run(begin_rules(session, console))
     else:
         asyncio.run(show_members(session, console))
     return 0
@@ -184,44 +172,6 @@ async def _started_by_hand(client: SwarmClient, nodes: list[int]) -> list[int]:
     """Return the ids in `nodes` whose processes respond."""
     responds = await asyncio.gather(*map(client.reach, nodes))
     return list(compress(nodes, responds))
-
-
-async def begin_rules(session: Session, console: Console) -> None:
-    """Upgrade the swarm to the newest log version that this release supports, starting a new epoch.
-
-    Raises SessionError if a voter or a connected gateway has not reported support for that version.
-    """
-    from core.client.client import attached, change_members, running_epoch
-
-    async with attached(session, TIMEOUT_S) as client:
-        rules = (await running_epoch(client)).rules
-        if rules >= NEWEST_RULES:
-            console.print(
-                f"nothing to upgrade: rules version {rules} is already in use; this release supports no newer version"
-            )
-            return
-        await _check_gateways(client, console)
-        await change_members(client, lambda members: members, NEWEST_RULES)
-        console.print(f"the swarm was upgraded from rules version {rules} to {NEWEST_RULES}")
-
-
-async def _check_gateways(client: SwarmClient, console: Console) -> None:
-    """Refuse an upgrade after which a gateway would deny every order. The leader checks only the voters."""
-    from core.client.remote.contacts import contact_gateways
-
-    for gateway in await contact_gateways(client):
-        if gateway.rules_known >= NEWEST_RULES:
-            continue
-        if client.is_linked(gateway.entry.id):
-            raise SessionError(
-                f"cannot upgrade the rules: {gateway.entry.name} did not report support for version {NEWEST_RULES}, so "
-                "it would send no orders, not even exits; install this release on its host, and restart it"
-            )
-        console.print(
-            f"{gateway.entry.name} did not respond, so its release is unknown; an earlier release sends no orders "
-            "under the new rules",
-            style="yellow",
-        )
 
 
 async def _until(condition: Callable[[], bool], what: str) -> None:

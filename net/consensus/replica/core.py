@@ -2,8 +2,8 @@
 
 This module is the interface, and routes messages to the parts. `ReplicaLog` holds the committed entries, the running
 epoch and its cores, and `Recovery` reads it back from disk. `EpochCores` runs the cores, `ReplicaOrdering` passes
-submissions to the leader, `ReplicaCatchUp` fetches what peers have committed, and `Checkpointing` compacts the log. All
-parts append to one list of effects, which are returned in the order in which they were produced.
+submissions to the leader, `ReplicaCatchUp` fetches what peers have committed, `Checkpointing` compacts the log, and
+`LogUpgrade` raises its version. Effects are returned in the order in which the parts produced them.
 
 Invariants (the simulation checks them after every event):
 1. No two nodes commit different entries at one index, and committed entries form one hash chain
@@ -23,6 +23,8 @@ Invariants (the simulation checks them after every event):
 7. A node that lost its disk does not vote until an epoch lists its new disk (`net.consensus.membership`).
 8. In every mode and under every leader, a mode switch needs an operator's signature over the new mode and the epoch
    that it ends (`net.consensus.epoch`). Any other SWITCH gets no votes, or is committed as denied.
+9. A node that wants a newer log version orders entries only with peers that want it too. A quorum of the voters signs
+   the entry that raises the version (`net.consensus.replica.upgrade`).
 
 Submissions are committed at least once (`net.consensus.submissions`), so the state machine must recognise duplicates.
 """
@@ -45,6 +47,7 @@ from net.consensus.replica.log import ReplicaLog, Validate
 from net.consensus.replica.ordering import ReplicaOrdering
 from net.consensus.replica.recovery import Recovery
 from net.consensus.replica.snapshot_transfer import Laggards
+from net.consensus.replica.upgrade import LogUpgrade
 from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.state import MayFollow, follows_anything
 from net.consensus.submissions import Content, Submissions
@@ -84,6 +87,7 @@ _RAFT_MESSAGES = (
     ReadIndexReply,
 )
 _BYZANTINE_MESSAGES = (Propose, Vote, CertificateNotice, FetchBlock, EvidenceNotice)
+_ORDERING_MESSAGES = (Forward, *_RAFT_MESSAGES, *_BYZANTINE_MESSAGES)
 
 
 _TRANSFERS = 8
@@ -172,6 +176,7 @@ class Replica:
         self._catch_up = ReplicaCatchUp(
             self.log, self._cores, self._submissions, self._checkpointing, laggards, settings, self._out
         )
+        self._upgrade = LogUpgrade(self.log, sign, settings)
         self._evidence: list[str] = []
         self._messages_sent = 0
         self._messages_received = 0
@@ -516,6 +521,7 @@ class Replica:
             None if raft is None else raft.next_deadline(),
             None if bft is None else bft.next_deadline(),
             self._cores.witness_at,
+            self._upgrade.next_deadline(),
             beat_at,
         ):
             if due is not None and (earliest is None or due < earliest):
@@ -549,7 +555,14 @@ class Replica:
             if message.epoch == log.epoch + 1:
                 self._early.keep(sender, message, len(log.nodes))
             self._catch_up.fetch(sender, now)
-        elif isinstance(message, Forward):
+        else:
+            self._upgrade.receive(sender, message, now)
+            if not self._upgrade.excludes(sender):
+                self._dispatch_in_epoch(sender, message, now)
+
+    def _dispatch_in_epoch(self, sender: int, message: ConsensusMessage, now: float) -> None:
+        log = self.log
+        if isinstance(message, Forward):
             self._ordering.on_forward(sender, message, now)
         elif isinstance(message, _RAFT_MESSAGES):
             if log.raft is not None:
@@ -572,7 +585,12 @@ class Replica:
         if self.pending < self._settings.pending_limit:
             # With a full queue, try again later: there is no caller to receive `TooManySubmissions`.
             self._ordering.ask_for_readmission(now)
+            if self._upgrade.is_due and (upgrade := self._upgrade.take_upgrade()) is not None:
+                self._ordering.submit([(EntryKind.MEMBERSHIP, upgrade)], now)
         self._ordering.hand_over_waiting(now)
+        if self._upgrade.is_due:
+            self._out[:] = [effect for effect in self._out if not self._is_for_excluded_peer(effect)]
+            self._out.extend(self._upgrade.due_messages(now))
         out = self._out.copy()
         self._out.clear()
         for effect in out:
@@ -582,3 +600,8 @@ class Replica:
                 self._evidence.append(f"node {effect.culprit}: {effect.reason}")
                 del self._evidence[:-_EVIDENCE_KEPT]
         return out
+
+    def _is_for_excluded_peer(self, effect: Effect) -> bool:
+        if not isinstance(effect, Send) or not isinstance(effect.message, _ORDERING_MESSAGES):
+            return False
+        return effect.message.epoch == self.log.epoch and self._upgrade.excludes(effect.to)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from net.consensus.epoch import decode_change, readmission, sign_change
+from net.consensus.epoch import Upgrade, decode_change, readmission, sign_change
 from net.consensus.payload_batch import contents_of
 from net.consensus.raft.core import RaftCore
 from net.consensus.replica.epoch_cores import EpochCores
@@ -181,7 +181,10 @@ class ReplicaOrdering:
         """
         if kind is not EntryKind.MEMBERSHIP:
             return False
-        author = decode_change(payload).author
+        change = decode_change(payload)
+        if isinstance(change, Upgrade):
+            return False
+        author = change.author
         named_at = self._disk_named_at.get(author, float("-inf"))
         return author not in self._log.authorities and now < named_at + NEW_DISK_AFTER_S
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from net.consensus.certificate import GENESIS_DIGEST, Verifier
-from net.consensus.epoch import Epoch, decode_change, make_epoch, next_epoch, with_fast_path
+from net.consensus.epoch import Epoch, Upgrade, decode_change, make_epoch, next_epoch, with_fast_path
 from net.consensus.membership import Membership, MembershipError
 from net.consensus.replica.checkpoint import CheckpointError, check_certificate
 from net.messages import Certificate, CheckpointCertificate, Committed, Entry, EntryKind, Phase
@@ -33,7 +33,8 @@ def warrant_for(ended: Epoch, payload: bytes, authorities: Mapping[int, bytes]) 
 
     `ended` is the epoch that the change ended. Return None if the change's author is not an operator.
     """
-    if decode_change(payload).author not in authorities:
+    change = decode_change(payload)
+    if isinstance(change, Upgrade) or change.author not in authorities:
         return None
     return WarrantRecord(ended.number, ended.mode, ended.base_index, ended.base_digest, ended.rules, payload)
 

@@ -1,11 +1,9 @@
-"""Earlier releases and this one on a live market, with real processes. The exchange's journal is the judge."""
+"""This release follows earlier ones on a live market, with real processes. The exchange's journal is the judge."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
-import shutil
 import subprocess
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
@@ -15,17 +13,12 @@ import pytest
 
 from core.accounting.node_book import replay_node
 from core.accounting.verify import verify
-from core.client.client import SwarmClient
-from core.commands.swarm.members import begin_rules
-from core.model.records import Fault
+from core.client.positions.protection import protections
+from core.model.protection import Cover
 from core.model.rules import NEWEST_RULES
-from core.model.toggles import parse_toggles
 from core.protocols.credentials import load_credentials
-from core.runtime.consoles import PlainConsole
-from core.runtime.session import Session, SessionError
-from core.state.entries import DecisionBatch
+from core.runtime.session import Session, stop_session
 from core.venue.events import OrderAccepted, Traded
-from net.storage.log import LogDamaged
 from tests.support.paths import REPOSITORY
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
 from tests.support.processes.joined_hosts import (
@@ -33,21 +26,15 @@ from tests.support.processes.joined_hosts import (
     THIS_RELEASE,
     Processes,
     check_against_exchange,
-    orders_arrive,
     settle,
     watching,
 )
-from tests.support.processes.releases import FOUND, checkout, python_of, tradetui_of
+from tests.support.processes.releases import COMMITS, checkout, found_with, tradetui_of
 from tests.support.virtual.account import HISTORY_BARS, write_prices
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(900)]
 
-COMMITS = {5: "36c91ca0", 6: "d9ad9309"}
-"""By the newest version of the rules that a release knows: release 0.5 has version 5."""
-OLD_NODES = (0, 2)
-NEW_NODES = (1, 3)
-"""With two nodes of each release, every quorum needs both."""
 STOP_LOSS = 0.3
 HOLD = f"[1], sizes=0.1, rebalance=False, stop_loss={STOP_LOSS}"
 RESTING = "[1], sizes=0.1, rebalance=False, stop_loss=0.15, within_bar=True"
@@ -65,7 +52,7 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     rules = request.param
     if rules == NEWEST_RULES:
         return Release(REPOSITORY, rules)
-    return Release(checkout(COMMITS[rules], f"RELEASE_0_{rules}", tmp_path_factory), rules)
+    return Release(checkout(rules, tmp_path_factory), rules)
 
 
 def write_strategy(folder: Path, targets: str) -> None:
@@ -120,11 +107,6 @@ async def run_command(*words: str | Path) -> None:
     await asyncio.to_thread(subprocess.run, words, stdin=subprocess.DEVNULL, check=True)
 
 
-async def rules_known(client: SwarmClient) -> list[int]:
-    await until(lambda: sum(each.reachable for each in client.snapshot().nodes) == 4, PATIENCE_S, "all nodes")
-    return [each.rules_known for each in client.snapshot().nodes]
-
-
 def run_words(folder: Path) -> tuple[str, ...]:
     return "run", "--config", str(folder / "local.toml"), "--cycles", "1000"
 
@@ -147,8 +129,6 @@ async def old_position(
         await until(lambda: fills_at(exchange, 1), PATIENCE_S, "the purchase", every_s=0.5)
         if targets == RESTING:
             await until(lambda: orders_at(exchange)[-1].trigger_ticks, PATIENCE_S, "the stop order", every_s=0.5)
-        async with watching(old) as client:
-            assert await rules_known(client) == [release.rules] * 4
         await run_command(*tradetui_of(release.source), "stop", old.directory)
         await processes.ended("old")
         purchases = fills_at(exchange, 1)
@@ -189,7 +169,6 @@ def test_an_old_session_is_resumed_with_its_open_position(tmp_path: Path, releas
         async with old_position(old, release), contextlib.AsyncExitStack() as cleanup:
             cleanup.push_async_callback(run_command, *THIS_RELEASE, "stop", old.directory)
             await run_command(*THIS_RELEASE, "start", old.directory)
-            await run_command(*THIS_RELEASE, "members", "rules", old.directory)
             async with watching(old) as client:
                 await until(lambda: client.snapshot().cycles, PATIENCE_S, "a cycle")
                 wanted = len(client.snapshot().cycles) + 2
@@ -240,81 +219,46 @@ def test_the_kept_coins_outlast_a_takeover_and_a_fall(tmp_path: Path, release: R
     assert verify(new).findings == []
 
 
-@dataclass(frozen=True)
-class MixedSwarm:
-    client: SwarmClient
-    host: Session
-    """The host of node 0."""
+@pytest.mark.parametrize("release", [7], indirect=True, scope="module")
+def test_all_hosts_are_stopped_upgraded_and_started_with_their_position_and_stop(
+    tmp_path: Path, release: Release
+) -> None:
+    operator = Session(tmp_path / "operator")
+    old = tradetui_of(release.source)
+    write_strategy(tmp_path, RESTING)
 
-    async def elect(self, nodes: tuple[int, ...]) -> int:
-        """Cut off each leader until one of `nodes` leads, and return that node."""
-        while True:
-            await until(lambda: self.client.snapshot().leader is not None, PATIENCE_S, "a leader")
-            leader = self.client.snapshot().leader
-            if leader in nodes:
-                return leader
-            await self.client.set_fault(leader, Fault.CUT)
-            await until(lambda cut=leader: self.client.snapshot().leader not in (cut, None), PATIENCE_S, "an election")
-            await self.client.set_fault(leader, Fault.NONE)
+    async def upgrade() -> None:
+        site = live_site(tmp_path, lambda bar: 100 + bar % 3 / 100)
+        async with site as (_, exchange, settings), contextlib.AsyncExitStack() as cleanup:
+            roles = [["node", "gateway"], ["node", "gateway"], ["node", "recorder"], ["node"]]
+            hosts = await found_with(release.source, operator, settings, roles)
+            for host in hosts:
+                cleanup.push_async_callback(stop_session, host)
+                await run_command(*old, "start", host.directory)
+            await until(lambda: any(each.trigger_ticks for each in orders_at(exchange)), PATIENCE_S, "the stop", 0.5)
+            await run_command(*old, "stop", operator.directory)
+            await until(lambda: not any(host.running() for host in hosts), PATIENCE_S, "the end of release 0.7")
+            owner = owners_client(exchange)
+            (stop,) = owner.fetch_open_orders("AAA/USDT")
+            orders = orders_at(exchange)
 
-    async def batches(self) -> list[DecisionBatch]:
-        """Return the batches with orders in the log of node 0."""
-        copy = self.host.directory.with_name("log-copy")
-        for _ in range(3):
-            shutil.copy(self.host.folder("node-0") / "log", copy)
-            with contextlib.suppress(LogDamaged):  # The node wrote while its log was being copied.
-                book = await asyncio.to_thread(replay_node, self.host, 0, copy)
-                return [each.batch() for each in book.decisions.values()]
-        raise AssertionError("the log of node 0 is damaged")
+            for host in hosts:
+                await run_command(*THIS_RELEASE, "start", host.directory)
+            async with watching(operator) as client:
+                await until(lambda: len(client.snapshot().cycles) >= 5, PATIENCE_S, "cycles of this release")
+                assert any("upgraded to rules version" in each.text for each in client.snapshot().events)
+                assert [row.quantity for row in client.snapshot().positions] == [stop["amount"]]
+                assert protections(client.snapshot())["AAAUSDT"].cover is Cover.RESTING
+                await run_command(*THIS_RELEASE, "status", operator.directory)
+                assert orders_at(exchange) == orders
+                assert owner.fetch_open_orders("AAA/USDT") == [stop]
 
-    async def single_round_led_by(self, nodes: tuple[int, ...]) -> int:
-        """Wait until one of `nodes` has decided a further order in a single round, and return the leader."""
-        last_step = max(each.step for each in await self.batches())
-        while True:
-            leader = await self.elect(nodes)
-            await asyncio.sleep(2)
-            single = [each for each in await self.batches() if each.step > last_step and not each.opinions]
-            if any(each.proposer == leader for each in single):
-                return leader
+                await exchange.inject("price", "AAAUSDT", "82")
+                await until(lambda: not any(row.quantity for row in client.snapshot().positions), PATIENCE_S, "a sale")
+                await settle(client)
+            await run_command(*THIS_RELEASE, "verify", operator.directory)
+        assert lots_of(fills_at(exchange, -1)) == lots_of(fills_at(exchange, 1))
+        for node, host in enumerate(hosts):
+            print(check_against_exchange(host, node, exchange.events()))
 
-
-async def trade_mixed(folder: Path, release: Release) -> None:
-    write_strategy(folder, "[market.step % 2], sizes=0.01")
-    operator = Session(folder / "operator")
-    hosts = [Session(folder / f"founder-{number}") for number in range(5)]
-    async with live_site(folder, lambda bar: 100 + bar % 3 / 100) as (processes, exchange, settings):
-        # A node of release 0.5 can take the difference between `starting_cash` and the account for the day's loss.
-        chosen = settings | {"link": "delay=10ms", "starting_cash": 100_000}
-        await run_command(*python_of(release.source, FOUND), json.dumps(chosen), operator.directory)
-        for node in range(4):
-            program = tradetui_of(release.source) if node in OLD_NODES else THIS_RELEASE
-            processes.start(f"node-{node}", hosts[node], "node", program=program)
-        processes.start("gateway", hosts[4], "gateway")
-        await orders_arrive(exchange, "from the mixed swarm", count=2)
-
-        async with watching(operator) as client:
-            swarm = MixedSwarm(client, hosts[0])
-            assert await rules_known(client) == [release.rules, NEWEST_RULES] * 2
-            # Early rounds need the new rules, so this refusal keeps them away from the old nodes.
-            with pytest.raises(SessionError, match="node 0 and node 2 did not report support"):
-                await begin_rules(operator, PlainConsole(quiet=True))
-            for mode in ("bft", "raft"):
-                await client.set_toggles(parse_toggles(f"optimised,m={mode}"))
-                for nodes in (OLD_NODES, NEW_NODES):
-                    leader = await swarm.single_round_led_by(nodes)
-                    await client.set_fault(leader, Fault.WRONG_PRICES)
-                    await orders_arrive(exchange, f"while the feed of node {leader} is wrong", count=3)
-                    await client.set_fault(leader, Fault.NONE)
-            await settle(client)
-        await asyncio.gather(*map(processes.stop, processes.running))
-
-        for node in range(4):
-            print(check_against_exchange(hosts[node], node, exchange.events()))
-        true_ticks = fills_at(exchange, 1)[0].price_ticks
-        prices = [each.price_ticks for each in orders_at(exchange)]
-        prices += [each.bars["close"].item() for each in await swarm.batches() if each.decides_step]
-        assert prices == pytest.approx([true_ticks] * len(prices), rel=0.005), "a wrong feed is 1 % too high"
-
-
-def test_either_release_leads_a_mixed_swarm_over_slow_links(tmp_path: Path, release: Release) -> None:
-    asyncio.run(trade_mixed(tmp_path, release))
+    asyncio.run(upgrade())

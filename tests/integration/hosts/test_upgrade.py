@@ -1,246 +1,164 @@
-"""Swarms of release 0.2 (spread by hand) and later ones (joined hosts) are upgraded under load, one process at a time.
+"""Release 0.7 and this one in one swarm, with real processes: nothing unsafe happens, and `status` names the hosts.
 
-An old release comes from this repository's history, or from the checkout that its variable names. To see the pauses:
-`pytest -s tests/integration/hosts/test_upgrade.py`
+Release 0.7 comes from this repository's history, or from the checkout that `RELEASE_0_7` names.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
-import shutil
-import subprocess
+import contextlib
 import time
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from core.accounting.node_book import replay_node
+from core.client.alerts import alerts
 from core.client.client import running_epoch
-from core.commands.hosts.admitting import admit
-from core.commands.swarm.members import begin_rules
+from core.commands.hosts.status import read_status
 from core.model.rules import NEWEST_RULES
-from core.model.verification import Verification
-from core.node.optimistic.byzantine_round import RETRY_AFTER_S
-from core.runtime.consoles import PlainConsole
-from core.runtime.session import Session, gateway_name
-from net.storage.log import LogDamaged
+from core.runtime.session import Session
+from core.venue.events import OrderAccepted
+from tests.support.processes.exchange import ExchangeProcess
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,
+    Processes,
     check_against_exchange,
-    join,
-    longest_pause_s,
     orders_arrive,
-    quiet,
     settle,
     trading_site,
     watching,
 )
-from tests.support.processes.releases import FOUND, FOUNDER_NAMES, checkout, python_of, tradetui_of
-from tests.support.tiers import sized
+from tests.support.processes.releases import checkout, found_with, tradetui_of
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.swarm
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(900)]
 
-CREATE = """
-import json, pathlib
-from core.runtime.session import create_session
-from core.runtime.settings import load_settings
-create_session(load_settings(**json.loads(sys.argv[1])), pathlib.Path(sys.argv[2]))
-"""
-COMMANDS = {"gateway": ("gateway",)} | {f"node-{node}": ("node", "--id", str(node)) for node in range(4)}
+MEMBERS = ("node-0", "node-1", "node-2", "node-3", "gateway")
+QUIET_S = 5.0
+"""A swarm that trades sends more than ten orders in this time."""
 
 
 @pytest.fixture(scope="module")
-def old_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return checkout("3c4e57e", "OLD_RELEASE", tmp_path_factory)
+def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return checkout(7, tmp_path_factory)
 
 
-@pytest.fixture(scope="module")
-def release_0_3(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return checkout("55b7980c", "RELEASE_0_3", tmp_path_factory)
+@dataclass
+class Swarm:
+    processes: Processes
+    exchange: ExchangeProcess
+    operator: Session
+    hosts: dict[str, Session]
+    outdated: set[str]
+
+    async def upgrade(self, *names: str) -> None:
+        for name in names:
+            await self.processes.stop(name)
+            self.processes.start(name, self.hosts[name], name.partition("-")[0])
+            self.outdated.remove(name)
+
+    async def status_is(self, state: str) -> dict[str, Any]:
+        """Wait until `tradetui status` reports `state`, and names the hosts of exactly the outdated members."""
+        deadline_s = time.monotonic() + PATIENCE_S
+        while True:
+            status = await read_status(self.operator)
+            text = " ".join((status["reason"], *status["warnings"]))
+            named = {each["name"] for each in status["members"] if f"{each['name']} at {each['host']}" in text}
+            if (status["state"], named) == (state, self.outdated):
+                return status
+            assert time.monotonic() < deadline_s, status
+
+    async def trades(self) -> None:
+        await orders_arrive(self.exchange, f"while {sorted(self.outdated)} run release 0.7")
+        await self.status_is("trading")
+
+    async def does_not_trade(self) -> None:
+        await self.status_is("not trading")
+        await asyncio.sleep(QUIET_S)  # The gateway may still send orders that were decided earlier.
+        before = self._orders()
+        await asyncio.sleep(QUIET_S)
+        assert self._orders() == before
+        await self.status_is("not trading")
+
+    def _orders(self) -> int:
+        return sum(isinstance(event, OrderAccepted) for event in self.exchange.events())
 
 
-@pytest.fixture(scope="module")
-def release_0_4(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return checkout("4abec614", "RELEASE_0_4", tmp_path_factory)
-
-
-@pytest.fixture(scope="module")
-def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return checkout("36c91ca0", "RELEASE_0_5", tmp_path_factory)
-
-
-def spread(made: Path, name: str) -> Session:
-    """Copy the session to a host, with only that host's private key."""
-    host = Session(Path(shutil.copytree(made, made.with_name(name))))
-    for key in (host.directory / "keys").glob("*.key"):
-        if key != host.key_file(name):
-            key.unlink()
-    return host
-
-
-async def upgrade(folder: Path, release: Path, toggles: str) -> None:
+@contextlib.asynccontextmanager
+async def old_swarm(folder: Path, release: Path, mode: str) -> AsyncIterator[Swarm]:
+    """Yield a trading swarm of release 0.7. The block must upgrade every member; no order may be doubled or lost."""
     async with trading_site(folder) as (processes, exchange, settings):
-        own = {"venue_keys": str(exchange.keys_file)}
-        chosen = json.dumps(settings | own | {"toggles": toggles, "pace": "5/s"})
-        await asyncio.to_thread(subprocess.run, [*python_of(release, CREATE), chosen, folder / "made"], check=True)
-        hosts = {name: spread(folder / "made", name) for name in (*COMMANDS, "operator-0")}
-        operator = hosts["operator-0"]
-        old = tradetui_of(release)
-        for name, words in COMMANDS.items():
-            processes.start(name, hosts[name], *words, program=old)
-        await orders_arrive(exchange, "from the old release")
-        steps: list[tuple[str, float]] = []
-
-        # The addresses are on loopback, where only this tells a command that no supervisor is to be expected.
-        operator.mark_joined()
-        async with watching(operator) as client:
-
-            def is_back(node: int) -> bool:
-                rows = [each for each in client.snapshot().nodes if each.node == node and each.reachable]
-                return any(each.rules_known > 2 and (each.lag_entries or 0) < 16 for each in rows)
-
-            for name, words in COMMANDS.items():
-                steps.append((name, time.time()))
-                await processes.stop(name)
-                processes.start(name, hosts[name], *words)
-                if name != "gateway":
-                    await until(lambda node=int(words[-1]): is_back(node), PATIENCE_S, f"the new {name}")
-                await orders_arrive(exchange, f"after {name} was upgraded")
-
-            steps.append(("rules", time.time()))
-            await begin_rules(operator, PlainConsole(quiet=True))
-            await until(lambda: client.snapshot().gateways[0].generation, PATIENCE_S, "the first generation")
-            await orders_arrive(exchange, "under the new rules")
-
-            steps.append(("standby", time.time()))
-            standby = Session(folder / "standby")
-            await admit(operator, join(operator, standby, "gateway", **own), "", 0, quiet)
-            processes.start("gateway-1", standby, "gateway")
-            states = ["active", "standby"]
-            await until(lambda: [each.state for each in client.snapshot().gateways] == states, PATIENCE_S, "a standby")
-            await orders_arrive(exchange, "with a standby")
-
-            steps.append(("takeover", time.time()))
-            processes.kill("gateway")
-            await orders_arrive(exchange, "from the standby")
-            ends_s = [*(began_s for _, began_s in steps[1:]), time.time()]
-            await settle(client)
-        await processes.stop("node-0")
-        events = exchange.events()
-        pauses = (f"{name} {longest_pause_s(events, a, b):.1f} s" for (name, a), b in zip(steps, ends_s, strict=True))
-        print(f"{check_against_exchange(hosts['node-0'], 0, events)}; longest pauses: {', '.join(pauses)}")
-
-
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("toggles", ["optimised,m=bft", "optimised,m=raft"])
-def test_a_hand_spread_swarm_is_upgraded_under_load(tmp_path: Path, old_release: Path, toggles: str) -> None:
-    asyncio.run(upgrade(tmp_path, old_release, toggles))
-
-
-async def single_round_is_logged(host: Session, copy: Path) -> None:
-    """Wait for a single-round order in the log of node 0. After a slow or failed round, a leader takes two rounds."""
-
-    def is_logged() -> bool:
-        shutil.copy(host.folder("node-0") / "log", copy)
-        try:
-            decisions = replay_node(host, 0, copy).decisions.values()
-        except LogDamaged:  # The node wrote while its log was being copied.
-            return False
-        return any(not each.batch().opinions for each in decisions)
-
-    deadline_s = time.monotonic() + 5 * RETRY_AFTER_S
-    while not await asyncio.to_thread(is_logged):
-        assert time.monotonic() < deadline_s, "no order was decided in a single round"
-        await asyncio.sleep(5)  # Frequent replays would add to the load that prevents a single round.
-
-
-async def upgrade_joined_hosts(
-    folder: Path, release: Path, toggles: str, rules: int, *, awaits_single_round: bool = False
-) -> int:
-    """Upgrade a swarm that starts under `rules`, and return the first epoch of the new rules."""
-    async with trading_site(folder) as (processes, exchange, settings):
-        settings |= sized({"pattern_count": 50, "pace": "2/s"}, full={"pace": "5/s"})
-        chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles})
-        await asyncio.to_thread(subprocess.run, [*python_of(release, FOUND), chosen, folder / "operator"], check=True)
-        hosts = {name: Session(folder / f"founder-{number}") for number, name in enumerate(FOUNDER_NAMES)}
         operator = Session(folder / "operator")
-        old = tradetui_of(release)
-        for name, host in hosts.items():
-            processes.start(name, host, name.partition("-")[0], program=old)
-        await orders_arrive(exchange, "from the old release")
-        began_s = time.time()
+        chosen = settings | {"venue_keys": str(exchange.keys_file), "toggles": f"optimised,m={mode}"}
+        roles = [[name.partition("-")[0]] for name in MEMBERS]
+        hosts = dict(zip(MEMBERS, await found_with(release, operator, chosen, roles), strict=True))
+        for name, (role,) in zip(MEMBERS, roles, strict=True):
+            processes.start(name, hosts[name], role, program=tradetui_of(release))
+        await orders_arrive(exchange, "from release 0.7")
+        swarm = Swarm(processes, exchange, operator, hosts, outdated=set(MEMBERS))
 
+        yield swarm
+
+        await swarm.trades()
         async with watching(operator) as client:
 
-            def is_back(node: int) -> bool:
-                rows = [each for each in client.snapshot().nodes if each.node == node and each.reachable]
-                return any(each.rules_known == NEWEST_RULES and (each.lag_entries or 0) < 16 for each in rows)
+            def have_caught_up() -> bool:
+                indices = [each.replica.commit_index for each in client.snapshot().nodes if each.reachable]
+                return len(indices) == 4 and len(set(indices)) == 1
 
-            async def active_gateway() -> str:
-                """Wait until one gateway is active and the other stands by, and return the active one's name."""
-                wanted = ["active", "standby"]
-                await until(lambda: sorted(states().values()) == wanted, PATIENCE_S, "an active gateway and a standby")
-                return next(name for name, state in states().items() if state == "active")
-
-            def states() -> dict[str, str]:
-                return {gateway_name(each.id): each.state for each in client.snapshot().gateways}
-
-            def all_report(verification: Verification) -> bool:
-                return all(each.verification is verification for each in client.snapshot().nodes)
-
-            # The active gateway is first, so that an old standby takes over, and is then replaced by a new one.
-            first = await active_gateway()
-            for name in sorted(hosts, key=lambda name: (name != first, name)):
-                role, _, number = name.partition("-")
-                await processes.stop(name)
-                if role == "gateway":
-                    await until(lambda name=name: states().get(name) != "active", PATIENCE_S, f"the end of {name}")
-                processes.start(name, hosts[name], role)
-                if role == "node":
-                    await until(lambda number=number: is_back(int(number)), PATIENCE_S, f"the new {name}")
-                else:
-                    await active_gateway()
-                await orders_arrive(exchange, f"after {name} was upgraded")
-
-            assert (await running_epoch(client)).rules == rules
-            assert all_report(Verification.OLD_RULES)
-            await begin_rules(operator, PlainConsole(quiet=True))
-            await orders_arrive(exchange, "under the new rules")
-            upgraded = await running_epoch(client)
-            assert upgraded.rules == NEWEST_RULES
-            await until(lambda: all_report(Verification.PLANS), PATIENCE_S, "nodes that verify each order")
-            if awaits_single_round:
-                await single_round_is_logged(hosts["node-0"], folder / "log-copy")
-
-            processes.kill(await active_gateway())
-            await orders_arrive(exchange, "from the standby")
-            ended_s = time.time()
             await settle(client)
-            assert [each.disagreements for each in client.snapshot().nodes] == [()] * 4
-        await processes.stop("node-0")
-        events = exchange.events()
-        pause_s = longest_pause_s(events, began_s, ended_s)
-        print(f"{check_against_exchange(hosts['node-0'], 0, events)}; longest pause {pause_s:.1f} s")
-    return upgraded.number
+            await until(have_caught_up, PATIENCE_S, "the same log on every node")
+            nodes = client.snapshot().nodes
+            assert [(each.disagreements, each.accusations) for each in nodes] == [((), ())] * 4
+        await asyncio.gather(*map(processes.stop, MEMBERS))
+        for node in range(4):
+            print(check_against_exchange(hosts[f"node-{node}"], node, exchange.events()))
 
 
-@pytest.mark.timeout(900)
-def test_joined_hosts_of_release_0_3_are_upgraded_under_load(tmp_path: Path, release_0_3: Path) -> None:
-    asyncio.run(upgrade_joined_hosts(tmp_path, release_0_3, "optimised", rules=3))
+@pytest.mark.parametrize("mode", ["raft", "auto", "bft"])
+def test_members_are_upgraded_one_by_one_while_the_swarm_runs(tmp_path: Path, release: Path, mode: str) -> None:
+    async def work() -> None:
+        async with old_swarm(tmp_path, release, mode) as swarm:
+            await swarm.upgrade("node-3")
+            await swarm.trades()  # Release 0.7 still has a quorum and its gateway.
+
+            await swarm.upgrade("node-2")
+            await swarm.does_not_trade()
+            async with watching(swarm.operator) as client:
+
+                def banner() -> str:
+                    return " ".join(each.text for each in alerts(client.snapshot(), time.time_ns()))
+
+                await until(lambda: "not trading: node-0 at" in banner(), PATIENCE_S, "the monitor's alert")
+
+            await swarm.upgrade("node-1")
+            await swarm.does_not_trade()  # The gateway is missing.
+            async with watching(swarm.operator) as client:
+                assert (await running_epoch(client)).rules == NEWEST_RULES
+
+            await swarm.upgrade("gateway")
+            await swarm.trades()
+            await swarm.upgrade("node-0")
+
+    asyncio.run(work())
 
 
-@pytest.mark.timeout(900)
-def test_joined_hosts_of_the_last_release_are_upgraded_under_load(tmp_path: Path, last_release: Path) -> None:
-    asyncio.run(upgrade_joined_hosts(tmp_path, last_release, "optimised,m=bft", rules=5))
-
-
-@pytest.mark.timeout(900)
-def test_a_byzantine_swarm_of_release_0_4_takes_one_round_once_it_is_upgraded(
-    tmp_path: Path, release_0_4: Path
+def test_a_new_gateway_does_not_trade_for_old_nodes_and_a_stopped_node_is_not_called_outdated(
+    tmp_path: Path, release: Path
 ) -> None:
-    epoch = asyncio.run(upgrade_joined_hosts(tmp_path, release_0_4, "b,s,o,x,p,c", rules=4, awaits_single_round=True))
-    decisions = replay_node(Session(tmp_path / "founder-0"), 0).decisions.values()
-    assert any(each.committed.epoch < epoch for each in decisions)
-    assert {each.committed.epoch for each in decisions if not each.batch().opinions} == {epoch}
+    async def work() -> None:
+        async with old_swarm(tmp_path, release, "bft") as swarm:
+            await swarm.upgrade("gateway")
+            await swarm.does_not_trade()
+
+            await swarm.upgrade("node-0", "node-1", "node-2")
+            await swarm.trades()
+            await swarm.processes.stop("node-3")
+            swarm.outdated.clear()
+            await swarm.trades()
+            swarm.processes.start("node-3", swarm.hosts["node-3"], "node")
+
+    asyncio.run(work())

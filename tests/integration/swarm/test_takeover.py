@@ -23,12 +23,10 @@ from core.accounting.node_book import replay_node
 from core.accounting.trading_record import performance_of
 from core.accounting.verify import verify
 from core.commands.results.export import export_recording
-from core.commands.swarm.members import begin_rules
 from core.commands.swarm.trading import is_obeyed
 from core.model.records import GatewayRow, OrderState, VenueState
-from core.model.rules import NEWEST_RULES
 from core.runtime.consoles import PlainConsole
-from core.runtime.session import Session, SessionError
+from core.runtime.session import Session
 from core.runtime.session.market import market_data
 from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded, VenueEvent
@@ -200,15 +198,3 @@ def test_a_frozen_gateway_is_replaced_and_the_kill_switch_holds_across_a_takeove
         return swarm.session
 
     check_books(asyncio.run(work()))
-
-
-def test_the_rules_are_not_upgraded_beyond_what_a_gateway_knows(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr("core.commands.swarm.members.NEWEST_RULES", NEWEST_RULES + 1)
-
-    async def work() -> None:
-        async with running_swarm(tmp_path, toggles="optimised", pace="1/s") as swarm:
-            await swarm.cycles(1)
-            with pytest.raises(SessionError, match="gateway did not report support"):
-                await begin_rules(swarm.session, PlainConsole(quiet=True))
-
-    asyncio.run(work())

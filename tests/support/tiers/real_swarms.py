@@ -23,8 +23,6 @@ REAL_SWARMS = (
     "test_a_planted_cost_is_the_largest_work_of_its_stage_and_the_stages_are_screen_1s[gateway]",
     # Traces have real durations, and other programs read them over HTTP. The file's tests share one swarm.
     "tests/integration/swarm/test_observability.py",
-    # Two releases run side by side, and a standby replaces a gateway that is really killed.
-    "tests/integration/hosts/test_upgrade.py::test_joined_hosts_of_the_last_release_are_upgraded_under_load",
     # Only real processes ask the system for priorities and buffers.
     "tests/integration/install/test_refused_tuning.py::test_a_swarm_trades_and_no_process_fails",
     # Only real processes sync files and read /proc.

@@ -19,6 +19,7 @@ from core.client.trading_verdict import (
 from core.model.messages import GatewayReport, Telemetry, report_message
 from core.model.node_status import Accusation, MarketStatus, PeerLink, StrategyStatus
 from core.model.records import OrderRow, OrderState, SwarmSnapshot, VenueState
+from core.model.rules import NEWEST_RULES
 from core.model.verification import Verification
 from core.recorder.notify.watch import STANDS_LOOKS, AlertWatch
 from core.runtime.session import GATEWAY_ID
@@ -179,3 +180,43 @@ def test_the_banner_the_notification_and_status_give_the_latest_reason_for_refus
 def test_a_halt_explains_more_than_the_refusals_before_it() -> None:
     snapshot = replace(after_orders(refused(range(REFUSED_STEPS))), trading="halted")
     assert [alert.kind for alert in alerts(snapshot, snapshot.taken_ns)] == ["halted"]
+
+
+def mixed(outdated: tuple[int, ...], **changes) -> SwarmSnapshot:
+    """Return a swarm whose other nodes report the `outdated` members."""
+    snapshot = swarm(hosts={f"node-{node}": f"n{node}:7000" for node in ALL}, **changes)
+    nodes = tuple(
+        replace(node, rules_known=NEWEST_RULES - 1)
+        if node.node in outdated
+        else replace(node, rules_known=NEWEST_RULES, outdated_peers=outdated)
+        for node in snapshot.nodes
+    )
+    return replace(snapshot, nodes=nodes)
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "state", "named"),
+    [
+        (mixed((3,)), TradingStatus.TRADING, "node-3 at n3:7000 runs"),
+        (mixed((0, 1, 2)), TradingStatus.TRADING, "node-2 at n2:7000 run"),
+        (mixed((0, 1)), TradingStatus.NOT_TRADING, "node-0 at n0:7000, node-1 at n1:7000 run"),
+        (mixed((3,), linked=(0, 1, 3)), TradingStatus.NOT_TRADING, "node-3 at n3:7000 runs"),
+        (mixed((GATEWAY_ID,), activity="paused: no gateway"), TradingStatus.NOT_TRADING, "gateway runs"),
+    ],
+)
+def test_outdated_members_are_named_and_count_for_no_quorum_of_the_others(
+    snapshot: SwarmSnapshot, state: TradingStatus, named: str
+) -> None:
+    verdict = trading_verdict(snapshot)
+    assert verdict.status is state
+    assert (named in verdict.reason) == (state is TradingStatus.NOT_TRADING)
+    (alert,) = (each for each in alerts(snapshot, snapshot.taken_ns) if each.kind == "earlier release")
+    assert named in alert.text
+    assert alert.text.startswith("not trading") == (state is TradingStatus.NOT_TRADING)
+
+
+def test_no_node_can_call_another_outdated_that_reports_this_release() -> None:
+    snapshot = mixed(())
+    liar = replace(snapshot.nodes[0], outdated_peers=(1, 2))
+    snapshot = replace(snapshot, nodes=(liar, *snapshot.nodes[1:]))
+    assert trading_verdict(snapshot).status is TradingStatus.TRADING

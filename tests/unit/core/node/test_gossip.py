@@ -12,6 +12,7 @@ import msgpack
 import pytest
 
 from core.market.live.quiet_period import QuietPeriod
+from core.model.rules import NEWEST_RULES
 from core.node.gossip import HASH_EVERY_ENTRIES, SUMMARY_ROUNDS, NodeGossip, Topic
 from core.state.machine import SwarmState
 from net.consensus.gossip import gossip_bytes
@@ -103,18 +104,16 @@ def test_the_size_of_a_growing_memory_reaches_the_peers_once_in_several_rounds(m
     assert published == [0] * SUMMARY_ROUNDS + [1]
 
 
-def test_a_peer_says_which_rules_it_knows_and_one_that_does_not_knows_the_first(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_peer_of_an_earlier_release_is_known_by_its_version_and_is_not_called_diverged() -> None:
     pair = Pair()
-    assert pair.nodes[0].rules_known() == {0: 7}
-    monkeypatch.setattr("core.node.gossip.NEWEST_RULES", 8)
-    asyncio.run(exchange(pair))
-    assert pair.nodes[0].rules_known() == {0: 8, 1: 8}
-    value = msgpack.packb((1, 2, [], 1 << 62))
-    signature = KEYS[1].sign(gossip_bytes(1, Topic.LIVENESS, 1 << 62, value)).signature
-    pair.nodes[0].deliver(1, GossipDelta((GossipEntry(1, Topic.LIVENESS, 1 << 62, value, signature),), ()))
-    assert pair.nodes[0].rules_known() == {0: 8, 1: 1}, "a node that went back to release 0.1 says the time alone"
+    pair.apply(0, EntryKind.NOOP, b"", HASH_EVERY_ENTRIES)
+    assert pair.nodes[0].rules_known() == {0: NEWEST_RULES}
+    value = msgpack.packb((1, 2, [(HASH_EVERY_ENTRIES, b"h" * 16)], (0, 7)))
+    signature = KEYS[1].sign(gossip_bytes(1, Topic.LIVENESS, 1, value)).signature
+    pair.nodes[0].deliver(1, GossipDelta((GossipEntry(1, Topic.LIVENESS, 1, value, signature),), ()))
+    pair.nodes[0]._compare()
+    assert pair.nodes[0].rules_known() == {0: NEWEST_RULES, 1: 7}
+    assert pair.told == []
 
 
 def test_another_state_behind_the_same_entry_is_told_once_by_both() -> None:
@@ -147,7 +146,7 @@ def test_nonsense_that_a_peer_signed_is_left_out() -> None:
 
 def test_a_hash_of_an_index_that_is_no_number_stops_no_gossip() -> None:
     pair = Pair()
-    value = msgpack.packb((1, 2, [({}, b"h" * 16)], 0))
+    value = msgpack.packb((1, 2, [({}, b"h" * 16)], (0, NEWEST_RULES)))
     signature = KEYS[1].sign(gossip_bytes(1, Topic.LIVENESS, 1, value)).signature
     pair.nodes[0].deliver(1, GossipDelta((GossipEntry(1, Topic.LIVENESS, 1, value, signature),), ()))
     pair.nodes[0]._compare()

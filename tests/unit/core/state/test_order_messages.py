@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from core.model.messages import OrderKind, application, pack
-from core.model.records import VenueState
 from core.state import order_messages as bodies
 from core.state.order_messages import OrderBody
 from net.messages import Channel, Mode
@@ -41,7 +40,7 @@ SENT: list[tuple[type[OrderBody], OrderKind, dict[str, Any]]] = [
     (bodies.Closed, OrderKind.CLOSED, {"ids": IDS[:2], "states": ["filled", "vetoed"]}),
     (bodies.Refused, OrderKind.REFUSED, {"ids": IDS, "reason": "déjà vu"}),
     (bodies.Refused, OrderKind.REFUSED, {"ids": [], "reason": "", "trouble": True}),
-    (bodies.VenueStatus, OrderKind.VENUE, {"state": "unknown", "generation": 0}),
+    (bodies.VenueStatus, OrderKind.VENUE, {"state": "unknown", "generation": 0, "rules": 8}),
     (bodies.UncommittedChange, OrderKind.TRADING, {"change": b"c", "generation": 0}),
 ]
 
@@ -56,7 +55,6 @@ def test_the_bytes_are_those_of_the_dictionary(body: type[OrderBody], kind: Orde
 def test_keys_that_earlier_releases_omit_have_defaults() -> None:
     members = bodies.Members.decode(pack({"epoch": 2, "mode": int(Mode.RAFT), "membership": b"m"}))
     assert (members.mode, members.rules, members.last_report) == (Mode.RAFT, 1, 0)
-    assert bodies.VenueStatus.decode(pack({"state": "connected"})) == bodies.VenueStatus(VenueState.CONNECTED, 0)
     assert bodies.UncommittedChange.decode(pack({"change": b"c"})).generation == 0
 
 

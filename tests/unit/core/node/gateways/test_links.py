@@ -7,13 +7,15 @@ from unittest.mock import AsyncMock, Mock, call
 
 import pytest
 
+from core.model.messages import OrderKind, application
 from core.model.records import VenueState
-from core.model.rule_history import RULES_OF_GENERATIONS
+from core.model.rules import NEWEST_RULES
 from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.gateways.links import GatewayLinks
 from core.runtime.session import GATEWAY_ID
-from core.state.generations import NONCE_BYTES, sign_candidacy
-from core.state.order_messages import Audit
+from core.state.generations import NONCE_BYTES, encode_candidacy, sign_candidacy
+from core.state.order_messages import Audit, Offer
+from net.messages import Application, Channel
 from tests.support.state.generations import Log, signer
 
 OFFER = sign_candidacy(GATEWAY_ID, bytes(NONCE_BYTES), 0, signer(GATEWAY_ID))
@@ -47,8 +49,8 @@ def test_a_failed_appointment_is_not_reported_and_keeps_the_candidacy(error: typ
     assert node.links.awaits_appointment()
 
 
-@pytest.mark.parametrize(("rules", "awaits"), [(RULES_OF_GENERATIONS - 1, False), (RULES_OF_GENERATIONS, True)])
-def test_a_candidacy_counts_only_under_rules_with_generations(rules: int, awaits: bool) -> None:
+@pytest.mark.parametrize(("rules", "awaits"), [(NEWEST_RULES - 1, False), (NEWEST_RULES, True)])
+def test_a_candidacy_counts_only_under_the_newest_rules(rules: int, awaits: bool) -> None:
     links = Node(Log(rules)).links
     links._appointer.offered(OFFER)
     assert links.awaits_appointment() is awaits
@@ -64,3 +66,21 @@ def test_only_an_appointed_gateway_is_audited(generation: int) -> None:
     audit = Audit(ids=[])
     node.links.request_audit(audit)
     assert node.wire.send.call_args_list == ([call(GATEWAY_ID, audit.message())] if generation else [])
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        Application(Channel.ORDER, OrderKind.CANDIDACY, 0, 0, 0, b"", encode_candidacy(OFFER)),
+        application(Channel.ORDER, OrderKind.VENUE, {"state": "connected", "generation": 0}),
+    ],
+)
+def test_a_gateway_of_release_0_7_counts_as_absent_until_it_is_upgraded(message: Application) -> None:
+    links = Node(Log()).links
+    links.deliver(GATEWAY_ID, message)
+    assert links.outdated == {GATEWAY_ID}
+    assert not links.reaches_gateway()
+    links.lost(GATEWAY_ID)
+    links.deliver(GATEWAY_ID, Offer(encode_candidacy(OFFER), NEWEST_RULES).message())
+    assert not links.outdated
+    assert links.awaits_appointment()
