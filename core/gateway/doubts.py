@@ -123,8 +123,8 @@ class DoubtWatch:
         """Start querying the venue for an unacknowledged order in the background. Return whether it is being watched.
 
         The order is not watched if the caller can settle it by waiting for `Connector.cannot_arrive`. That holds for an
-        order that this process sent to the embedded venue, and for an order without a deadline at a venue with a
-        receive window.
+        order that this process sent to the embedded venue. At a venue with a receive window, it also holds for an order
+        without a deadline, which only a stored log of version 1 or 2 can leave open.
         """
         name = order.request.client_order_id
         if order.state not in (OrderState.SUBMITTED, OrderState.UNKNOWN):

@@ -55,17 +55,14 @@ class Faults:
         for gateway_id in range(GATEWAY_ID, GATEWAY_ID + world.settings.gateways):
             self._hosts[gateway_id] = self._start(gateway_id, disks.empty())
 
-    def inject(self, *, keeps_journals: bool) -> None:
-        """Inject a random fault.
-        `keeps_journals` excludes faults that lose, damage or copy a journal; log versions 1 and 2 cannot survive them.
-        """
+    def inject(self) -> None:
+        """Inject a random fault."""
         faults = [self._crash, self._freeze, self._freeze, self._cut_from_nodes, self._cut_from_exchange]
         faults += [self._slow_link, self._wrong_clock, self._new_leader, self._lagging_node, self._slow_consensus]
         faults += [self._kill_switch, self._change_limit]
         faults += [self._kill_switch] * 4 * self.has_owner
-        if not keeps_journals:
-            faults += [self._lose_journal, self._restore_journal, self._damage_journal, self._duplicate] * 2
-            faults += [self._overtake_entries, self._damage_journal]
+        faults += [self._lose_journal, self._restore_journal, self._damage_journal, self._duplicate] * 2
+        faults += [self._overtake_entries, self._damage_journal]
         self._chance.choice(faults)()
 
     def put_leader_ahead(self) -> None:

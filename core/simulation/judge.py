@@ -54,7 +54,7 @@ class Judge:
         self._limits.append(limit_lots)
 
     def decided(self, client_id: str, instrument: int, side: int, lots: int, deadline_ms: int) -> None:
-        """Record an order that the log accepted; `deadline_ms` is 0 in log versions without deadlines."""
+        """Record an order that the log accepted."""
         self._deadlines_ms[client_id] = deadline_ms
         self._decided[client_id] = SYMBOLS[instrument], side, lots, len(self._limits) - 1
 
@@ -82,7 +82,7 @@ class Judge:
             self.fail(f"order sent twice: {client_id}")
         if client_id not in self._decided:
             self.fail(f"order not decided: the log never accepted {client_id}")
-        if 0 < self._deadlines_ms.get(client_id, 0) < valid_until_ms:
+        if self._deadlines_ms.get(client_id, valid_until_ms) < valid_until_ms:
             self._overdue.append(client_id)
         self._check_not_vetoed(client_id)
         self._requested.add(client_id)

@@ -64,11 +64,10 @@ def roster_of(gateways: int) -> Roster:
 
 
 @cache
-def settings_of(gateways: int, rules: int, toggles: str, order_lifetime_s: float) -> Settings:
+def settings_of(gateways: int, toggles: str, order_lifetime_s: float) -> Settings:
     """Return the default settings with these changes. Neither the environment nor a file has any effect."""
     return Settings.model_construct(
         gateways=gateways,
-        rules=rules,
         toggles=toggles,
         order_lifetime_s=order_lifetime_s,
         position_notional_max=float(LIMIT_LOTS * PRICE),

@@ -27,7 +27,7 @@ SEARCHED_KINDS = ("gateways, no standby", "gateways, a standby")
 RUNS_MAX = 300
 FAULTS = {
     *("lost journals", "restored journals", "damaged journals", "frozen gateways", "duplicate gateways"),
-    *("power cuts", "lost last writes", "delayed requests", "wrong clocks", "kill switches", "upgrades"),
+    *("power cuts", "lost last writes", "delayed requests", "wrong clocks", "kill switches"),
     *("lying leaders", "leaders lost between commit and opinions", "forgotten opinions"),
     *("batches judged again", "fees in the base asset", "fees in a third asset", "deposits", "withdrawals"),
     *("trades by hand", "actions by hand during a halt", "actions by hand without a gateway"),
@@ -84,10 +84,6 @@ def test_a_successor_books_a_change_by_hand_within_two_intervals(seed: int) -> N
     assert run_gateway_seed("gateways, shared account", seed)[1] == ""
 
 
-def test_a_new_journal_does_not_repeat_a_fill_from_before_the_upgrade() -> None:
-    assert run_gateway_seed("gateways, upgrade", 10_302)[1] == ""
-
-
 def test_a_leader_does_not_wait_for_a_response_on_a_lost_link() -> None:
     assert run_gateway_seed("gateways, single round", 10_788)[1] == ""
 
@@ -124,10 +120,10 @@ def test_many_seeds_keep_every_promise(kind: str) -> None:
 def test_power_cuts_between_an_order_and_its_sync_break_no_promise(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     inject = Faults.inject
 
-    def add_power_cut(faults: Faults, *, keeps_journals: bool) -> None:
+    def add_power_cut(faults: Faults) -> None:
         cut_power_after_next_order(faults)
         if faults._world.disk_chance.random() < 0.5:
-            inject(faults, keeps_journals=keeps_journals)
+            inject(faults)
         else:
             faults._cut_power()
 

@@ -3,8 +3,7 @@
 The real gateway, with its synced journal, runs in this process and connects by WebSocket to the real venue in another.
 A cycle sends one order for each of eight instruments, as `core.node.execution` does under the two toggles: sequentially
 or all in flight, and waiting either for each fill or only until the orders are journalled. All four combinations are
-interleaved in one run. Certificates and funds are not checked;
-`tradetui bench consensus` measures consensus.
+interleaved in one run. Certificates and limits are not checked; `tradetui bench consensus` measures consensus.
 """
 
 from __future__ import annotations
@@ -23,25 +22,35 @@ import numpy as np
 
 from core.bench.harness import Rows, Run, alternate, scratch, timed
 from core.bench.orders.streams import LADDER_TICKS, random_messages, run_plain
-from core.bench.orders.venue import CLOSE_TICKS, INSTRUMENTS, SCALE, keys_file
+from core.bench.orders.venue import CLOSE_TICKS, INSTRUMENTS, SCALE, SPEC, keys_file
 from core.bench.rows import DisagreementError, Figure, Row, row_of_pairs
 from core.bench.worker import running_worker
 from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.books import SwarmBooks
 from core.gateway.gateway import OrderGateway
+from core.gateway.guard import OrderGuard
 from core.gateway.journal import OrderJournal
+from core.gateway.ledger import LogBooking
 from core.gateway.release import Authority
+from core.gateway.sending.funds import Funds
 from core.gateway.settings import GatewaySettings
 from core.model.orders import ExecutionReport, OrderRequest, TimeInForce, client_order_id
 from core.model.records import OrderState
 from core.protocols.credentials import load_credentials
 from core.runtime.module_command import module_command
+from core.state.limits import Limits
+from core.state.portfolio import Portfolio
 from core.venue.settings import FeeSchedule
 from kernels.order_book import EXPIRE_TAKER, match_messages
+from net.consensus.membership import all_voters
+from net.messages import Mode
 from net.transport.loopback import loopback
 
 CYCLES: Final = 5
 """Consecutive cycles per mode in each round."""
 WARM_CYCLES: Final = 10
+LIFETIME_MS: Final = 3_600_000
+"""Long enough that no order expires in the queue, whatever the venue's latency."""
 BOOK_MESSAGES: Final = 50_000
 BLOCKED: Final = Figure("blocked_ms", f"ms a cycle of {INSTRUMENTS} orders")
 """Mean time that a cycle waits for its orders."""
@@ -70,11 +79,25 @@ def _ignore(*arguments: object) -> None:
     pass
 
 
+def _margin_account() -> OrderGuard:
+    """Return a guard that only keeps the books. The first reconciliation reports the venue's cash to it."""
+    amount = 2**51
+    limits = Limits(
+        order_notional_max=amount,
+        position_notional_max=amount,
+        gross_exposure_max=amount,
+        gross_exposure_soft=amount,
+        critical_notional=amount,
+    )
+    return OrderGuard(all_voters({0: bytes(32)}), {1: Mode.RAFT}, limits, Portfolio(INSTRUMENTS, 0))
+
+
 class OrderPath:
     """A gateway connected to the benchmark venue, which sends and times cycles of eight orders."""
 
     def __init__(self, directory: Path, port: int) -> None:
-        settings = GatewaySettings(directory / "gateway")
+        settings = GatewaySettings(directory / "gateway", starts_with_account=True)
+        self._guard = guard = _margin_account()
         connector = BinanceConnector(
             lambda: (loopback(), port), lambda: load_credentials(keys_file(directory)), SCALE, settings
         )
@@ -92,16 +115,17 @@ class OrderPath:
             on_unpriced_fee=_ignore,
             journal=OrderJournal(settings.directory, settings.synchronous),
             rules=None,
-            log_booking=None,
-            books=None,
+            log_booking=LogBooking(counted={}, counted_until={}, on_late_fill=_ignore),
+            books=SwarmBooks(lambda: guard.portfolio, SCALE, settings),
             live_account=None,
-            funds=None,
+            funds=Funds(guard=guard, spec=SPEC, settings=settings, rules=None, fee_ppm=0, warn=_ignore),
         )
         self._index = 0
         self._unconfirmed = 0
         self._confirmed = asyncio.Event()
 
     def _reported(self, report: ExecutionReport) -> None:
+        self._guard.reported(report, 0)
         if report.state is OrderState.FILLED:
             self._unconfirmed -= 1
             if self._unconfirmed == 0:
@@ -123,6 +147,7 @@ class OrderPath:
                 epoch=1,
                 index=self._index,
                 position=position,
+                deadline_ms=self.gateway.settings.now_ms() + LIFETIME_MS,
             )
             for position in range(INSTRUMENTS)
         ]

@@ -12,7 +12,8 @@ from typing import Final
 
 import uvloop
 
-from core.model.scale import MarketScale
+from core.market.spec import Instrument, MarketSpec
+from core.model.scale import scale_of
 from core.venue.exchange import RecordedBook
 from core.venue.liquidity import LiquiditySettings
 from core.venue.process import Venue, serve
@@ -20,7 +21,19 @@ from core.venue.settings import ExchangeSettings, Injection, VenueSettings
 
 INSTRUMENTS: Final = 8
 CLOSE_TICKS: Final = 10_000
-SCALE: Final = MarketScale.of([f"S{i}" for i in range(INSTRUMENTS)], "0.01", "1")
+SPEC: Final = MarketSpec(
+    name="still",
+    title="prices that never move",
+    instruments=tuple(Instrument(i, f"S{i}") for i in range(INSTRUMENTS)),
+    tick_size=0.01,
+    lot_size=1.0,
+    steps_total=1,
+    step_label="day",
+    has_depth=False,
+    source="benchmark",
+    annualisation=252.0,
+)
+SCALE: Final = scale_of(SPEC)
 
 
 class _StillPrices:

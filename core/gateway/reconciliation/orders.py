@@ -56,7 +56,7 @@ class OrderReconciler:
         tell: Callable[[Difference], None],
         commit: Callable[[], None],
         clock_ms: Callable[[], int],
-        doubts: DoubtWatch | None,
+        doubts: DoubtWatch,
     ) -> None:
         """`tell` receives each difference. `commit` journals and publishes the staged reports."""
         self._connector = connector
@@ -119,8 +119,7 @@ class OrderReconciler:
             update = at_venue.get(stop.request.client_order_id)
             if update is not None and update.state is S.ACCEPTED:
                 self._ledger.absorb(update)
-                if self._doubts is not None:
-                    self._doubts.wake()
+                self._doubts.wake()
         return at_venue
 
     @staticmethod
@@ -136,14 +135,14 @@ class OrderReconciler:
 
     def watched(self) -> list[Order]:
         """Return the orders in doubt, which `DoubtWatch` keeps querying."""
-        return [] if self._doubts is None else self._doubts.orders()
+        return self._doubts.orders()
 
     def _watch(self, order: Order) -> bool:
         """Have `DoubtWatch` keep querying an unacknowledged order in the background. Return whether it does so.
 
         It declines an order whose outcome will be certain after a short wait.
         """
-        if self._doubts is None or not self._doubts.adopt(self._current(order)):
+        if not self._doubts.adopt(self._current(order)):
             return False
         self._commit()
         return True
@@ -164,7 +163,7 @@ class OrderReconciler:
         except ConnectorError:
             self._watch(order)
             raise
-        if order.request.trigger_ticks and self._doubts is not None:
+        if order.request.trigger_ticks:
             self._doubts.adopt_missing_stop(self._current(order))
             self._commit()
             return
@@ -190,7 +189,7 @@ class OrderReconciler:
                     f"filled but its trades add up to {missing.cumulative_quantity}"
                 )
             await asyncio.sleep(lag_s)
-        if self._doubts is not None and update is not None and update.state is S.UNKNOWN:
+        if update is not None and update.state is S.UNKNOWN:
             self._doubts.adopt_unknown_status(self._current(order), update.reason)
         return True
 

@@ -79,7 +79,7 @@ class TradesByHand:
     @property
     def books_results(self) -> bool:
         """Whether the result of trades by hand is reported as profit or loss."""
-        return self.prices is not None and self._ledger.may_price_transfers()
+        return self.prices is not None
 
     @property
     def _skips_trades(self) -> bool:
@@ -203,7 +203,7 @@ class TradesByHand:
 
     def stage_results(self, books: SwarmBooks, cash_quanta: int) -> int:
         """Stage the results of the trades by hand, and return the rest of the change in cash, which is a transfer."""
-        if self.prices is None or not self.books_results:
+        if self.prices is None:
             return cash_quanta
         for at in range(len(self._instruments)):
             profit = books.share_of(self.prices.result_quanta(at), cash_quanta)
@@ -217,9 +217,8 @@ class TradesByHand:
         """Stage that the books have every trade by hand that has been found."""
         if self.prices is None:
             return
-        if self.books_results:
-            for at, trade_id in self.prices.last_trade_ids().items():
-                self._ledger.stage_booked_by_hand(at, trade_id, self._journal.seen_trades() | self._seen_unbooked)
+        for at, trade_id in self.prices.last_trade_ids().items():
+            self._ledger.stage_booked_by_hand(at, trade_id, self._journal.seen_trades() | self._seen_unbooked)
         self.prices.forget_trades()
 
     def booked(self, *, has_changed_books: bool) -> None:

@@ -61,8 +61,4 @@ class GatewayCondition:
             return f"the venue did not confirm the condition: {error!r}"
         if status == HTTPStatus.OK:
             return ""
-        if status != HTTPStatus.NOT_FOUND:
-            return f"the venue refused the condition with HTTP status {status}"
-        if condition.effect.venue_latency_ms:
-            return "the venue runs an older release, which cannot slow down; restart it, or choose another condition"
-        return ""
+        return f"the venue refused the condition with HTTP status {status}"

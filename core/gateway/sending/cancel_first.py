@@ -131,8 +131,7 @@ class CancelFirst:
         stops = self._in_the_way(request)
         if not stops or self._objection(queued) or self._would_waste(queued, stops):
             return False
-        deadline_ms = queued.request.deadline_ms
-        left_ms = deadline_ms - self._clock_ms() if deadline_ms else CANCELLING_MS
+        left_ms = queued.request.deadline_ms - self._clock_ms()
         if left_ms >= CANCELLING_MS and not self._canceller.obstacle(queued.request):
             queued.has_waited = True
             for stop in stops:

@@ -105,10 +105,10 @@ class Outbox:
         self._queue += movable
         self.pump()
 
-    def widen(self, left_ms: Callable[[EncodedOrder], int | None], round_trip_ms: float, limit_max: int) -> int | None:
+    def widen(self, left_ms: Callable[[OrderRequest], int], round_trip_ms: float, limit_max: int) -> int | None:
         """Allow more orders in flight if queued orders would otherwise expire. Return the new limit, if it rose.
 
-        `left_ms` returns the time until an order's deadline, or None if it has none.
+        `left_ms` returns the time until an order's deadline.
         """
         if not self._queue or not isinstance(last := self._queue[-1], tuple):
             return None
@@ -117,9 +117,9 @@ class Outbox:
             return None
         needed = 0
         for count, each in enumerate(self._queue, 1):
-            if isinstance(each, tuple) and (available_ms := left_ms(each[0])) is not None:
+            if isinstance(each, tuple):
                 # One round trip is kept in reserve, for the way to the venue and for jitter.
-                round_trips = max(1.0, available_ms // round_trip_ms - 1.0)
+                round_trips = max(1.0, left_ms(each[0].request) // round_trip_ms - 1.0)
                 needed = max(needed, ceil(count / round_trips))
         needed = min(needed, limit_max)
         if needed <= limit:

@@ -87,7 +87,7 @@ class StopScenario(Scenario):
         self._appetite.offer(1)
         await self._until_moment(chance.choice(MOMENTS))
         shares: dict[Callable[[], None], float] = {
-            partial(faults.inject, keeps_journals=False): 0.7,
+            faults.inject: 0.7,
             self._dip: 0.6,
             partial(self._intervene, faults): 0.3,
         }

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from core.gateway.connector import EncodedOrder
-from core.model.orders import OrderRequest
 from core.model.records import OrderState as S
 from tests.support.gateway.sending import send
 from tests.support.tiers import sized
@@ -183,16 +182,17 @@ def test_a_gateway_that_dies_between_journal_and_wire(
                 place(order, answered)  # type: ignore[arg-type]
 
             monkeypatch.setattr(trader.connector, "place", dying)
+            orders = entry(1)[:5]  # one an instrument, so that all may be in flight
+            soon_ms = trader.settings.now_ms() + 1_000  # An unsent order stays in doubt until its deadline.
+            orders[sent_before:] = [replace(each, deadline_ms=soon_ms) for each in orders[sent_before:]]
             with pytest.raises(Died):
-                send(trader.gateway, distinct(), authority(), in_flight=8)
+                send(trader.gateway, orders, authority(), in_flight=8)
             abandon(trader)
             async with running_gateway(tmp_path, port, **SOON_OVER) as following:
-                outcomes = await send(following.gateway, distinct(), authority(), in_flight=8).answered()
+                await following.settled()
+                outcomes = await send(following.gateway, orders, authority(), in_flight=8).answered()
                 assert all(o.duplicate for o in outcomes)
                 assert [o.state for o in outcomes].count(S.EXPIRED) == 5 - sent_before
-
-    def distinct() -> list[OrderRequest]:
-        return entry(1)[:5]  # one an instrument, so that all may be in flight
 
     asyncio.run(work())
     assert check_agreement(tmp_path) == (sent_before, 5 - sent_before)

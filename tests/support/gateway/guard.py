@@ -7,26 +7,43 @@ from dataclasses import replace
 from nacl.signing import SigningKey
 
 from core.gateway.guard import OrderGuard
+from core.market.spec import Instrument, MarketSpec
 from core.model.proposals import Side, Veto
+from core.model.scale import MarketScale
 from core.model.toggles import Serialization
-from core.state.entries import encode_decisions
+from core.state.entries import DecisionBatch, encode_decisions
 from net.consensus.certificate import entry_digest, epoch_context, leader_word_bytes, signed_bytes
 from net.consensus.membership import all_voters
 from net.messages import Certificate, Committed, Entry, EntryKind, Mode, Phase
-from tests.support.state.machine import KEYS, batch, make_state, proposals
+from tests.support.state.generations import DEADLINE_MS
+from tests.support.state.machine import KEYS, SPEC, batch, make_state, proposals
 
 PARENT = b"p" * 32
 NODES = (0, 1, 2, 3)
 
 
-def make_guard(mode: Mode = Mode.BFT) -> OrderGuard:
-    state = make_state()
+def spec_of(scale: MarketScale) -> MarketSpec:
+    """Return a market with the instruments of `scale`, in the usual units."""
+    instruments = tuple(Instrument(*each) for each in enumerate(scale.instruments))
+    return replace(SPEC, instruments=instruments, order_lots=())
+
+
+def make_guard(mode: Mode = Mode.BFT, spec: MarketSpec = SPEC) -> OrderGuard:
+    """Return the guard of a session's first gateway generation."""
+    state = make_state(spec)
     members = all_voters({n: KEYS[n].verify_key.encode() for n in NODES})
-    return OrderGuard(members, {1: mode}, state.limits, state.portfolio)
+    guard = OrderGuard(members, {1: mode}, state.limits, state.portfolio)
+    guard.generation = 1
+    return guard
+
+
+def sendable(decided: DecisionBatch) -> DecisionBatch:
+    """Return the decisions as made for the first generation, with a deadline that does not pass."""
+    return replace(decided, generation=1, deadline_ms=DEADLINE_MS)
 
 
 def payload_of(*rows: tuple[int, Side, int, int], vetoes: dict[int, Veto] | None = None) -> bytes:
-    return encode_decisions(batch(proposals(0, *rows), vetoes), Serialization.CAPNP)
+    return encode_decisions(sendable(batch(proposals(0, *rows), vetoes)), Serialization.CAPNP)
 
 
 def byzantine(
@@ -59,4 +76,4 @@ def at_step(step: int, index: int, quantity: int = 10, judged: int | None = None
     """A quorum's decision to buy instrument 0."""
     rows = proposals(step, (0, Side.BUY, quantity, 5000))
     decided = replace(batch(rows), judged_index=index - 1 if judged is None else judged, limit_vetoes=vetoes)
-    return byzantine(encode_decisions(decided, Serialization.CAPNP), index=index)
+    return byzantine(encode_decisions(sendable(decided), Serialization.CAPNP), index=index)

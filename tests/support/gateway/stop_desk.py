@@ -8,9 +8,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-import numpy as np
-
-from core.gateway.books import SwarmBooks
 from core.gateway.connector import (
     Answer,
     Balances,
@@ -22,14 +19,12 @@ from core.gateway.connector import (
     VenueTrade,
     VenueUpdate,
 )
-from core.gateway.settings import GatewaySettings
 from core.model.orders import Order, OrderRequest
 from core.model.proposals import Side
 from core.model.records import OrderState
 from core.model.toggles import Serialization
 from core.state.entries import ExitBatch, encode_decisions, encode_exits
-from core.state.portfolio import Portfolio
-from tests.support.gateway.fake_connector import INSTRUMENTS, SCALE, FakeConnector, run_gateway
+from tests.support.gateway.fake_connector import FakeConnector, run_gateway
 from tests.support.gateway.guard import byzantine
 from tests.support.gateway.order_desk import LEADER, Desk
 from tests.support.state.machine import batch, proposals
@@ -157,14 +152,10 @@ class StopVenue(FakeConnector):
 class StopDesk(Desk):
     def __init__(self, directory: Path) -> None:
         self.venue = StopVenue()
-        books = SwarmBooks(lambda: self.guard.portfolio, SCALE, GatewaySettings(directory))
-        super().__init__(directory, connector=self.venue, books=books)
-        self.guard._portfolio = Portfolio(INSTRUMENTS, self.guard.portfolio.cash)
-        self.guard._marks = np.zeros(INSTRUMENTS, np.int64)
+        super().__init__(directory, connector=self.venue)
         for instrument in (0, 1):
             self.guard.portfolio.transfer(instrument, 100, 0, 100)
         self.venue.cash_quanta = self.guard.portfolio.cash
-        self.guard.generation = 1
         self._index = 0
 
     def offer(self, lots: int = 100, instrument: int = 0, side: Side = Side.SELL) -> bytes:

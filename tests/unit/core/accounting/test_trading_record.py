@@ -13,7 +13,6 @@ from core.accounting.performance import Commission
 from core.accounting.trading_record import performance_of
 from core.gateway.connector import Balances
 from core.gateway.journal import OrderJournal
-from core.gateway.ledger import OrderLedger
 from core.market.load import load_market
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.session.market import market_data
@@ -21,7 +20,7 @@ from core.runtime.settings import load_settings
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import ScriptedExchange
-from tests.support.gateway.sending import send
+from tests.support.gateway.sending import make_ledger, send
 from tests.support.waiting import until
 
 
@@ -84,7 +83,7 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
 
     first = asyncio.run(work(("tt-a", 1)))
     with closing(OrderJournal(tmp_path / "gateway")) as journal:
-        assert OrderLedger(journal).expected(INSTRUMENTS) == Balances(99_999_960, (0,) * INSTRUMENTS)
+        assert make_ledger(journal).expected(INSTRUMENTS) == Balances(99_999_960, (0,) * INSTRUMENTS)
     second = asyncio.run(work(("tt-b", 1), ("tt-c", -1)))
     told = [(each.last_quantity, each.fee_quanta) for each in first.reports + second.reports if each.trade_id]
     assert told == [(0, 0), (10, 75 + 40 + 75), (10, 75)], "the next trade tells of the 0.4 lots, and of their fee"
@@ -97,7 +96,7 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
 
 def test_a_transfer_changes_position_and_equity_but_not_profit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with closing(OrderJournal(tmp_path / "gateway")) as journal:
-        ledger = OrderLedger(journal)
+        ledger = make_ledger(journal)
         ledger.transfer(0, 7, -50_000)
         ledger.commit()
     exchange = ScriptedExchange()

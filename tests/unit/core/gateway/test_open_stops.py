@@ -9,11 +9,11 @@ from dataclasses import replace
 import pytest
 
 from core.gateway.journal import OrderJournal
-from core.gateway.ledger import OrderLedger
 from core.model.books import BooksState
 from core.model.orders import TOUCH, TRANSFER, Order, OrderRequest, TimeInForce
 from core.model.orders.ends import CANCELLED_BY_OWNER, FORGOTTEN
 from core.model.records import OrderState
+from tests.support.gateway.sending import make_ledger
 from tests.support.gateway.stop_desk import StopDesk, StopVenue, run
 
 ADOPTED = OrderRequest("ts-old", 0, -1, 100, 0, TimeInForce.IOC, 0, 0, 0, 0, deadline_ms=1, trigger_ticks=95)
@@ -141,7 +141,7 @@ def test_a_missing_stop_ends_only_after_lookups_can_no_longer_lag(tmp_path, dead
 def test_triggers_and_touches_survive_archiving_and_a_restart(tmp_path):
     ended = replace(ADOPTED, client_order_id="ts-ended", trigger_ticks=90)
     with closing(OrderJournal(tmp_path, "NORMAL", segment_reports=4)) as journal:
-        ledger = OrderLedger(journal)
+        ledger = make_ledger(journal)
         resting = ledger.mark(Order(ADOPTED, OrderState.SUBMITTED), OrderState.ACCEPTED, "")
         cancelled = ledger.mark(Order(ended, OrderState.ACCEPTED), OrderState.CANCELLED, "")
         for _ in range(10):
@@ -149,7 +149,7 @@ def test_triggers_and_touches_survive_archiving_and_a_restart(tmp_path):
         ledger.commit()
         journal.finish_archiving()
     with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
-        assert OrderLedger(journal).stops.orders() == [resting]
+        assert make_ledger(journal).stops.orders() == [resting]
         assert journal.order("ts-ended") == cancelled
         (touch,) = journal.reports_since(2, 1)
         assert (touch.client_order_id, touch.instrument, touch.last_price_ticks) == (TOUCH, 3, 95)

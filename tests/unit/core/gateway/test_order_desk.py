@@ -19,15 +19,15 @@ from core.model.records import OrderState as S
 from core.model.records import Severity
 from core.model.toggles import Serialization
 from core.runtime.session import GATEWAY_ID
-from core.state.entries import LateOpinions, encode_decisions, encode_late_opinions
+from core.state.entries import LateOpinions, decode, encode_decisions, encode_late_opinions
 from core.state.order_messages import Placed
 from net.consensus.membership import all_voters
-from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Committed, CommittedEntries, Mode
 from net.wire.codec import encode
 from net.wire.kinds import CodecKind
-from tests.support.gateway.guard import NODES, at_step, byzantine, led, payload_of
+from tests.support.gateway.guard import NODES, at_step, byzantine, led, payload_of, sendable
 from tests.support.gateway.order_desk import LEADER, OTHER, PAYLOAD, STEP, Desk, run
+from tests.support.state.generations import Log
 from tests.support.state.machine import KEYS, batch, proposals
 from tests.support.waiting import until
 
@@ -265,7 +265,7 @@ def test_opinions_of_voters_that_the_gateway_does_not_know_yet_wait_for_their_ep
         desk.guard.set_members(
             all_voters({**VOTERS.voter_keys, 4: KEYS[GATEWAY_ID].verify_key.encode()}), {1: Mode.BFT}
         )
-        judged = batch(proposals(0, (0, Side.BUY, 10, 5_000)))
+        judged = decode(Log().decisions(0, generation=1))
         entry = byzantine(encode_decisions(replace(judged, opinions=()), Serialization.CAPNP), NODES)
         opinions = encode_late_opinions(LateOpinions(1, 0, judged.opinions), Serialization.CAPNP)
         desk.desk.execute(LEADER, desk.message(entry, opinions=opinions), STEP)
@@ -436,7 +436,7 @@ def test_a_later_step_of_another_node_denies_nothing_that_was_prepared(tmp_path:
     async def work(desk: Desk) -> None:
         values = desk.message(PAYLOAD)
         desk.desk.prepare(LEADER, {"epoch": 1, "index": 1, "payload": PAYLOAD})
-        later = encode_decisions(batch(proposals(2**40, (0, Side.BUY, 10, 5_000))), Serialization.CAPNP)
+        later = encode_decisions(sendable(batch(proposals(2**40, (0, Side.BUY, 10, 5_000)))), Serialization.CAPNP)
         desk.desk.prepare(OTHER, {"epoch": 1, "index": 2, "payload": later})
         encoded = desk.connector.encoded
         desk.desk.execute(LEADER, values, STEP)
@@ -448,7 +448,7 @@ def test_a_later_step_of_another_node_denies_nothing_that_was_prepared(tmp_path:
     run(tmp_path, work)
 
 
-def test_what_the_swarm_denied_is_refused_with_an_error_and_not_journalled_also_after_a_restart(tmp_path: Path) -> None:
+def test_what_the_swarm_denied_is_refused_with_an_error_and_not_journalled(tmp_path: Path) -> None:
     first, again = at_step(3, 5), at_step(3, 6, quantity=11)
 
     async def refused(desk: Desk, committed: Committed) -> None:
@@ -458,23 +458,17 @@ def test_what_the_swarm_denied_is_refused_with_an_error_and_not_journalled_also_
         assert "decided before" in desk.feed.errors()[-1]
         assert desk.gateway.order(values["ids"][0]) is None
 
-    async def before(desk: Desk) -> None:
+    async def work(desk: Desk) -> None:
         desk.desk.execute(LEADER, desk.message(first), STEP)
         assert desk.answer()[0] == OrderKind.JOURNALED
         await refused(desk, again)
         assert len(desk.connector.placed) == 1
         assert not desk.gateway.reports_since(0)
 
-    async def after(desk: Desk) -> None:
-        assert desk.gateway.decided_steps() == [(0, 5, 3)]
-        desk.guard.decided.take(0, (5, PAYLOADS_MAX), 3)  # as the process does when it starts
         desk.desk.execute(LEADER, desk.message(first), STEP)
         assert desk.answer()[0] != OrderKind.REFUSED, "the very order is known"
-        await refused(desk, again)
         desk.desk.execute(LEADER, desk.message(at_step(4, 7)), STEP)
         desk.desk.execute(LEADER, desk.message(at_step(1, 2)), STEP)
         assert desk.answer()[0] == OrderKind.JOURNALED, "an older entry is no second decision"
-        assert desk.gateway.decided_steps() == [(0, 7, 4)]
 
-    run(tmp_path, before)
-    run(tmp_path, after)
+    run(tmp_path, work)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import patch
 
 import pytest
 
 from core.gateway.connector import ConnectorError, NoAnswer, VenueTrade, VenueUpdate
+from core.gateway.doubts import SETTLE_MS
 from core.gateway.resolution import Resolutions
+from core.gateway.settings import GatewaySettings
 from core.model.orders import TRANSFER, initialise
 from core.model.records import OrderState as S
 from core.model.resolution import Resolution
@@ -31,10 +33,11 @@ class WithoutDeadlines(FakeConnector):
 
 
 def in_doubt(folder: Path, work: Callable[[FakeTrader, Resolve], Awaitable[None]]) -> None:
-    """Run `work` once a buy of 10 at 1.00 has timed out and a lookup has not found it."""
+    """Run `work` once a buy of 10 at 1.00 has timed out, a lookup has not found it, and it can no longer arrive."""
 
     async def prepared(trader: FakeTrader) -> None:
-        sending = send(trader.gateway, [request("tt-a")], authority())
+        deadline_ms = trader.gateway.settings.now_ms() + 3_600_000
+        sending = send(trader.gateway, [replace(request("tt-a"), deadline_ms=deadline_ms)], authority())
         trader.connector.answers["tt-a"](NoAnswer("timed out"))
         (outcome,) = await sending.answered()
         assert (outcome.state, trader.gateway.doubts.counts()) == (S.UNKNOWN, (1, 1))
@@ -45,7 +48,8 @@ def in_doubt(folder: Path, work: Callable[[FakeTrader, Resolve], Awaitable[None]
             unsigned = Resolution(order, OPERATOR_ID, **typed)
             return await desk.resolve(unsigned.signed(lambda text: KEYS[key].sign(text).signature))
 
-        await work(trader, resolve)
+        with patch.object(GatewaySettings, "now_ms", return_value=deadline_ms + SETTLE_MS):
+            await work(trader, resolve)
 
     run_gateway(lambda: FakeTrader(folder, connector=WithoutDeadlines()), prepared)
 
@@ -78,8 +82,9 @@ def test_a_typed_fill_is_needed_where_the_lookup_fails_and_becomes_a_transfer(tm
         with pytest.raises(ValueError, match="give the result with --filled"):
             await resolve()
         await resolve(filled="4", price="0.995", fee="0.02")
-        transfer, end = trader.reports[-2:]
-        assert (transfer.client_order_id, transfer.last_price_ticks, transfer.fee_quanta) == (TRANSFER, 4, 400)
+        *transfers, end = trader.reports[1:]
+        booked = [(each.client_order_id, each.last_price_ticks, each.fee_quanta) for each in transfers]
+        assert booked == [(TRANSFER, 4, 400), (TRANSFER, 0, 0)], "the lots at their price, and no other cash"
         assert end.state is S.EXPIRED
         expected = trader.gateway.ledger.expected(5)
         assert (expected.cash_quanta, expected.base_lots[0]) == (-400, 4), "the balances will not book it again"
@@ -111,7 +116,7 @@ def test_a_bad_resolution_changes_nothing(tmp_path: Path, arguments: dict[str, A
 
 def test_an_order_that_its_gateway_may_still_send_cannot_be_closed(tmp_path: Path) -> None:
     async def work(trader: FakeTrader, resolve: Resolve) -> None:
-        order = replace(request("tt-b", 1), deadline_ms=time.time_ns() // 1_000_000 + 60_000)
+        order = replace(request("tt-b", 1), deadline_ms=trader.gateway.settings.now_ms() + 60_000)
         trader.gateway.inherit([initialise(order)])
         await trader.gateway.reconciler.run(frozenset)
         with pytest.raises(ValueError, match="may still be on its way"):

@@ -6,31 +6,35 @@ from unittest.mock import Mock
 
 from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.generations.failover import Failover
+from core.gateway.in_force import GatewayMembers
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
 from core.gateway.parts import GatewayParts, SwarmLink
 from core.gateway.settings import GatewaySettings
 from core.model.orders import initialise, move
 from core.model.records import OrderState
-from core.model.rule_history import RULES_OF_GENERATIONS
+from core.model.rules import NEWEST_RULES
 from core.runtime.session import GATEWAY_ID
 from core.state.deadlines import Deadlines
+from net.messages import Mode
 from tests.support.gateway.fake_connector import FakeConnector, request
 from tests.support.gateway.guard import make_guard
 from tests.support.gateway.kill_switch import FakeWire
-from tests.support.state.generations import signer
+from tests.support.state.generations import Log, signer
 from tests.support.state.machine import SPEC, make_state
 
 
 def first_gateway(folder, switch):
-    """Return a `Failover` and its feed under a log version in which the first gateway is active at once."""
+    """Return a `Failover` and its feed, active as the first generation."""
     wire = FakeWire()
     feed = MonitorFeed(wire, SPEC)
-    members = SimpleNamespace(epoch=1, rules={1: RULES_OF_GENERATIONS - 1}, membership=make_state().membership)
+    members = GatewayMembers(make_state().membership, Mode.BFT, folder / "members", NEWEST_RULES)
     swarm = SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), wire, members, SimpleNamespace(operators={}))
     settings = GatewaySettings(folder, synchronous="NORMAL")
     parts = GatewayParts(settings, SPEC, swarm, make_guard(), feed, OrderTrace(), Deadlines(8_000, 1_000))
-    return Failover(parts, switch, FakeConnector), feed
+    failover = Failover(parts, switch, FakeConnector)
+    failover._begin(Log().appoint())
+    return failover, feed
 
 
 def test_a_fill_with_the_trade_id_of_another_order_halts_trading(tmp_path):

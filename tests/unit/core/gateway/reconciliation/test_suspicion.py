@@ -9,13 +9,12 @@ import pytest
 from core.gateway.books import SwarmBooks
 from core.gateway.connector import Balances, VenueTrade, VenueUpdate
 from core.gateway.journal import OrderJournal
-from core.gateway.ledger import OrderLedger
-from core.gateway.reconcile import Reconciler
 from core.gateway.settings import GatewaySettings
 from core.model.orders import TRANSFER, OrderRequest, TimeInForce, initialise, move
 from core.model.records import OrderState
 from core.model.scale import MarketScale
 from core.state.portfolio import Portfolio
+from tests.support.gateway.sending import make_ledger, make_reconciler
 
 SCALE = MarketScale.of(["KO"], "0.01", "1")
 CASH = 100_000
@@ -55,21 +54,11 @@ class Gateway:
         self.log = Portfolio(1, CASH)
         self.transfers = 0
         self._orders = 0
-        self._ledger = OrderLedger(journal)
+        self._ledger = make_ledger(journal)
         settings = GatewaySettings(Path(), starts_with_account=True, keeps_holdings=True)
         books = SwarmBooks(lambda: self.log, SCALE, settings)
-        self.kept = books.kept_coins(self._ledger)
-        self._reconciler = Reconciler(
-            self.exchange,
-            self._ledger,
-            journal,
-            SCALE.instruments,
-            tell=lambda _: None,
-            commit=self._commit,
-            clock_ms=lambda: 0,
-            books=books,
-            kept=self.kept,
-        )
+        self._reconciler = make_reconciler(self.exchange, self._ledger, journal, books, commit=self._commit)
+        self.kept = self._reconciler.kept
 
     def _commit(self):
         for report in self._ledger.commit():

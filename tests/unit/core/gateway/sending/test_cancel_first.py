@@ -189,6 +189,7 @@ def test_a_stop_never_exceeds_the_position_less_other_sales(tmp_path):
         assert desk.order(desk.execute(desk.offer(61))).state is OrderState.DENIED
         queued = desk.execute(desk.offer(60))
         desk.guard.portfolio.transfer(0, -1, 0, 100)
+        desk.venue.held[0] -= 1
         await asyncio.sleep(1)
         assert desk.order(queued).state is OrderState.EXPIRED
         assert desk.venue.record == ["sell 40"]

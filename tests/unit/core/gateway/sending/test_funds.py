@@ -17,11 +17,10 @@ from core.gateway.settings import GatewaySettings
 from core.model.orders import OrderRequest, initialise
 from core.model.orders.ends import why_not_filled
 from core.model.records import OrderState
-from tests.support.gateway.fake_connector import authority, request, run_gateway
-from tests.support.gateway.guard import byzantine, make_guard
+from tests.support.gateway.fake_connector import SCALE, authority, request, run_gateway
+from tests.support.gateway.guard import byzantine, make_guard, spec_of
 from tests.support.gateway.order_desk import PAYLOAD, Desk
 from tests.support.gateway.sending import send
-from tests.support.state.machine import make_state
 
 pytestmark = pytest.mark.virtual
 
@@ -34,13 +33,13 @@ class SpotDesk(Desk):
     """Has the cash for ten lots."""
 
     def __init__(self, directory: Path) -> None:
-        guard = make_guard()
+        guard = make_guard(spec=spec_of(SCALE))
         guard.set_limits(replace(guard.limits, short_max_bps=0))
         guard.portfolio.cash = 1_010
         self.warnings: list[str] = []
         funds = Funds(
             guard=guard,
-            spec=make_state().spec,
+            spec=spec_of(SCALE),
             settings=GatewaySettings(directory),
             rules=None,
             fee_ppm=10_000,

@@ -48,7 +48,6 @@ def test_withdrawing_orders_leaves_the_others_queued():
 
 def test_the_queue_widens_only_as_far_as_needed_and_allowed():
     outbox = Queue("a b c d e f g").outbox
-    assert outbox.widen(lambda order: None, 100.0, 8) is None
     assert outbox.widen(lambda order: 700, 100.0, 8) is None
     assert outbox.widen(lambda order: 400, 100.0, 8) == 2
     assert outbox.widen(lambda order: 100, 100.0, 3) == 3
