@@ -8,14 +8,12 @@ from pathlib import Path
 import pytest
 
 from core.gateway.in_force import TradingGate
-from core.model.rule_history import RULES_OF_STOPS
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
 from core.state.entries import encode_trading_change
 from core.state.signed_changes import TradingChange, sign_flatten
-from net.messages import Mode
 from tests.support.gateway.kill_switch import Bench
 from tests.support.state.generations import signer
-from tests.support.state.machine import KEYS, committed, make_state
+from tests.support.state.machine import KEYS, committed
 from tests.support.state.trading import ACTIVE, HALTED, OPERATOR, REDUCING, TRADING_KEYS, press, state_with_operator
 
 FLATTEN = sign_flatten((0,), "a test", 1, OPERATOR_ID, lambda data: OPERATOR.sign(data).signature)
@@ -72,7 +70,6 @@ def test_a_gate_keeps_a_command_that_the_log_lacks(tmp_path: Path, command: Trad
 
 def test_it_survives_a_restart_before_its_commit(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
-    bench.guard.set_members(make_state().membership, {1: Mode.BFT}, {1: RULES_OF_STOPS})
     bench.committed(encode_trading_change(press(ACTIVE, 5)))
     bench.switch.stop_entries("a test")
     gate = open_gate(tmp_path)

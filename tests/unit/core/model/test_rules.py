@@ -211,10 +211,9 @@ def test_the_gateway_learns_the_rules_from_more_than_lie_and_refuses_later_ones(
     assert GatewayMembers(MEMBERS, Mode.BFT, tmp_path / "members").rules == {1: 1, 2: 9}
     guard, voters = make_guard(), state.membership
     bought = byzantine(payload_of((0, Side.BUY, 10, 5000)))
-    guard.set_members(voters, members.modes, members.rules)
-    guard.verify(bought)
+    guard.set_members(voters, members.modes, members.rules[2])
     for epoch, error, words in (
-        (2, GuardError, "entry 1: the session uses version 9 of the log rules, which needs a newer release"),
+        (2, GuardError, "entry 1: the session uses version 9 of the log rules, but this gateway trades only under"),
         (3, UnknownEpochError, "epoch 3: too few nodes have reported that epoch to the gateway so far"),
     ):
         with pytest.raises(error, match=words):
