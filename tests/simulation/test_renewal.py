@@ -58,7 +58,7 @@ def absent(cluster: Cluster) -> list[int]:
 
 
 def without_renewal(patch: pytest.MonkeyPatch, nodes: set[int]) -> None:
-    """Make `nodes` cast no advance votes, like nodes of release 0.4."""
+    """Make `nodes` cast no advance votes."""
     check = ViewRenewal.check
     patch.setattr(ViewRenewal, "check", lambda self, now: None if self._state.node in nodes else check(self, now))
 
@@ -185,10 +185,11 @@ def test_a_faulty_node_gets_few_renewals_and_no_other_leader(
     while cluster.now < 40:
         feign_outage(cluster, 3, listeners, requests)
         run_for(cluster, 0.5)
-    views = {each.entry.term for each in cluster.truth}
+    views = {state_of(cluster, 0).first_view} | {each.entry.term for each in cluster.truth}
     assert {view % 4 for view in views} == {0}
-    votes_per_node = REQUESTS_BURST + 40 / SETTINGS.progress_timeout_max_s if requests else 3
-    assert 2 * len(views) <= 3 * votes_per_node, "each renewal needs at least two of the three honest nodes"
+    votes_per_node = REQUESTS_BURST + 40 / SETTINGS.progress_timeout_max_s if requests else 0
+    renewals = len(views) - 1
+    assert 2 * renewals <= 3 * votes_per_node, "each renewal needs at least two of the three honest nodes"
 
 
 def test_a_censoring_leader_gets_no_renewal() -> None:
@@ -199,32 +200,6 @@ def test_a_censoring_leader_gets_no_renewal() -> None:
     run_for(cluster, 1.5 * SETTINGS.progress_timeout_s)
     assert CENSORED in cluster.payloads()
     assert cluster.leader == 1
-
-
-@pytest.mark.parametrize(("old", "leader"), [({3}, 0), ({0}, 0), ({0, 1}, 1), ({2, 3}, 1), ({1, 2, 3}, 1)])
-def test_a_node_votes_again_among_nodes_without_renewals(
-    old: set[int], leader: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    without_renewal(monkeypatch, old)
-    cluster = started()
-    cut_off(cluster, 3)
-    run_for(cluster, 5)
-    assert absent(cluster) == []
-    assert cluster.leader == leader
-
-
-def test_leader_changes_among_nodes_without_renewals_become_ever_rarer(monkeypatch: pytest.MonkeyPatch) -> None:
-    without_renewal(monkeypatch, {0, 1, 3})
-    cluster = started(byzantine=[3])
-    changes = 0
-    while cluster.now < 200:
-        view = state_of(cluster, 2).view
-        # A leader may always resign, so only what the faulty node does as a follower counts.
-        follows = cluster.leader != 3
-        feign_outage(cluster, 3, [0, 1, 2], requests=False)
-        run_for(cluster, 1)
-        changes += follows and state_of(cluster, 2).view != view
-    assert 0 < changes <= 2 * 5, "five waits that double from 8 s; each advance vote may cost one more view"
 
 
 def test_the_simulation_finds_a_node_that_never_votes_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -276,7 +251,7 @@ def test_a_faulty_node_gets_no_other_leader_from_a_node_whose_restart_reset_its_
         if second == 35:
             cluster.crash(restarted)
             cluster.boot(restarted)
-        feign_outage(cluster, 3, [0, 1, 2], requests=False)
+        feign_outage(cluster, 3, [0, 1, 2])
         run_for(cluster, 1)
     assert {each.entry.term % 4 for each in cluster.truth} == {0}
 

@@ -9,9 +9,6 @@ committing and no next view comes. The nodes therefore move to view v + n, which
 
 This module only chooses when to cast NULLIFY votes, which cannot affect safety.
 docs/internals/consensus.md has the argument.
-
-Nodes of release 0.4 and earlier follow step 3, but take neither step 1 nor step 2. So a node that abstains without
-requesting a renewal gets one after a delay, and if too few nodes cast advance votes, they change the leader instead.
 """
 
 from __future__ import annotations
@@ -42,41 +39,14 @@ class _TokenBucket:
         self._full_at = max(self._full_at, now) + self._interval_s
         return True
 
-    def exhaust(self, now: float) -> None:
-        """Allow no use for a whole interval from `now`."""
-        self._full_at = now + REQUESTS_BURST * self._interval_s
-
-
-class _Backoff:
-    """Allows one use at once, and doubles the wait after each use. The wait never shrinks."""
-
-    def __init__(self, wait_s: float) -> None:
-        self._wait_s = wait_s
-        self._allowed_at = float("-inf")
-
-    def take(self, now: float) -> bool:
-        if now < self._allowed_at:
-            return False
-        self.exhaust(now)
-        return True
-
-    def exhaust(self, now: float) -> None:
-        """Begin the next wait at `now`."""
-        self._allowed_at = now + self._wait_s
-        self._wait_s *= 2
-
 
 @dataclass(slots=True)
 class _Attempt:
     """This node's progress in renewing one view."""
 
     view: int
-    began_at: float
-    """When this node first saw a NULLIFY vote of the view."""
     owed: set[Content] | None = None
     """The contents that the leader must commit before this node votes for the renewal; None until they are fixed."""
-    voted_at: float | None = None
-    """When this node cast its advance vote, or found it on disk."""
 
 
 class ViewRenewal:
@@ -90,10 +60,6 @@ class ViewRenewal:
         self._patience_s = 2 * settings.progress_timeout_s
         interval_s = settings.progress_timeout_max_s
         self._requested: defaultdict[int, _TokenBucket] = defaultdict(lambda: _TokenBucket(interval_s))
-        self._unrequested: defaultdict[int, _Backoff] = defaultdict(lambda: _Backoff(interval_s))
-        self._leader_changes = _Backoff(interval_s)
-        self._has_succeeded = False
-        """Whether a renewal has succeeded, which shows that a quorum casts advance votes."""
         self._attempt: _Attempt | None = None
         self.check_at: float | None = None
         """When `check` must be called next; None while no node has given up the current view."""
@@ -102,24 +68,17 @@ class ViewRenewal:
         """Take the next step of a renewal if one is due. Call this on every tick, and after a NULLIFY vote arrives."""
         state = self._state
         if self._attempt is not None and self._attempt.view != state.view:
-            self._end(self._attempt, now)
+            self._attempt = None
+            self.check_at = None
         if self._attempt is None:
             if state.nullifications.count(state.view) and state.voting:
-                self._attempt = _Attempt(state.view, now)
+                self._attempt = _Attempt(state.view)
                 # Wait for further NULLIFY votes: a leader that f + 1 nodes give up is replaced, not renewed.
                 self.check_at = now + 2 * self._settings.resend_interval_s
         elif self.check_at is not None and now >= self.check_at:
             self.check_at = now + self._settings.resend_interval_s
             if self._is_renewable():
                 self._advance(self._attempt, now)
-
-    def _end(self, attempt: _Attempt, now: float) -> None:
-        state = self._state
-        voted_recently = attempt.voted_at is not None and now < attempt.voted_at + self._patience_s
-        if voted_recently and state.nullifications.count(state.view_before_renewal(attempt.view)) >= state.quorum:
-            self._has_succeeded = True
-        self._attempt = None
-        self.check_at = None
 
     def _is_renewable(self) -> bool:
         """Return whether the current view goes on, as far as this node knows, without the nodes that gave it up."""
@@ -136,13 +95,7 @@ class ViewRenewal:
         ahead = state.view_before_renewal(state.view)
         # Relay the votes, so that a faulty node cannot start a renewal at only some of the nodes.
         self._resend(ahead)
-        if state.nullifications.of(ahead, state.node) is not None:
-            if attempt.voted_at is None:
-                attempt.voted_at = now
-            elif now >= attempt.voted_at + self._patience_s:
-                self._change_leader_instead(ahead, now)
-        elif self._agrees(attempt, ahead, now):
-            attempt.voted_at = now
+        if state.nullifications.of(ahead, state.node) is None and self._agrees(attempt, ahead, now):
             self._views.nullify_in_advance(ahead, now)
 
     def _resend(self, ahead: int) -> None:
@@ -160,28 +113,8 @@ class ViewRenewal:
             return self._views.hears_leader(now)
         if not self._has_leader_delivered(attempt, now):
             return False
-        abstainers = self._voters_against(state.view)
-        requesters = abstainers & self._voters_against(ahead)
-        if any(self._requested[node].take(now) for node in sorted(requesters)):
-            return True
-        if now < attempt.began_at + self._patience_s:
-            return False
-        if any(self._unrequested[node].take(now) for node in sorted(abstainers - requesters)):
-            return True
-        # Limits differ between nodes, as after a restart. Those that have agreed would take a refusal for a sign of an
-        # earlier release, and change the leader.
-        if not self._could_end_view(ahead):
-            return False
-        for node in abstainers:
-            limits = self._requested if node in requesters else self._unrequested
-            limits[node].exhaust(now)
-        return True
-
-    def _could_end_view(self, ahead: int) -> bool:
-        """Return whether all nodes would follow if those that want the renewal gave up the current view."""
-        state = self._state
-        willing = self._voters_against(state.view) | self._voters_against(ahead)
-        return len(willing) > state.faults or state.leader in willing
+        requesters = self._voters_against(state.view) & self._voters_against(ahead)
+        return any(self._requested[node].take(now) for node in sorted(requesters))
 
     def _has_leader_delivered(self, attempt: _Attempt, now: float) -> bool:
         """Return whether the leader has committed what this node expected of it.
@@ -197,13 +130,3 @@ class ViewRenewal:
             attempt.owed = set(state.wanted)
         attempt.owed.intersection_update(state.wanted)
         return not attempt.owed
-
-    def _change_leader_instead(self, ahead: int, now: float) -> None:
-        """Give up the current view if too few nodes support renewals, but enough to make all others follow."""
-        state = self._state
-        if self._has_succeeded or state.nullified:
-            return
-        willing = self._voters_against(state.view) | self._voters_against(ahead)
-        others_follow = len(willing) > state.faults or state.leader == state.node
-        if others_follow and self._leader_changes.take(now):
-            self._views.nullify(now)
