@@ -199,7 +199,7 @@ _UPGRADE_FORMAT: Final = 3
 _RULES_MAX: Final = (1 << 16) - 1
 
 RULES_OF_ROSTERS: Final = 3
-"""The first log version in which a membership may hold a roster; earlier releases cannot read one."""
+"""The first log version in which a membership may hold a roster."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,7 +109,7 @@ def everything_matters(payload: bytes) -> bool:
 
 
 class Replica:
-    """One node's consensus state machine across all epochs. It implements `net.consensus.effects.ProtocolCore`."""
+    """One node's consensus state machine across all epochs."""
 
     def __init__(
         self,

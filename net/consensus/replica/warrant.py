@@ -6,7 +6,7 @@ that it ended. The signature covers both, so anybody who knows the operator's ke
 between. A peer is treated as a member if it presents a warrant that lists it and ends the running epoch or a later one.
 Warrants of earlier epochs are ignored, so a removed node cannot use them.
 
-Warrants are sent in `CommittedEntries` as entries that fit no log, which release 0.1 ignores.
+Warrants are sent in `CommittedEntries` as entries that fit no log.
 """
 
 from __future__ import annotations

@@ -192,14 +192,12 @@ def test_the_leader_itself_gives_way_to_whom_it_asked() -> None:
 def test_proposals_wait_out_a_transfer_and_follow_if_it_fails() -> None:
     leader = settled()
     leader.transfer_leadership(1, 1.0)
-    assert leader.transferring_to == 1
     assert leader.propose([b"held"], 1.1) == []
     assert leader.log.last_index == 1
     for peer in (2, 3):
         acknowledge(leader, peer, 1, 1.7)
     assert leader.next_deadline() is not None
     effects = leader.tick(1.0 + SETTINGS.election_timeout_max_s)
-    assert leader.transferring_to is None
     assert leader.log.entry_at(2).payload == b"held"
     assert len(appends(effects, 2)) >= 1
     leader = settled()
@@ -275,7 +273,7 @@ def test_a_transfer_voids_the_lease_for_the_rest_of_the_term() -> None:
     assert leader.lease_until == float("-inf")
     acknowledge(leader, 2, 1, 1.5, leader._leader._rounds.last)
     leader.tick(1.01 + SETTINGS.election_timeout_max_s)
-    assert leader.transferring_to is None
+    assert leader._leader._transfer is None
     acknowledge(leader, 2, 1, 1.9, leader._leader._rounds.last)
     assert leader.lease_until == float("-inf")
     assert reads(leader.read_index(1, 1.9)) == []

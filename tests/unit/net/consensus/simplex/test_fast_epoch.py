@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -86,10 +86,9 @@ def stopped(disks: dict[int, list[Record]], **options) -> Cluster:
 
 def upgrade(cluster: Cluster, nodes: tuple[int, ...] = (0, 1, 2, 3)) -> None:
     """Start `nodes`, and wait until they have committed the upgrade."""
+    cluster.settings = replace(cluster.settings, newest_rules=OLD_RULES + 1)
     for node in nodes:
         cluster.boot(node)
-    cluster.rules_known.update(dict.fromkeys(range(4), 8))
-    cluster.change_members(nodes[0], lambda members: members, rules=8)
     assert cluster.run(cluster.now + 30, lambda: all(cluster.nodes[node].replica.epoch == 2 for node in nodes))
 
 
@@ -177,7 +176,8 @@ def test_the_upgrade_ends_the_fast_path_even_for_a_node_that_catches_up_from_a_c
     cluster = Cluster(4, 0, mode, settings=settings)
     cluster.run(1.0)
     assert cluster.nodes[3].replica.running_epoch.fast_path
-    cluster.crash(3)
+    for node in range(4):
+        cluster.crash(node)
     upgrade(cluster, (0, 1, 2))
     payloads = [b"%d" % number for number in range(20)]
     for payload in payloads:
