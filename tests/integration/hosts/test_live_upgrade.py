@@ -235,7 +235,8 @@ def test_all_hosts_are_stopped_upgraded_and_started_with_their_position_and_stop
             for host in hosts:
                 cleanup.push_async_callback(stop_session, host)
                 await run_command(*old, "start", host.directory)
-            await until(lambda: any(each.trigger_ticks for each in orders_at(exchange)), PATIENCE_S, "the stop", 0.5)
+            await until(lambda: fills_at(exchange, 1), PATIENCE_S, "the purchase", every_s=0.5)
+            await until(lambda: orders_at(exchange)[-1].trigger_ticks, PATIENCE_S, "the stop order", every_s=0.5)
             await run_command(*old, "stop", operator.directory)
             await until(lambda: not any(host.running() for host in hosts), PATIENCE_S, "the end of release 0.7")
             owner = owners_client(exchange)
@@ -257,8 +258,9 @@ def test_all_hosts_are_stopped_upgraded_and_started_with_their_position_and_stop
                 await until(lambda: not any(row.quantity for row in client.snapshot().positions), PATIENCE_S, "a sale")
                 await settle(client)
             await run_command(*THIS_RELEASE, "verify", operator.directory)
-        assert lots_of(fills_at(exchange, -1)) == lots_of(fills_at(exchange, 1))
-        for node, host in enumerate(hosts):
-            print(check_against_exchange(host, node, exchange.events()))
+            await cleanup.aclose()
+            assert lots_of(fills_at(exchange, -1)) == lots_of(fills_at(exchange, 1))
+            for node, host in enumerate(hosts):
+                print(check_against_exchange(host, node, exchange.events()))
 
     asyncio.run(upgrade())
