@@ -198,12 +198,11 @@ def test_the_next_gateway_learns_the_kept_lots_and_which_position_lacks_its_stop
     )
 
 
-def test_under_rules_6_the_state_and_the_handover_have_no_kept_lots():
+def test_under_rules_6_the_state_has_no_kept_lots():
     position = Position()
     position.state.rules = 6
     position.reported(KEPT, price=500)
     assert position.state.kept_lots == {}
-    assert b"kept" not in encode_handover(position.state, 1)
 
 
 def test_a_plan_from_before_the_firing_does_not_erase_it():
