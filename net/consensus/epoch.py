@@ -206,7 +206,7 @@ RULES_OF_ROSTERS: Final = 3
 class MembershipChange:
     """A request, signed by `author`, to use `membership` from the next epoch on.
 
-    `leader_hint` names the node that should lead that epoch. `rules` is its log version; None keeps the current one.
+    `leader_hint` names the node that should lead that epoch. `rules`, its log version, is set only in stored logs.
     """
 
     membership: Membership
@@ -287,24 +287,17 @@ def _said_of_members(context: bytes, membership: Membership, leader_hint: int | 
 
 
 def sign_change(
-    epoch: Epoch,
-    membership: Membership,
-    leader_hint: int | None,
-    author: int,
-    sign: Callable[[bytes], bytes],
-    rules: int | None = None,
+    epoch: Epoch, membership: Membership, leader_hint: int | None, author: int, sign: Callable[[bytes], bytes]
 ) -> bytes:
-    """Return the signed payload of a MEMBERSHIP entry that ends `epoch`. `rules` is a new log version, if any.
+    """Return the signed payload of a MEMBERSHIP entry that ends `epoch`.
 
-    Raises `MembershipError` if there are too few voters for the mode, if `rules` is not newer than the epoch's version,
-    or if the log could be lost with the departing members (`check_log_stays`).
+    Raises `MembershipError` if there are too few voters for the mode, or if the log could be lost with the departing
+    members (`check_log_stays`).
     """
     check_size(epoch.mode, membership)
     check_log_stays(epoch, membership)
-    _check_later(epoch, rules)
-    signature = sign(_said_of_members(epoch.context, membership, leader_hint, rules))
-    fields = (encode_membership(membership), leader_hint, author, signature)
-    packed: bytes = msgpack.packb((1, *fields) if rules is None else (2, *fields, rules))
+    signature = sign(_said_of_members(epoch.context, membership, leader_hint, rules=None))
+    packed: bytes = msgpack.packb((1, encode_membership(membership), leader_hint, author, signature))
     return packed
 
 

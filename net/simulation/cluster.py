@@ -104,8 +104,6 @@ class Cluster(Truth):
         self._keep_unsynced = keep_unsynced
         self._roster = roster_of(n if first is None else first)
         self._joining = frozenset(range(len(self._roster), n))
-        self.rules_known: dict[int, int] = {}
-        """The newest log version that each node has reported; all nodes share this table."""
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._sequence = 0
         self._cut: set[tuple[int, int]] = set()
@@ -299,10 +297,8 @@ class Cluster(Truth):
             each.membership.entitles(other.node, other.incarnation) for each in replicas for other in replicas
         )
 
-    def change_members(
-        self, node_id: int, change: Callable[[Membership], Membership], rules: int | None = None
-    ) -> None:
-        """Make the operator ask `node_id` to change the membership or the log version; the node may refuse.
+    def change_members(self, node_id: int, change: Callable[[Membership], Membership]) -> None:
+        """Make the operator ask `node_id` to change the membership; the node may refuse.
 
         Raises `MembershipError` if `sign_change` refuses to sign the change.
         """
@@ -311,9 +307,9 @@ class Cluster(Truth):
             return
         replica = node.replica
         after = change(replica.membership)
-        payload = sign_change(replica.running_epoch, after, None, OPERATOR, signer(OPERATOR_KEY), rules)
+        payload = sign_change(replica.running_epoch, after, None, OPERATOR, signer(OPERATOR_KEY))
         try:
-            self.apply(node, replica.change_membership(payload, self.clock(node), self.rules_known))
+            self.apply(node, replica.change_membership(payload, self.clock(node)))
         except MembershipError as error:
             self.note(f"refused: {error}")
             return

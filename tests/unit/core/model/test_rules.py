@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
@@ -19,8 +20,10 @@ from core.state.limits import Limits, limit_values
 from core.state.snapshot import restore_snapshot, take_snapshot
 from net.consensus.epoch import (
     Epoch,
+    Upgrade,
     check_rules_known,
     decode_change,
+    encode_upgrade,
     make_epoch,
     next_epoch,
     sign_change,
@@ -42,8 +45,15 @@ MEMBERS = all_voters(roster_of(4))
 EPOCH = make_epoch(3, Mode.AUTO, 7, b"d" * 32, 1, MEMBERS)
 
 
+def stored_upgrade(epoch: Epoch, rules: int, author: int = OPERATOR) -> bytes:
+    """Return the entry with which an operator raised the log version up to release 0.7."""
+    members = encode_membership(epoch.membership)
+    said = b"tradetui.rules.1" + struct.pack("<H", rules) + epoch.context + struct.pack("<i", 1) + members
+    return msgpack.packb((2, members, 1, author, signer(author)(said), rules))
+
+
 def begin(rules: int, epoch: Epoch = EPOCH, author: int = OPERATOR) -> Epoch:
-    payload = sign_change(epoch, epoch.membership, 1, author, signer(author), rules)
+    payload = stored_upgrade(epoch, rules, author)
     return next_epoch(epoch, payload, 9, b"e" * 32, AUTHORITIES)
 
 
@@ -69,13 +79,13 @@ def test_an_operator_begins_later_rules_and_a_switch_keeps_them() -> None:
     assert next_epoch(second, plain, 11, b"f" * 32, AUTHORITIES).rules == 2
 
 
-def test_rules_never_go_back_and_no_node_begins_them() -> None:
-    for rules in (1, 2):
-        with pytest.raises(MembershipError, match="already uses version 2"):
-            begin(rules, begin(2))
+def test_rules_never_go_back_and_no_single_node_begins_them() -> None:
+    for rules in (2, 3):
+        with pytest.raises(MembershipError, match="already uses version 3"):
+            begin(rules, begin(3))
     with pytest.raises(MembershipError, match="may only register its own replacement disk"):
         begin(2, author=0)
-    version, *fields, _ = msgpack.unpackb(sign_change(EPOCH, MEMBERS, 1, OPERATOR, signer(OPERATOR), 2))
+    version, *fields, _ = msgpack.unpackb(stored_upgrade(EPOCH, 2))
     assert version == 2
     with pytest.raises(MembershipError, match="not signed"):
         next_epoch(EPOCH, msgpack.packb((2, *fields, 3)), 9, b"e" * 32, AUTHORITIES)
@@ -146,7 +156,7 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     state = make_state()
-    payload = sign_change(EPOCH, state.membership, None, OPERATOR, signer(OPERATOR), 9)
+    payload = encode_upgrade(Upgrade(9, consents=()))
     entry = committed(1, payload, EntryKind.MEMBERSHIP)
     with pytest.raises(
         ValueError,
