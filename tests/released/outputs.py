@@ -1,6 +1,6 @@
-"""Record the JSON fields and metric names that a release produces, by running its commands and small swarms.
+"""Record the JSON fields and metric names that the last release produces, by running its commands and small swarms.
 
-See README.md for how to write a release's snapshot.
+See README.md for how to replace the snapshot.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from typing import Any
 from .ports import free_port
 from .workloads import PROFILE_FLAGS, TRADETUI, live_flags, local_exchange, require_installed, write_sources
 
+SNAPSHOT = Path(__file__).with_name("outputs.json.xz")
 NODES = 4
 TIMEOUT_S = 900
 """Ends a recording that hangs. In a test, pytest's shorter timeout applies first."""
@@ -205,15 +206,15 @@ RECORDERS: dict[str, Callable[[Path], dict[str, Any]]] = {
 """Independent parts of a snapshot. Each takes an empty folder, and returns its outputs by name."""
 
 
-def main(release: str) -> None:
+def main() -> None:
     outputs: dict[str, Any] = {}
     for record in RECORDERS.values():
         with tempfile.TemporaryDirectory() as folder:
             outputs |= record(Path(folder))
     snapshot = json.dumps(shape(outputs), indent=0).encode()
-    Path(__file__).with_name(f"{release}-outputs.json.xz").write_bytes(lzma.compress(snapshot))
+    SNAPSHOT.write_bytes(lzma.compress(snapshot))
 
 
 if __name__ == "__main__":
     require_installed(sys.argv[1])
-    main(sys.argv[1])
+    main()

@@ -1,4 +1,4 @@
-"""JSON results and HTTP responses keep every field that a release had, with its type."""
+"""JSON results and HTTP responses keep every field that the last release had, with its type."""
 
 from __future__ import annotations
 
@@ -8,9 +8,8 @@ from typing import Any
 import pytest
 
 from tests.released.interface import read
-from tests.released.outputs import RECORDERS, shape, shape_breaks
+from tests.released.outputs import RECORDERS, SNAPSHOT, shape, shape_breaks
 
-SNAPSHOTS = sorted(Path(__file__).parent.glob("*-outputs.json.xz"))
 MARKS = {
     "program": pytest.mark.slow,
     "without a swarm": pytest.mark.slow,
@@ -27,14 +26,8 @@ MARKS = {
 def test_results_and_http_responses_keep_their_fields(part: str, tmp_path: Path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)  # A virtual process has no working directory of its own.
     outputs = RECORDERS[part](tmp_path)
-    snapshots = {path.name: read(path) for path in SNAPSHOTS}
-    assert outputs.keys() <= set().union(*snapshots.values()), "no release recorded an output of this name"
-    breaks = [
-        f"{file}: {found}"
-        for file, snapshot in snapshots.items()
-        for name, output in outputs.items()
-        for found in shape_breaks(snapshot.get(name), shape(output), name)
-    ]
+    released = read(SNAPSHOT)
+    breaks = [found for name, output in outputs.items() for found in shape_breaks(released[name], shape(output), name)]
     assert not breaks, "\n".join(breaks)
 
 
