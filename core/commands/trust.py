@@ -13,7 +13,7 @@ from core.runtime.session import Session, SessionError
 from core.runtime.trust import remember_consent, untrusted_actions
 
 
-def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callable[[str], str] | None = None) -> None:
+def confirm_trust(session: Session, agreed: bool, console: Console) -> None:
     """List what restarting `session` would run, and return once the user has agreed. `agreed` is `--trust`.
 
     Raises SessionError if the answer is no, or if there is no terminal to ask on.
@@ -22,7 +22,7 @@ def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callabl
     if not actions:
         return
     place = shlex.quote(str(session.directory))
-    if not agreed and ask is None and not sys.stdin.isatty():
+    if not agreed and not sys.stdin.isatty():
         # Omit the list: the output may go to a served web page, which must not show the alert command.
         raise SessionError(
             f"{session.directory.name} is not a trusted session, and restarting it would run code or contact "
@@ -32,7 +32,7 @@ def confirm_trust(session: Session, agreed: bool, console: Console, ask: Callabl
     lines += [f"  - {action.text}" for action in actions]
     for line in lines:
         console.print(plain(line), soft_wrap=True)
-    if not agreed and not _says_yes(ask or input):
+    if not agreed and not _says_yes(input):
         raise SessionError(
             f"the session was not trusted, so nothing was started; `tradetui replay {place}` shows the session "
             "without running it"

@@ -26,8 +26,7 @@ from core.state.signed_changes import (
     TradingState,
     decode_limits,
     decode_trading,
-    encode_limits,
-    encode_trading,
+    encode_change,
 )
 from net.consensus.certificate import FIRST_RULES
 from net.consensus.membership import (
@@ -193,7 +192,7 @@ class TradingGate:
 
         If the two timestamps differ, the stored signature is not valid.
         """
-        data = encode_trading(replace(change, pressed_ns=self.pressed_ns))
+        data = encode_change(replace(change, pressed_ns=self.pressed_ns))
         replace_file(self._file, with_checksum(data))
 
     def _read(self) -> None:
@@ -249,7 +248,7 @@ class LimitsGate:
             raise ValueError(f"refused a change of the limits by {change.signer}, who may not make such changes")
         if change.signed_ns <= self._signed_ns:
             return False
-        replace_file(self._file, with_checksum(encode_limits(change)))
+        replace_file(self._file, with_checksum(encode_change(change)))
         self.limits, self._signed_ns = change.limits, change.signed_ns
         return True
 

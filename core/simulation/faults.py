@@ -24,7 +24,7 @@ from core.simulation.world import LIMIT_LOTS, NODES, Key, World
 from core.state.entries import encode_appointment, encode_limits_change, encode_trading_change
 from core.state.signed_changes import (
     TradingState,
-    encode_trading,
+    encode_change,
     sign_cancel_stops,
     sign_flatten,
     sign_limits,
@@ -389,7 +389,7 @@ class Faults:
                 gateway.has_confirmed_halt |= confirms(unpack(reply.body), TradingState.HALTED)
                 gateway.may_place_stops = not cancels_stops
 
-        request = ChangeTrading(encode_trading(change)).message()
+        request = ChangeTrading(encode_change(change)).message()
         for gateway in self._hosts.values():
             if gateway.port.is_up:
                 gateway.port.on_other = partial(on_reply, gateway)

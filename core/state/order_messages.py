@@ -14,8 +14,7 @@ import msgspec
 from core.model.conditions import Condition
 from core.model.messages import OrderKind
 from core.model.node_status import ExitObstacle
-from core.model.records import OrderState, VenueState
-from core.model.trade_changes import VETOED
+from core.model.records import VenueState
 from core.state.exits import DueExit
 from core.state.stops import WantedStop
 from core.tracing.order_latency import Acknowledgement
@@ -277,15 +276,6 @@ class OrderEnd(IntEnum):
     UNFILLED = 2
     EXPIRED = 3
     DENIED = 4
-
-    @classmethod
-    def of_state(cls, state: str) -> OrderEnd:
-        """Classify one of `Closed.states`. The state `expired` does not say whether the order reached the venue."""
-        if state == OrderState.FILLED:
-            return cls.FILLED
-        if state in (OrderState.DENIED, VETOED):
-            return cls.DENIED
-        return cls.UNFILLED
 
 
 class OrderEnds(msgspec.Struct, array_like=True):

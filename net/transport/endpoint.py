@@ -34,16 +34,10 @@ from net.transport.settings import (
     LOOPBACK_DATAGRAM_BYTES_MAX,
     RECEIVING,
     SENDING,
-    Instrument,
     LinkStatus,
-    PeerEvent,
-    PeerEventKind,
-    TransportSettings,
 )
 from net.transport.udp import PLAIN, Address, EmulatedSender, LinkModel
 from net.wire.codec import CodecKind, WireError, decode, encode
-
-__all__ = ["Endpoint", "Instrument", "LinkStatus", "PeerEvent", "PeerEventKind", "TransportSettings"]
 
 REVOKED: Final = "the key was revoked"
 REFUSALS_TOLD_MAX: Final = 8

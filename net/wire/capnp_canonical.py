@@ -71,7 +71,7 @@ class StructPlan:
         self.size_bytes = self.data_bytes + node.pointerCount * _WORD_BYTES
         self.tag = node.dataWordCount << 32 | node.pointerCount << 48
         in_data = [field for field in fields if not _is_pointer(field)]
-        self.data, self.values, self.scalars = _data_section(kind, fields, in_data, slots, self.data_bytes)
+        self.data, self.values, self.scalars = _data_section(fields, in_data, slots, self.data_bytes)
         self.pointers: list[tuple[str, Writer]] = []
         self.readers: list[tuple[int, Reader]] = []
         for target, field in enumerate(fields):
@@ -152,7 +152,7 @@ Scalars = list[tuple[int, int, Callable[[Any], Any] | None]]
 
 
 def _data_section(
-    kind: type, fields: tuple[FieldType, ...], in_data: list[FieldType], slots: dict[str, Any], size: int
+    fields: tuple[FieldType, ...], in_data: list[FieldType], slots: dict[str, Any], size: int
 ) -> tuple[struct.Struct, Values, Scalars]:
     """Return the data section's `struct` format, a getter for a message's values, and the converters for decoding."""
     at_byte: dict[int, list[tuple[FieldType, int]]] = {}

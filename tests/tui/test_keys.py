@@ -146,8 +146,7 @@ def test_the_palette_changes_trading_only_with_a_second_step():
 
 
 @pytest.mark.slow
-def test_only_the_key_that_a_question_names_confirms_it(monkeypatch):
-    monkeypatch.setattr("core.client.flatten.RULES_OF_EXITS", 1)  # Otherwise the fixture's swarm could not flatten.
+def test_only_the_key_that_a_question_names_confirms_it():
 
     async def body(app, client, pilot):
         for trading, keys in (("active", "RK"), ("active", "FF"), ("halted", "KR"), ("halted", "Ry")):

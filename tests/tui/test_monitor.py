@@ -398,7 +398,6 @@ def test_trouble_is_unmissable_and_vanishes(size):
 def test_flatten_asks_first_and_reports_what_remains(monkeypatch):
     monkeypatch.setattr("core.client.flatten.WAIT_S", 0.0)
     monkeypatch.setattr("core.client.flatten.STATUS_WAIT_S", 0.0)  # The fixture's log does not advance.
-    monkeypatch.setattr("core.client.flatten.RULES_OF_EXITS", 1)  # the version that the fixture's nodes report
 
     async def body(app, client, pilot):
         await settle(app, pilot)

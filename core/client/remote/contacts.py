@@ -19,7 +19,6 @@ from net.identity import RosterEntry
 from net.transport.loopback import host_port
 
 RESPONSE_S: Final = 3.0
-EARLIER_RELEASE: Final = "it is connected but did not take the request; it may run an earlier release"
 
 
 class _Greeting(msgspec.Struct):
@@ -95,7 +94,7 @@ async def _greet(contact: Contact) -> Contact:
     try:
         told = msgspec.convert(await contact.ask(Control.MEMBER, {}), _Greeting)
     except (SessionError, msgspec.ValidationError):
-        return replace(contact, problem=EARLIER_RELEASE)
+        return replace(contact, problem="it is connected but did not take the request")
     host, version = (shorten(without_controls(text), 64) for text in (contact.host or told.host, told.version))
     return replace(
         contact,

@@ -18,7 +18,7 @@ from core.client.connection_keys import take_seat
 from core.commands.session_argument import add_session_argument
 from core.model.control_requests import ChangeTrading
 from core.runtime.session import Session, SessionError, default_sessions, find_session
-from core.state.signed_changes import TradingState, encode_trading, sign_trading
+from core.state.signed_changes import TradingState, encode_change, sign_trading
 from net.identity import Identity, member_id
 from net.messages import Message
 from net.transport.endpoint import Endpoint
@@ -84,7 +84,7 @@ async def _halt(session: Session, seat: Identity, reason: str) -> None:
     roster = session.roster()
     waiting = {each.id: each.address for each in roster.of_role("gateway") if each.address is not None}
     halt = sign_trading(TradingState.HALTED, time.time_ns(), member_id(seat.id), reason, seat.sign)
-    request = ChangeTrading(encode_trading(halt)).message()
+    request = ChangeTrading(encode_change(halt)).message()
     all_responded = asyncio.Event()
 
     def on_peer(event: PeerEvent) -> None:

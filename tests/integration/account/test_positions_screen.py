@@ -10,10 +10,10 @@ import pytest
 from rich.console import Console
 
 from core.client.flatten import flatten
-from core.commands.hosts.status import read_status
 from core.commands.results.pnl import show_performance
 from core.model.records import StopState
 from tests.support.agreement.rig import HOLD_WITH_STOP, RAFT, trading
+from tests.support.status import read_status
 from tests.support.tui.positions import drawn
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until

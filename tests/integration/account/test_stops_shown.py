@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.commands.hosts.status import read_status
 from core.commands.hosts.stop import stop
 from tests.support.agreement.rig import BYZANTINE, RAFT, trading
+from tests.support.status import read_status
 from tests.support.tui.positions import drawn
 from tests.support.waiting import until
 from tui.widgets.orders.closed_trades import ClosedTradesPanel

@@ -17,7 +17,6 @@ import pytest
 
 from core.client.alerts import alerts
 from core.client.client import running_epoch
-from core.commands.hosts.status import read_status
 from core.model.rules import NEWEST_RULES
 from core.runtime.session import Session
 from core.venue.events import OrderAccepted
@@ -32,6 +31,7 @@ from tests.support.processes.joined_hosts import (
     watching,
 )
 from tests.support.processes.releases import checkout, found_with, tradetui_of
+from tests.support.status import read_status
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(900)]

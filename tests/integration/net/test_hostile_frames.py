@@ -17,8 +17,8 @@ import pytest
 
 from core.bench.wire import messages, proposals
 from core.state.entries import PROPOSAL_LAYOUT
-from net.transport.endpoint import TransportSettings
 from net.transport.framing import FrameError, Framer, frame
+from net.transport.settings import TransportSettings
 from net.wire.codec import WireError, decode, encode
 from net.wire.kinds import CodecKind
 from net.wire.layouts import decode_records, encode_records

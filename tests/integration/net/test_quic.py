@@ -14,12 +14,13 @@ import uvloop
 from net.identity import Identity, Roster, RosterEntry
 from net.messages import Application, Channel, Message, Phase, Vote
 from net.transport import connection, qh3_connection
-from net.transport.endpoint import Endpoint, PeerEventKind, TransportSettings
+from net.transport.endpoint import Endpoint
 from net.transport.fast_path import PLAIN_LIBRARIES
 from net.transport.link import ROUND_STREAMS, Link
 from net.transport.one_rtt.writing import SteadyConnection
 from net.transport.qh3_connection import Qh3Connection
 from net.transport.roster.follower import member_addresses
+from net.transport.settings import PeerEventKind, TransportSettings
 from net.transport.udp import Address
 from net.wire.codec import CodecKind
 from tests.support.net.endpoints import Member, each_library, pair, roster_of, started

@@ -15,9 +15,9 @@ from net.identity import Identity, Roster, RosterEntry
 from net.messages import Phase, Vote
 from net.transport import framing
 from net.transport.connection import SUPPORTED_AIOQUIC, LinkConnection
-from net.transport.endpoint import PeerEventKind, TransportSettings
 from net.transport.framing import FrameError, Framer, frame
 from net.transport.link import Connection, HandshakeRefusal, Link, LinkState
+from net.transport.settings import PeerEventKind, TransportSettings
 from net.wire.codec import CodecKind, encode
 from tests.support.net.endpoints import Member, each_library, pair, roster_of, started
 from tests.support.waiting import until

@@ -12,7 +12,8 @@ import pytest
 from core.model.messages import Control, OrderKind, application
 from net.identity import Identity, Roster
 from net.messages import Channel, GossipDelta, GossipDigest, GossipVersion, Message, Phase, Vote
-from net.transport.endpoint import Endpoint, TransportSettings
+from net.transport.endpoint import Endpoint
+from net.transport.settings import TransportSettings
 from net.transport.tickets import TICKETS_MAX, TicketStore
 from tests.support.net.endpoints import Member, each_library, on_its_library, pair, roster_of, started
 from tests.support.waiting import until

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from core.client.client import attached
-from core.commands.hosts.status import read_status
 from core.model.conditions import Condition
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
@@ -19,6 +18,7 @@ from core.recorder.recording import SessionRecording
 from core.report.evidence import read_evidence
 from core.runtime.session import SessionError
 from tests.support.processes.swarm import RunningSwarm, running_session
+from tests.support.status import read_status
 from tests.support.tiers import sized
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from core.commands.hosts.status import read_status
 from core.recorder.notify.watch import STANDS_LOOKS, AlertWatch
+from tests.support.status import read_status
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 from tui.view import ViewBuilder

@@ -10,9 +10,9 @@ from functools import partial
 import pytest
 
 from core.commands.hosts.start import _describe_checks
-from core.commands.hosts.status import read_status
 from core.model.records import Fault
 from core.node.faults import invented_trade
+from tests.support.status import read_status
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 from tui.cli.running import announce_checks, new_app

@@ -12,7 +12,7 @@ from core.gateway.kill_switch import KillSwitch
 from core.model.messages import Control, application, unpack
 from core.model.records import Severity
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
-from core.state.signed_changes import LimitsChange, TradingChange, encode_trading, sign_limits
+from core.state.signed_changes import LimitsChange, TradingChange, encode_change, sign_limits
 from net.consensus.payload_batch import encode_payloads
 from net.messages import Application, Channel, Committed, CommittedEntries, EntryKind, Mode
 from net.wire.codec import encode
@@ -81,7 +81,7 @@ class Bench:
         )
 
     def press(self, change: TradingChange) -> str:
-        body = {"change": encode_trading(change)}
+        body = {"change": encode_change(change)}
         self.switch.on_operator(OPERATOR_ID, application(Channel.CONTROL, Control.TRADING, body))
         return str(unpack(self.wire.sent[-1][1].body)["text"])
 

@@ -10,8 +10,8 @@ import pytest
 
 from net.identity import Identity, Roster, RosterEntry
 from net.messages import Message
-from net.transport.endpoint import Endpoint, PeerEvent, PeerEventKind, TransportSettings
-from net.transport.settings import QuicLibrary
+from net.transport.endpoint import Endpoint
+from net.transport.settings import PeerEvent, PeerEventKind, QuicLibrary, TransportSettings
 from tests.support.waiting import until
 
 LIBRARIES: tuple[QuicLibrary, QuicLibrary] = ("aioquic", "aioquic")

@@ -17,7 +17,8 @@ from core.runtime.hosts.service import MemberService
 from core.runtime.session import GATEWAY_ID, Session
 from net.identity import Identity
 from net.messages import Application, Channel, Message
-from net.transport.endpoint import Endpoint, TransportSettings
+from net.transport.endpoint import Endpoint
+from net.transport.settings import TransportSettings
 from tests.support.sessions.node_reports import SESSION, report
 
 MEMBERS = ("node-0", "node-1", "node-2", "node-3", "gateway")

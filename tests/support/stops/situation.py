@@ -20,10 +20,10 @@ import pytest
 from rich.console import Console
 
 from core.accounting.verify import verify
-from core.commands.hosts.status import read_status
 from core.runtime.session import Session
 from core.venue.process import journal_path
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, RAFT, Closes, Rig, trading
+from tests.support.status import read_status
 from tests.support.stops.exchange import JudgedExchange, Requests
 from tests.support.waiting import until
 from tui.cli.commands import build_parser

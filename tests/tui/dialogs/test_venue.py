@@ -67,8 +67,7 @@ def test_no_entry_of_the_palette_changes_the_swarm():
     drive(body)
 
 
-def test_each_change_says_what_will_happen_and_waits_for_the_confirmation(monkeypatch):
-    monkeypatch.setattr("core.client.flatten.RULES_OF_EXITS", 1)  # the version that the fixture's nodes report
+def test_each_change_says_what_will_happen_and_waits_for_the_confirmation():
     steps = (
         ("A", "Start an experiment", "set_toggles"),
         ("a", "Stop the experiment", "set_toggles"),

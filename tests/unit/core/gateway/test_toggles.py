@@ -7,7 +7,8 @@ from pathlib import Path
 from core.gateway.in_force import GatewayToggles
 from core.model.toggles import BASELINE, OPTIMISED, LinkToggles
 from net.identity import Identity
-from net.transport.endpoint import Endpoint, TransportSettings
+from net.transport.endpoint import Endpoint
+from net.transport.settings import TransportSettings
 from net.wire.kinds import CodecKind
 from tests.support.net.endpoints import Member, roster_of
 

@@ -10,13 +10,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.commands.hosts.status import read_status
 from core.launch import process
 from core.launch.start import changed_strategy_notice
 from core.market.spec import Instruments
 from core.runtime.project.origin import changed_links_notice
 from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
+from tests.support.status import read_status
 
 
 @pytest.mark.parametrize("name", ["idea.py", "levels.py"])

@@ -20,6 +20,7 @@ from core.state.signed_changes import TradingState
 from tests.support.leader_loop import leader_loop
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.generations import Log
+from tests.support.state.validity import content_is_valid
 
 
 def test_a_transfer_is_committed_during_a_halt() -> None:
@@ -57,7 +58,7 @@ def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) 
     log.state.applied_index = index
 
     async def commit(payload):
-        assert log.state.content_is_valid(payload, signatures=True)
+        assert content_is_valid(log.state, payload, signatures=True)
         assert not log.apply(payload).problem
 
     settings, orders = Settings(checkpoint_interval_entries=64), Mock(take_reports=lambda since: None)

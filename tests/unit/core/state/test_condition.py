@@ -13,6 +13,7 @@ from core.state.signed_changes import sign_condition
 from core.state.snapshot import restore_snapshot, take_snapshot
 from tests.support.state.machine import KEYS, committed
 from tests.support.state.trading import OPERATOR, state_with_operator
+from tests.support.state.validity import content_is_valid
 
 
 def payload(condition: Condition = Condition.REGION, signed_ns: int = 5, key: SigningKey = OPERATOR) -> bytes:
@@ -33,7 +34,7 @@ def test_the_newest_change_wins_also_after_a_snapshot() -> None:
 
 def test_a_node_cannot_sign_a_condition() -> None:
     state = state_with_operator()
-    assert not state.content_is_valid(payload(key=KEYS[0]), signatures=True)
+    assert not content_is_valid(state, payload(key=KEYS[0]), signatures=True)
     assert "unauthorised" in state.apply(committed(1, payload(key=KEYS[0]))).problem
     assert state.injected.condition is Condition.NONE
 

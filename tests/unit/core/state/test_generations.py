@@ -18,6 +18,7 @@ from core.state.snapshot import restore_snapshot, take_snapshot
 from tests.support.state.generations import DEADLINE_MS, PRICE_TICKS, SIGNING_KEYS, STANDBY_ID, Log, signer
 from tests.support.state.machine import encoded, judged, proposals
 from tests.support.state.trading import ACTIVE, HALTED, press
+from tests.support.state.validity import content_is_valid
 
 
 @pytest.fixture
@@ -45,14 +46,14 @@ def test_an_appointment_cannot_be_replayed_or_forged(log: Log) -> None:
     forged = encode_appointment(sign_candidacy(GATEWAY_ID, b"n" * 16, 2, signer(0)))
     assert "but 2 is active" in log.apply(appointment).problem
     assert "not signed" in log.apply(forged).problem
-    assert not log.state.content_is_valid(forged, signatures=True)
+    assert not content_is_valid(log.state, forged, signatures=True)
     assert (log.state.generations.current.number, log.state.generations.current.gateway) == (2, STANDBY_ID)
 
 
 def test_older_rules_know_no_generations() -> None:
     log = Log(rules=2)
     for payload in (log.appointment(), log.decisions(0, generation=1)):
-        assert not log.state.content_is_valid(payload, signatures=True)
+        assert not content_is_valid(log.state, payload, signatures=True)
         assert "do not support" in log.apply(payload).problem
     assert (log.state.generations.current.number, log.state.decisions_committed) == (0, 0)
 
@@ -65,8 +66,8 @@ def test_a_decision_for_a_replaced_generation_is_denied(log: Log) -> None:
 def test_the_peers_signatures_cover_the_deadline(log: Log) -> None:
     batch = decode(log.decisions(0))
     assert isinstance(batch, DecisionBatch)
-    assert log.state.content_is_valid(encoded(batch), signatures=True)
-    assert not log.state.content_is_valid(encoded(replace(batch, deadline_ms=DEADLINE_MS + 1)), signatures=True)
+    assert content_is_valid(log.state, encoded(batch), signatures=True)
+    assert not content_is_valid(log.state, encoded(replace(batch, deadline_ms=DEADLINE_MS + 1)), signatures=True)
     with pytest.raises(PayloadError, match="deadline must be positive"):
         decode(encoded(replace(batch, deadline_ms=0)))
 

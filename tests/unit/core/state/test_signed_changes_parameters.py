@@ -16,7 +16,7 @@ from core.node.operators import OperatorCommands
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
 from core.runtime.settings import Settings
 from core.state.entries import decode, encode_parameters_change
-from core.state.signed_changes import ParametersChange, decode_parameters, encode_parameters, sign_parameters
+from core.state.signed_changes import ParametersChange, decode_parameters, encode_change, sign_parameters
 from core.state.snapshot import restore_snapshot, take_snapshot
 from core.state.vote_check import ContentVerdict, judge_content, still_matters
 from tests.support.state.machine import KEYS, committed, make_state
@@ -33,7 +33,7 @@ def signed(
 
 def test_a_change_survives_its_encoding_and_a_changed_value_does_not() -> None:
     change = signed()
-    assert decode_parameters(encode_parameters(change)) == change
+    assert decode_parameters(encode_change(change)) == change
     assert decode(encode_parameters_change(change)) == change
     assert change.is_signed(TRADING_KEYS)
     for forged in (replace(change, values=(("edge", 0.6),)), replace(change, signed_ns=6)):
@@ -45,11 +45,11 @@ def test_a_change_survives_its_encoding_and_a_changed_value_does_not() -> None:
     [
         b"",
         b"x" * 64,
-        encode_parameters(signed()) + b"x",
-        encode_parameters(signed({})),
-        encode_parameters(signed({"steps": float("nan")})),
-        encode_parameters(signed({"[bold]": 1.0})),
-        encode_parameters(replace(signed(), values=(("steps", 30.0), ("edge", 0.5)))),
+        encode_change(signed()) + b"x",
+        encode_change(signed({})),
+        encode_change(signed({"steps": float("nan")})),
+        encode_change(signed({"[bold]": 1.0})),
+        encode_change(replace(signed(), values=(("steps", 30.0), ("edge", 0.5)))),
     ],
 )
 def test_other_bytes_are_no_change(data: bytes) -> None:
@@ -107,9 +107,9 @@ def test_a_leader_refuses_what_its_strategy_cannot_have_whoever_signed_it() -> N
     commands = OperatorCommands(**parts)
     for values, told in (({"steps": 201.0}, "from 2 to 200"), ({"step": 3.0}, "no parameter 'step'")):
         with pytest.raises(ValueError, match=told):
-            asyncio.run(commands._commit_parameters(encode_parameters(signed(values))))
+            asyncio.run(commands._commit_parameters(encode_change(signed(values))))
     assert not state.parameters
-    asyncio.run(commands._commit_parameters(encode_parameters(signed())))
+    asyncio.run(commands._commit_parameters(encode_change(signed())))
     assert state.parameters == VALUES
 
 

@@ -14,7 +14,7 @@ from core.model.proposals import Side, Veto
 from core.model.toggles import Serialization
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import decode, encode_decisions, encode_trading_change
-from core.state.signed_changes import TradingChange, decode_trading, encode_trading
+from core.state.signed_changes import TradingChange, decode_trading, encode_change
 from core.state.snapshot import restore_snapshot, take_snapshot
 from core.state.vote_check import ContentVerdict, judge_content, still_matters
 from net.consensus.payload_batch import encode_payloads
@@ -31,7 +31,7 @@ def order(step: int, instrument: int = 0, side: Side = Side.BUY) -> bytes:
 
 def test_a_change_survives_its_encoding_and_a_changed_byte_does_not() -> None:
     change = press(HALTED, 5)
-    assert decode_trading(encode_trading(change)) == change
+    assert decode_trading(encode_change(change)) == change
     assert change.is_signed(TRADING_KEYS)
     assert decode(encode_trading_change(change)) == change
     for forged in (replace(change, state=ACTIVE), replace(change, pressed_ns=6), replace(change, reason="x")):
@@ -40,7 +40,7 @@ def test_a_change_survives_its_encoding_and_a_changed_byte_does_not() -> None:
     assert not press(HALTED, 5, signer=3).is_signed(TRADING_KEYS)
 
 
-@pytest.mark.parametrize("data", [b"", b"x" * 64, b"\x90" + b"x" * 64, encode_trading(press(HALTED, 5))[1:]])
+@pytest.mark.parametrize("data", [b"", b"x" * 64, b"\x90" + b"x" * 64, encode_change(press(HALTED, 5))[1:]])
 def test_other_bytes_are_no_change(data: bytes) -> None:
     with pytest.raises(ValueError, match="change of the trading state"):
         decode_trading(data)
@@ -141,7 +141,7 @@ def test_a_halt_is_on_disk_under_its_name_once_it_is_obeyed(tmp_path: Path, monk
     monkeypatch.setattr("net.storage.files.sync_folder", lambda folder: synced.append((folder / "gate").read_bytes()))
     halt = press(HALTED, 5)
     TradingGate(TRADING_KEYS, GATEWAY_ID, tmp_path / "gate").hear(halt)
-    assert synced == [with_checksum(encode_trading(halt))]
+    assert synced == [with_checksum(encode_change(halt))]
 
 
 def test_a_word_that_cannot_be_kept_is_obeyed_all_the_same(tmp_path: Path) -> None:

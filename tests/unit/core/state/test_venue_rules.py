@@ -16,6 +16,7 @@ from core.state.venue_rules import NoteKind
 from core.state.vote_check import still_matters
 from tests.support.state.generations import STANDBY_ID, Log, signer
 from tests.support.state.machine import SPEC, make_state, proposals
+from tests.support.state.validity import content_is_valid
 from tests.support.state.venue_rules import apply_update, publish, rules, update
 
 LIVE = replace(SPEC, step_ms=1_000)
@@ -80,14 +81,14 @@ def test_an_old_update_a_standby_and_a_replaced_generation_change_nothing() -> N
 def test_voters_and_the_state_refuse_what_no_gateway_signed_for_these_instruments() -> None:
     state = make_state()
     good = update(state, rules(), rules())
-    assert state.content_is_valid(encode_rules_update(good), signatures=True)
+    assert content_is_valid(state, encode_rules_update(good), signatures=True)
     forged = (
         replace(good, instruments=(rules(lot="9"), rules())),
         good.signed(signer(0)),
         replace(good, signature=b""),
     )
     for bad in (*forged, update(state, rules())):
-        assert not state.content_is_valid(encode_rules_update(bad), signatures=True)
+        assert not content_is_valid(state, encode_rules_update(bad), signatures=True)
         assert apply_update(state, bad).problem
     assert state.venue_rules.instruments == ()
 

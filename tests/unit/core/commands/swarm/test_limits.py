@@ -19,7 +19,7 @@ from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
 from core.runtime.settings import load_settings
 from core.state.entries import decode, encode_limits_change
 from core.state.limits import Limits
-from core.state.signed_changes import LimitsChange, decode_limits, encode_limits, sign_limits
+from core.state.signed_changes import LimitsChange, decode_limits, encode_change, sign_limits
 from core.state.snapshot import restore_snapshot, take_snapshot
 from core.state.vote_check import ContentVerdict, judge_content, still_matters
 from tests.support.state.machine import KEYS, committed, encoded, judged, proposals
@@ -36,7 +36,7 @@ def signed(
 
 def test_a_change_survives_its_encoding_and_a_changed_value_does_not() -> None:
     change = signed()
-    assert decode_limits(encode_limits(change)) == change
+    assert decode_limits(encode_change(change)) == change
     assert decode(encode_limits_change(change)) == change
     assert change.is_signed(TRADING_KEYS)
     for forged in (
@@ -49,7 +49,7 @@ def test_a_change_survives_its_encoding_and_a_changed_value_does_not() -> None:
 
 @pytest.mark.parametrize(
     "data",
-    [b"", b"x" * 64, b"\x93\x90\x01\x02" + b"x" * 64, encode_limits(signed())[1:], encode_limits(signed()) + b"x"],
+    [b"", b"x" * 64, b"\x93\x90\x01\x02" + b"x" * 64, encode_change(signed())[1:], encode_change(signed()) + b"x"],
 )
 def test_other_bytes_are_no_change(data: bytes) -> None:
     with pytest.raises(ValueError, match="change of the limits"):

@@ -20,7 +20,8 @@ from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
 from net.identity import Identity, RosterEntry
 from net.messages import Application, Channel
-from net.transport.endpoint import Endpoint, TransportSettings
+from net.transport.endpoint import Endpoint
+from net.transport.settings import TransportSettings
 from tests.support.sessions.node_reports import SESSION, report
 from tests.support.sessions.past import flip_a_bit
 from tests.support.state.machine import make_state

@@ -9,10 +9,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from net.transport.endpoint import REVOKED, PeerEventKind, TransportSettings
+from net.transport.endpoint import REVOKED
 from net.transport.roster.chain import CHANGE_BYTES_MAX, RosterChain, encode_change
 from net.transport.roster.exchange import DATAGRAM_BYTES, RosterExchange
 from net.transport.roster.follower import RosterFollower, member_addresses
+from net.transport.settings import PeerEventKind, TransportSettings
 from tests.support.net.endpoints import Member, started
 from tests.support.net.rosters import Signatories
 from tests.support.waiting import until

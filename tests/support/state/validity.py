@@ -1,0 +1,13 @@
+"""Checks an encoded payload against a state."""
+
+from core.state.entries import PayloadError, decode
+from core.state.machine import SwarmState
+
+
+def content_is_valid(state: SwarmState, payload: bytes, *, signatures: bool) -> bool:
+    """Return whether a payload is well formed, and passes `SwarmState.value_is_valid`."""
+    try:
+        value = decode(payload)
+    except PayloadError:
+        return False
+    return state.value_is_valid(value, state.membership, signatures)
