@@ -91,7 +91,7 @@ def test_a_second_monitor_did_not_start_the_swarm_and_says_which_settings_are_no
     assert shown.monitor["directory"] == session.directory
     assert not shown.monitor["owns_swarm"]
     notice = shown.monitor["notice"]
-    assert notice.startswith("not applied: --config, --gateways, --nodes; one has its own settings")
+    assert notice.startswith("not applied: --config, --nodes, --gateways; one has its own settings")
     assert notice in shown.said.getvalue()
     shown.command()
     assert shown.monitor["notice"] == ""
