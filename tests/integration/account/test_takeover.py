@@ -29,9 +29,7 @@ from core.gateway.order_desk import OrderDesk
 from core.model.closed_trades import unpack_exits
 from core.protocols.credentials import load_credentials
 from core.runtime.hosts.invitation import invitation_to
-from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.runtime.registry.account import account_of
-from core.runtime.registry.index import index_folder
 from core.runtime.registry.overlap import find_overlaps
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_data
@@ -44,6 +42,7 @@ from net.storage.files import PRIVATE, replace_file
 from net.storage.log import DurableLog
 from net.storage.records import decode_record
 from tests.support.agreement.rig import STRATEGY
+from tests.support.sessions.stored import stored_account
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until
@@ -214,15 +213,12 @@ def test_the_start_names_the_last_stop_and_what_becomes_of_it(tmp_path: Path) ->
 
 def test_a_restart_replaces_neither_a_commission_nor_coins_that_have_left(tmp_path: Path) -> None:
     async def trade() -> None:
-        async with account_with(tmp_path) as account:
-            first = await account.start(market=BOTH, rules=5)
-            await account.trade_bars(first)
-            await account.stop(first)
+        async with stored_account("0.5-live", tmp_path) as (account, _):
             await account.trade_by_hand("BBBUSDT", -int(await account.balance("BBB")))
             before = await account.balance("USDT")
-            await account.create(market=BOTH)
+            await account.create()
             assert "any stop of AAAUSDT is lost" in account.printed
-            third = await account.start(market=BOTH)
+            third = await account.start()
             assert "BBBUSDT have left the account" in account.printed
             await account.trade_bars(third)
             assert await account.balance("USDT") == before
@@ -470,25 +466,31 @@ def test_a_position_in_a_dropped_symbol_waits_for_a_later_session(tmp_path: Path
     asyncio.run(trade())
 
 
-def test_only_one_of_two_starts_takes_over_from_a_session_whose_key_is_not_on_record(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_only_one_of_two_starts_takes_over_from_a_session_whose_key_is_not_on_record(tmp_path: Path) -> None:
     async def trade() -> None:
-        async with account_with(tmp_path) as account:
-            keys = load_credentials(account.venue.settings.keys_file)
-            monkeypatch.setenv(KEY_VARIABLE, keys.api_key)
-            monkeypatch.setenv(SECRET_VARIABLE, keys.secret)
-            first = await account.start(venue_keys="", rules=4)
-            await account.trade_bars(first)
-            await account.crash(first)
-            # Earlier releases wrote neither of these.
-            shutil.rmtree(index_folder(), ignore_errors=True)
-            (first.session.directory / "takeover.json").unlink()
-
-            both = await asyncio.gather(account.start(), account.start())
+        async with stored_account("0.4-live", tmp_path) as (account, crashed):
+            assert not crashed.settings().venue_keys, "its key came from the environment"
             bought = await account.balance("AAA") - KEPT
             assert bought > 90
-            assert sorted(map(held, both)) == [0, about(bought)]
+
+            both = await asyncio.gather(account.start(), account.start())
+            assert sorted(taken(swarm.session) for swarm in both) == [0, about(bought)]
+
+    asyncio.run(trade())
+
+
+def test_a_position_and_its_resting_stop_are_taken_over_from_release_0_7(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with stored_account("0.7-stop", tmp_path) as (account, _):
+            coins = await account.balance("AAA")
+            (stop_order,) = await account.request("openOrders.status")
+            successor = await account.start()
+            await account.trade_bars(successor, 3)
+            assert held(successor) == about(coins - KEPT)
+            await account.stop(successor)
+            assert await account.balance("AAA") == coins
+            assert await account.request("openOrders.status") == [stop_order]
+            assert verify(successor.session).findings == []
 
     asyncio.run(trade())
 
