@@ -13,7 +13,6 @@ from core.client.client import running_epoch
 from core.model.rules import NEWEST_RULES
 from core.runtime.session import Session
 from tests.released.write_resumable import SESSIONS
-from tests.support.processes.books import check_books
 from tests.support.sessions.stored import go_back_to, resumed, stored_account, unpack
 from tests.support.virtual.account import VirtualAccount
 from tests.support.waiting import until
@@ -38,14 +37,15 @@ def trade_on(session: Session) -> None:
             await swarm.first_cycle()
             await swarm.cycles(4)
             await swarm.rest()
-            epoch = await running_epoch(swarm.client)
-            assert epoch.rules == NEWEST_RULES
 
     asyncio.run(trade())
-    after = check_books(session).state
+    verdict = verify(session)
+    assert verdict.findings == []
+    assert verdict.counts["orders at the venue"] > orders_before
+    assert verdict.counts["orders in doubt"] == 0
+    after = replay_node(session, 0).state
     assert after.rules == NEWEST_RULES
     assert after.portfolio.positions.tolist() != before.portfolio.positions.tolist()
-    assert verify(session).counts["orders at the venue"] > orders_before
 
 
 @pytest.mark.parametrize("name", [name for name in SESSIONS if name.endswith("-recorded")])
@@ -59,11 +59,11 @@ def test_orders_that_were_in_flight_at_a_crash_are_settled_once(name: str, tmp_p
     session = unpack(name, tmp_path)
     assert verify(session).counts["orders in doubt"] > 1
     trade_on(session)
-    assert verify(session).counts["orders in doubt"] == 0
 
 
 def test_a_session_that_crashed_on_the_fast_path_trades_on(tmp_path: Path) -> None:
     session = unpack("0.7-fast-path", tmp_path)
+    assert session.settings().fast_path
     assert replay_node(session, 0).undecided
     trade_on(session)
 
@@ -100,6 +100,7 @@ def test_a_live_session_keeps_its_position_and_its_resting_stop_order(tmp_path: 
     asyncio.run(trade())
 
 
+@pytest.mark.events_max(50_000, "the stored session has one-second bars, and a withdrawal takes a while to be booked")
 def test_coins_that_the_owner_withdraws_from_a_resumed_session_are_not_bought_again(tmp_path: Path) -> None:
     """Under its own rules, a session of release 0.5 bought them again."""
 

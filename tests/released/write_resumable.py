@@ -50,8 +50,8 @@ def _journal_number(query: str) -> int:
     return 0
 
 
-def _has_traded() -> bool:
-    return _journal_number("SELECT max(step) FROM orders") >= STEPS
+def _last_step() -> int:
+    return _journal_number("SELECT max(step) FROM orders")
 
 
 def _orders(state: str) -> int:
@@ -63,6 +63,13 @@ def _wait_until(condition: Callable[[], object]) -> None:
     while not condition():
         assert time.monotonic() < deadline_s, f"the swarm in {Path.cwd()} did not get there"
         time.sleep(0.01)
+
+
+def _trade() -> None:
+    """Wait for the recorder, which starts last, and then for `STEPS` more steps."""
+    _wait_until((SESSION / "recording.duckdb").exists)
+    goal = _last_step() + STEPS
+    _wait_until(lambda: _last_step() >= goal)
 
 
 @contextmanager
@@ -92,12 +99,12 @@ def _crash() -> None:
 
 def _recorded(**settings: object) -> None:
     with _swarm(pace="4/s", **settings):
-        _wait_until(_has_traded)
+        _trade()
 
 
 def _crashed_with_orders_in_flight() -> None:
     with _swarm(pace="4/s", toggles="optimised", venue_latency_ms=100):
-        _wait_until(_has_traded)
+        _trade()
         while True:
             _wait_until(lambda: _orders("submitted") > 1)
             time.sleep(0.03)  # The venue fills the orders meanwhile, but its responses are delayed.
@@ -111,7 +118,7 @@ def _crashed_with_orders_in_flight() -> None:
 def _crashed_on_the_fast_path() -> None:
     """Freeze two of the four nodes, so that what the others write next cannot be committed."""
     with _swarm(pace="4/s", toggles="b,s,m=bft", fast_path=True):
-        _wait_until(_has_traded)
+        _trade()
         _signal(signal.SIGSTOP, "node-2", "node-3")
         time.sleep(1)
         _crash()
