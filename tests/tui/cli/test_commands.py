@@ -77,7 +77,7 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
         (("keys", "roster", "f", "--role=nod"), "argument --role: there is no 'nod'; did you mean node?"),
         (
             ("members", "xyz"),
-            "there is no action 'xyz'; there are show, add, remove, rules; see `tradetui members --help`",
+            "there is no action 'xyz'; there are show, add, remove; see `tradetui members --help`",
         ),
         (("run",), "the following arguments are required: --cycles; see `tradetui run --help`"),
     ],
