@@ -135,9 +135,10 @@ def test_members_are_upgraded_one_by_one_while_the_swarm_runs(tmp_path: Path, re
                 await until(lambda: "not trading: node-0 at" in banner(), PATIENCE_S, "the monitor's alert")
 
             await swarm.upgrade("node-1")
-            await swarm.does_not_trade()  # The gateway is missing.
             async with watching(swarm.operator) as client:
+                await until(lambda: client.epochs().count(2) == 3, PATIENCE_S, "the upgrade of the log")
                 assert (await running_epoch(client)).rules == NEWEST_RULES
+            await swarm.does_not_trade()  # The gateway is missing.
 
             await swarm.upgrade("gateway")
             await swarm.trades()
