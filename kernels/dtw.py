@@ -49,15 +49,6 @@ def z_normalise(windows: NDArray[Any]) -> NDArray[np.float32]:
     return rows.astype(np.float32)
 
 
-def dtw_distance_python(a: NDArray[Any], b: NDArray[Any], band: int) -> float:
-    """Return the DTW distance of two series in plain Python. This is the reference for all other implementations.
-
-    a, b: float32 or float64 [m], m >= 1. Raises ValueError on unequal or no length, NaN, infinity, or a negative band.
-    """
-    first, second = _checked_pair(a, b)
-    return _distance_of_lists(first.tolist(), second.tolist(), checked_band(band))
-
-
 def _distance_of_lists(a: list[float], b: list[float], band: int) -> float:
     m = len(a)
     above = [math.inf] * (m + 1)
@@ -75,7 +66,7 @@ def library_distances_python(window: NDArray[np.float32], patterns: NDArray[np.f
     """Return the DTW distance from one window to every pattern, computed in plain Python.
 
     window: float32 [steps]; patterns: float32 [patterns, steps]. Returns float32 [patterns]. Raises ValueError as
-    `dtw_distance_python`.
+    `dtw_distance`.
     """
     return library_distances_python_range(window, patterns, band, 0, len(patterns))
 
@@ -85,7 +76,7 @@ def library_distances_python_range(
 ) -> NDArray[Any]:
     """Run `library_distances_python` on patterns start..stop-1 only, so that a caller can yield between chunks.
 
-    Returns float32 [stop - start]. Raises ValueError as `dtw_distance_python`, and when the range leaves the library.
+    Returns float32 [stop - start]. Raises ValueError as `dtw_distance`, and when the range leaves the library.
     """
     if not 0 <= start <= stop <= len(patterns):
         raise ValueError(f"patterns {start} to {stop} are not within the library of {len(patterns)}")
@@ -97,7 +88,7 @@ def library_distances_python_range(
 
 
 def dtw_distance(a: NDArray[Any], b: NDArray[Any], band: int) -> float:
-    """Return the DTW distance of two series from a compiled float64 kernel, bit-identical to `dtw_distance_python`.
+    """Return the DTW distance of two series from a compiled float64 kernel, bit-identical to plain Python.
 
     a, b: float32 or float64 [m], m >= 1. Raises ValueError on unequal or no length, NaN, infinity, or a negative band.
     """

@@ -55,19 +55,6 @@ def shifts_of(seed: int, dimensions: int) -> NDArray[np.uint32]:
     return shifts
 
 
-def sobol_points(dimensions: int, first: int, points: int) -> NDArray[np.uint32]:
-    """Return unshifted Sobol points from index `first` on, as 32-bit binary fractions: uint32 [dimensions, points].
-
-    Raises ValueError for more than `DIMENSIONS_MAX` dimensions, or a point of 2**32 or above.
-    """
-    if not (1 <= dimensions <= DIMENSIONS_MAX and first >= 0 and 0 <= points <= 2**_BITS - first):
-        raise ValueError(f"{dimensions} dimensions, points {first} to {first + points}: must be up to {DIMENSIONS_MAX}")
-    out = np.empty((dimensions, points), np.uint32)
-    for dimension in range(dimensions):
-        _walk(_TABLE[dimension], np.uint32(0), first, out[dimension])
-    return out
-
-
 def sobol_shocks(shifts: NDArray[np.uint32], first: int, out: NDArray[np.float32]) -> None:
     """Fill `out`, float32 [n, draws], with standard normal shocks from point `first` on, one row per dimension."""
     _shocks(_TABLE, shifts, first, out)

@@ -9,9 +9,10 @@ from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 from numpy.typing import NDArray
 
-from kernels.dtw import dtw_distance, dtw_distance_python, library_distances_scalar, z_normalise
+from kernels.dtw import dtw_distance, library_distances_scalar, z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import _lower_bounds, _segment_edges, _summarise, envelope, library_topk, pack_library
+from tests.support.kernel_steps import dtw_distance_python
 from tests.support.tiers import sized
 
 Rows = NDArray[np.float32]

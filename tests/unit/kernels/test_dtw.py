@@ -15,7 +15,6 @@ from numpy.typing import NDArray
 
 from kernels.dtw import (
     dtw_distance,
-    dtw_distance_python,
     library_distances_python,
     library_distances_python_range,
     library_distances_scalar,
@@ -25,6 +24,7 @@ from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import library_topk, pack_library
 from kernels.instruction_sets import available
 from kernels.simd import INSTRUCTIONS, LANES
+from tests.support.kernel_steps import dtw_distance_python
 
 
 def walks(seed: int, count: int, steps: int) -> NDArray[np.float32]:
@@ -171,7 +171,7 @@ HUGE[0, 0] = np.inf
         (lambda: z_normalise(GOOD.astype(np.int64)), "dtype float64, got int64"),
         (lambda: z_normalise(np.empty((2, 0))), "at least one step"),
         (lambda: dtw_distance(GOOD[0], GOOD[1][:5], 1), "same length, got 8 and 5"),
-        (lambda: dtw_distance_python(GOOD[0][:0], GOOD[1][:0], 1), "a must have 1 step or more"),
+        (lambda: dtw_distance(GOOD[0][:0], GOOD[1][:0], 1), "a must have 1 step or more"),
         (lambda: dtw_distance(GOOD[0], BAD[1], 1), r"b\[2\] is nan"),
         (lambda: dtw_distance(GOOD[0], GOOD[1], -1), "band must be"),
         (lambda: dtw_distance(GOOD[0], GOOD[1], 1.5), "band must be"),

@@ -11,13 +11,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kernels import readiness
-from kernels.dtw import dtw_distance_python, library_distances_scalar, z_normalise
+from kernels.dtw import library_distances_scalar, z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import envelope, library_topk, pack_library, pattern_envelopes
 from kernels.indicator_table import indicator_table
 from kernels.risk import portfolio_var_es
 from kernels.timeline import exclusive_time
 from kernels.warm import KERNELS
+from tests.support.kernel_steps import dtw_distance_python
 
 
 @pytest.fixture

@@ -12,9 +12,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kernels.loss_tail import loss_tail
-from kernels.monte_carlo import draw_scenarios, monte_carlo_losses, scenario_losses
+from kernels.monte_carlo import draw_scenarios, monte_carlo_losses
 from kernels.risk import parametric_var_es
-from kernels.sobol import DIMENSIONS_MAX, chi_squared_quantile, normal_quantile, sobol_points
+from kernels.sobol import DIMENSIONS_MAX, chi_squared_quantile, normal_quantile
+from tests.support.kernel_steps import scenario_losses, sobol_points
 
 MEAN = np.linspace(-1e-3, 2e-3, 10)
 _MIX = np.random.default_rng(0).standard_normal((10, 10))
@@ -127,5 +128,3 @@ def test_what_cannot_be_is_refused() -> None:
         monte_carlo_losses(*wide, 8, 1, degrees=4, sobol=True)
     with pytest.raises(ValueError, match="choose one"):
         draw_scenarios(MEAN, COVARIANCE, 8, 1, antithetic=True, sobol=True)
-    with pytest.raises(ValueError, match="must be up to 40"):
-        sobol_points(41, 0, 1)
