@@ -79,11 +79,6 @@ def _passed_limits(outcome: BacktestOutcome, at: int) -> int:
 
 
 def _passed_levels(passed: Passed) -> Iterator[str]:
-    if count := passed.stops:
-        yield (
-            f"a bar's high or low passed the stop of {count:,} position{'s' if count > 1 else ''}; stops act only on"
-            " the close, unless you add within_bar=True to Targets or Weights"
-        )
     if count := passed.targets:
         yield (
             f"a bar's high or low passed the take-profit target of {count:,} position{'s' if count > 1 else ''};"

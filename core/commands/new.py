@@ -45,8 +45,8 @@ class {name}(Strategy):
             mean = closes[:, -self.steps :].mean(axis=1)
         # Name the instruments, because the order of the rows can differ between a backtest and a live market.
         signals = dict(zip(market.symbols, np.where(closes[:, -1] > mean, 1.0, -1.0).tolist()))
-        # Close a position as soon as it has lost 5 %, without waiting for the bar's close.
-        return Targets(signals, stop_loss=0.05, within_bar=True)
+        # Close a position as soon as it has lost 5 %.
+        return Targets(signals, stop_loss=0.05)
 '''
 
 TEST: Final = '''\

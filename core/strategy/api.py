@@ -507,15 +507,15 @@ class Targets(NamedTuple):
     limit_prices: Any = math.nan
     """Worst price at which an order of this step may fill. NaN sets it slightly beyond the close."""
     stop_loss: Any = math.nan
-    """Exit when the close is worse than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is worse than the entry price by this fraction. NaN: no such exit."""
     take_profit: Any = math.nan
     """Exit when the close is better than the entry price by this fraction. NaN: no such exit."""
     trailing_stop: Any = math.nan
-    """Exit when the close is worse than the best price since entry by this fraction. NaN: no such exit."""
+    """Exit when the price is worse than the best close since entry by this fraction. NaN: no such exit."""
     rebalance: Any = True
     """If False, trade to the full size when the signal changes sign, and otherwise leave the position alone."""
-    within_bar: Any = False
-    """If True, `stop_loss` and `trailing_stop` act as soon as the price reaches them, not only at the close."""
+    within_bar: Any = True
+    """If False, `stop_loss` and `trailing_stop` act only at a bar's close, and do not rest at the exchange."""
 
 
 class Weights(NamedTuple):
@@ -531,13 +531,13 @@ class Weights(NamedTuple):
     tolerance: Any = math.nan
     """Rebalance when a position has drifted from its weight by more than this fraction of equity. NaN: never."""
     stop_loss: Any = math.nan
-    """Exit when the close is worse than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is worse than the entry price by this fraction. NaN: no such exit."""
     take_profit: Any = math.nan
     """Exit when the close is better than the entry price by this fraction. NaN: no such exit."""
     trailing_stop: Any = math.nan
-    """Exit when the close is worse than the best price since entry by this fraction. NaN: no such exit."""
-    within_bar: Any = False
-    """If True, `stop_loss` and `trailing_stop` act as soon as the price reaches them, not only at the close."""
+    """Exit when the price is worse than the best close since entry by this fraction. NaN: no such exit."""
+    within_bar: Any = True
+    """If False, `stop_loss` and `trailing_stop` act only at a bar's close, and do not rest at the exchange."""
 
 
 @cache

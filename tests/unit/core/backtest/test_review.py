@@ -42,12 +42,12 @@ def write_ohlc(folder: Path, bars: Any) -> Path:
 )
 def test_levels_passed_within_a_bar_are_counted(tmp_path: Path, side: int, options: Any, passed: Any) -> None:
     data = write_ohlc(tmp_path, [*QUIET, (100, 112, 80, 100), *QUIET[:3]])
-    result = result_of(lambda _: Targets([side], sizes=0.1, rebalance=False, **options), data)
+    result = result_of(lambda _: Targets([side], sizes=0.1, rebalance=False, within_bar=False, **options), data)
     assert tuple(result["passed_within_bar"].values()) == passed
     warnings = result["warnings"]
     if "limit_prices" in options:
         assert warnings.pop(0).startswith("nothing was traded")
-    assert ["high or low passed" in text for text in warnings] == [True] * sum(passed)
+    assert ["high or low passed" in text for text in warnings] == [True] * sum(passed[1:])
 
 
 @pytest.mark.parametrize("fill", ["next-open", "close"])
@@ -70,7 +70,7 @@ def test_the_counts_match_what_a_strategy_sees(tmp_path: Path, monkeypatch: pyte
                 stopped.add(opened)
             if side * (best / entry - 1) >= profit:
                 reached.add(opened)
-        return Targets([np.sin(step / 3)], 0.1, np.nan, *exits[step])
+        return Targets([np.sin(step / 3)], 0.1, np.nan, *exits[step], within_bar=False)
 
     found = result_of(signals, write_ohlc(tmp_path, bars), fill=fill)["passed_within_bar"]
     assert (found["stops"], found["targets"]) == (len(stopped), len(reached))

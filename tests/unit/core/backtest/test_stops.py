@@ -24,7 +24,7 @@ from tests.support.market.ohlc import Bar, write_ohlc
 QUIET = (100, 100.01, 99.99, 100)
 DIP = (99, 112, 94, 111)
 GAP = (90, 97, 88, 96)
-STOP: dict[str, Any] = {"stop_loss": 0.05, "within_bar": True}
+STOP: dict[str, Any] = {"stop_loss": 0.05}
 both_fills = pytest.mark.parametrize("fill", ["close", "next-open"])
 
 
@@ -112,10 +112,8 @@ def test_an_order_that_waited_through_missing_bars_yields_to_the_stop(tmp_path: 
     assert exits(run(strategy, data)) == [(4, 90, "stop loss")]
 
 
-def test_a_stop_pays_the_costs_and_ends_the_warning_about_lows(tmp_path: Path) -> None:
+def test_a_stop_pays_the_costs(tmp_path: Path) -> None:
     data = prices(tmp_path, QUIET, DIP)
-    (warning,) = backtest(holding(1, within_bar=False), data)["warnings"]
-    assert "within_bar=True" in warning
     result = backtest(holding(1), data, spread_bps=20, fee_bps=10)
     assert result["warnings"] == []
     assert result["spread_charged_bps"] == pytest.approx(20, abs=1)
@@ -128,7 +126,7 @@ def test_a_stop_pays_the_costs_and_ends_the_warning_about_lows(tmp_path: Path) -
 @pytest.mark.parametrize("form", [strategy_of, vectorised])
 def test_weights_take_the_option_by_symbol(tmp_path: Path, form: Any) -> None:
     bars = [*[QUIET] * (HISTORY + 3), DIP, QUIET]
-    strategy = form(lambda _: Weights([0.01, 0.01], stop_loss=0.05, within_bar={"B": True}))
+    strategy = form(lambda _: Weights([0.01, 0.01], stop_loss=0.05, within_bar={"A": False}))
     result = backtest(strategy, write_ohlc(tmp_path / "a.csv", A=bars, B=bars))
     reasons = {trip["instrument"]: trip["exit_reason"] for trip in result.round_trip_rows}
     assert reasons == {"A": "final close", "B": "stop loss"}
