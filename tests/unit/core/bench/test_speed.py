@@ -100,7 +100,7 @@ def write_part(folder: Path, rows: list[dict[str, object]], **machine: object) -
     document["rows"] = rows_named("all.cycles_per_s.link4ms", "scale.link.1ms", ours=1.0)
     results, part = folder / "all.json", folder / "part.json"
     results.write_text(json.dumps(document))
-    settings = {"taken": "2030-01-02T03:04:05+0000"}
+    settings = {"taken": "2030-01-02T03:04:05+0000", "run": "2030-01-02T03:04:05+0000"}
     part.write_text(json.dumps({"machine": document["machine"] | machine, "settings": settings, "rows": rows}))
     return results, part
 

@@ -108,7 +108,7 @@ def test_a_halt_that_another_change_overtook_is_signed_again(swarm: Swarm, monke
         slow = swarm.monitor(monkeypatch)
         asked, ask = [], slow._ask_leader_until_taken
 
-        async def overtaken(kind: Control, values: dict[str, Any], timeout_s: float) -> Any:
+        async def overtaken(kind: Control, values: dict[str, Any]) -> Any:
             asked.append(values)
             if len(asked) == 1:  # another operator was first, with a later date
                 swarm.state.trading_pressed_ns = 2 * NOON_NS
@@ -130,7 +130,7 @@ def test_a_delayed_halt_does_not_undo_the_same_monitors_resume(swarm: Swarm, mon
     client = swarm.monitor(monkeypatch)
     ask = client._ask_leader_until_taken
 
-    async def resume_first(kind: Control, values: dict[str, Any], timeout_s: float) -> Any:
+    async def resume_first(kind: Control, values: dict[str, Any]) -> Any:
         monkeypatch.setattr(client, "_ask_leader_until_taken", ask)
         await client.change_trading(ACTIVE, "a test")
         return await ask(kind, values)

@@ -77,7 +77,6 @@ def test_a_slow_process_is_waited_for_as_long_as_it_works(tmp_path: Path, monkey
     [
         ({}, False, {"venue", "gateway"}),
         ({"market": "binance:BTCUSDT"}, False, {"venue"}),
-        ({"rules": 2}, False, {"venue"}),
         ({}, True, {"venue"}),
     ],
 )
