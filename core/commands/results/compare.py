@@ -6,7 +6,7 @@ import argparse
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rich.console import Console
 from rich.table import Table
@@ -25,6 +25,9 @@ from core.runtime.settings import ConfigError
 if TYPE_CHECKING:
     from core.report.comparison import Overall, ProfileSeries, Regression, SpanChange
 
+WORSE: Final = 1
+CANNOT_TELL: Final = 3
+"""Exit codes. A script must not take an unclear comparison for "not slower"."""
 SEED = 1
 MOST_MOVED = 3
 RANGE_NOTE = "a range allows for the drift within each session; ?: that drift could explain the change"
@@ -38,7 +41,7 @@ def add_compare_command(commands: Commands) -> None:
         commands,
         "compare",
         "compare two sessions by the time of each stage of the cycle, or by profit; exit code 1 if the second "
-        "is clearly worse",
+        "is clearly worse, 3 if it cannot tell",
         example="tradetui compare first second",
     )
     compare.add_argument(
@@ -75,15 +78,14 @@ def add_compare_command(commands: Commands) -> None:
         help="save the timing profile of the second session (or of the only one given) to this file for later "
         "comparison",
     )
-    compare.add_argument(
-        "--print-only", action="store_true", help="exit with code 0 even if the second session is worse than the first"
-    )
+    compare.add_argument("--print-only", action="store_true", help="exit with code 0 whatever the comparison shows")
     add_json_flag(compare)
     compare.set_defaults(run=_compare)
 
 
 def _compare(arguments: argparse.Namespace, console: Console) -> int:
     from core.report.comparison import (
+        MATERIAL_SHARE,
         common_period,
         common_stages,
         compare,
@@ -132,8 +134,15 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     console.print(_whole_verdict(found, means), style="bold")
     is_slower = means.is_slower(found.threshold) or any(each.exceeds_drift for each in found.material_slowdowns)
     is_surely_slower = is_slower and not may_load_explain_slowdown(before, after)
-    if not is_surely_slower and (doubt := _doubt(found, before, after)):
+    exit_code = 0
+    if is_surely_slower:
+        exit_code = WORSE
+    elif doubt := _doubt(found, before, after):
+        exit_code = CANNOT_TELL
         console.print(doubt, style="yellow")
+    elif found.slowdowns:
+        share = f"{MATERIAL_SHARE:.0%}"
+        console.print(f"this does not count: each of these spans takes less than {share} of the cycle", style="yellow")
     if arguments.json is not None:
         document = {
             "before": before.name,
@@ -148,19 +157,17 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
             **_overall_values(means, found.threshold),
         }
         write_json(arguments.json, document)
-    return 1 if is_surely_slower and not arguments.print_only else 0
+    return 0 if arguments.print_only else exit_code
 
 
 def _doubt(found: Regression, before: ProfileSeries, after: ProfileSeries) -> str:
-    """Return why a comparison that does not fail may be wrong, or why its slowdowns do not count; otherwise ''."""
-    from core.report.comparison import MATERIAL_SHARE, load_warning
+    """Return why a comparison that shows no sure slowdown may be wrong; otherwise an empty string."""
+    from core.report.comparison import load_warning
 
     if load_warning(before, after):
         return "cannot tell the code's effect from the load's: repeat both on an idle machine"
     if found.material_slowdowns:
         return "cannot tell this from drift: the speed varied as much within the sessions"
-    if found.slowdowns:
-        return f"this does not count: each of these spans takes less than {MATERIAL_SHARE:.0%} of the cycle"
     return ""
 
 
@@ -247,7 +254,8 @@ def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.json is not None:
         difference = {"difference": found.difference, "verdict": str(found.verdict)}
         write_json(arguments.json, {"sessions": [first.name, second.name], **asdict(found), **difference})
-    return 1 if found.verdict is ProfitVerdict.FIRST and not arguments.print_only else 0
+    exit_codes = {ProfitVerdict.FIRST: WORSE, ProfitVerdict.SECOND: 0, ProfitVerdict.CANNOT_TELL: CANNOT_TELL}
+    return 0 if arguments.print_only else exit_codes[found.verdict]
 
 
 def toggles_of(text: str | None) -> Toggles | None:

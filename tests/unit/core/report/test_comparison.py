@@ -287,14 +287,14 @@ def steady_own_ms(seed: int):
 
 
 @pytest.mark.slow
-def test_a_slowdown_that_drift_could_explain_does_not_fail(tmp_path, run):
+def test_a_slowdown_that_drift_could_explain_is_unclear(tmp_path, run):
     after = steady_own_ms(2)
     after[:, 5] *= 1.2
     after[:10, 5] *= 3.0
     code, text = run(saved(tmp_path / "a", steady_own_ms(1)), saved(tmp_path / "b", after))
     assert "SLOWER?" in text
     assert "cannot tell this from drift" in text
-    assert code == 0
+    assert code == 3
 
 
 @pytest.mark.slow
@@ -316,5 +316,5 @@ def test_a_slowdown_fails_unless_the_load_could_explain_it(tmp_path, run, first_
     before = saved(tmp_path / "a", steady_own_ms(1), waiting_share=first_share)
     after = saved(tmp_path / "b", 2 * steady_own_ms(2), waiting_share=second_share)
     code, text = run(before, after)
-    assert code == int(fails)
+    assert code == (1 if fails else 3)
     assert ("cannot tell" in text) is not fails
