@@ -35,8 +35,6 @@ if TYPE_CHECKING:
 
 SPANS_MAX: Final = 200
 STAGES_SHOWN: Final = 10
-JSON_TRY_CALLS: Final = 500
-"""Default of `--try-calls` with `--json`. If 1 call in 50 gives a different result, only 1 run in 24,000 misses it."""
 TRY_FIELDS: Final = ("old", "new", "calls", "ratio", "ratio_lo", "ratio_hi", "equal", "first_difference")
 _INTERRUPTED: Final = (-2, 130, -15, 143)
 """Exit codes of a program that SIGINT or SIGTERM ended."""
@@ -52,8 +50,6 @@ def add_profile_command(
     def run(arguments: argparse.Namespace, console: Console) -> int:
         environment = dict(os.environ)  # Importing the kernels sets variables that the program must not inherit.
         plan, settings = plan_of(arguments), load_settings(None)
-        if warning := delay_warning(plan):
-            remarks(console).print(f"tradetui: {warning}", style="yellow", soft_wrap=True)
         if arguments.json is not None:
             return _run_without_screen(plan, arguments, environment, settings, remarks(console))
         must_have_terminal("`tradetui profile --json FILE` profiles without one")
@@ -109,8 +105,8 @@ def add_profile_command(
         profile,
         "--try-calls N",
         None,
-        "with --try: compare each of the first N calls, and let the program wait for that; later calls are "
-        f"sampled; default: 0 in the monitor, and {JSON_TRY_CALLS} with --json, within a delay of 20 s",
+        "with --try: compare each of the first N calls, and let the program wait for as long as that takes; by "
+        "default, only a sample of the calls is compared",
     )
     add_number(profile, "--cycles N", None, "interrupt the program after this many cycles, as Ctrl-C would")
     profile.add_argument(
@@ -158,7 +154,6 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
         raise ConfigError(f"--tolerance {arguments.tolerance:g}: must be a finite number, 0 or more")
     if arguments.cycles is not None and arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
-    default_calls = JSON_TRY_CALLS if tries and arguments.json is not None else 0
     plan = Plan(
         command or command_of(arguments.pid),
         cycle,
@@ -166,8 +161,7 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
         tries,
         arguments.tolerance or 0.0,
         arguments.cycles or 0,
-        try_calls=default_calls if arguments.try_calls is None else arguments.try_calls,
-        limits_delay=arguments.try_calls is None,
+        try_calls=arguments.try_calls or 0,
         more_cycles=tuple(more_cycles),
         pid=arguments.pid or 0,
         loop=loop,
@@ -175,17 +169,6 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
     if command and (problem := why_unfit(command)):
         raise ConfigError(problem)
     return plan
-
-
-def delay_warning(plan: Plan) -> str:
-    """Return what to tell the user before the start if `--try` will make the program wait; else an empty string."""
-    if not plan.try_calls:
-        return ""
-    delay = "by up to 20 s, possibly within one cycle" if plan.limits_delay else "for as long as that takes"
-    return (
-        f"--try compares each of the first {plan.try_calls:,} calls, which delays the program {delay}; "
-        "if it trades live, give --try-calls 0"
-    )
 
 
 def _pair(text: str) -> tuple[str, str]:

@@ -58,10 +58,8 @@ SETTLED_SHARE = 0.01
 SETTLED_CALLS = 1000
 SETTLED_FAILURES = 20
 COPIES_MAX = 20
-DELAY_MAX_NS = 20_000_000_000
-"""Maximum total delay from comparing every one of the first calls, unless the user set `--try-calls`."""
-COPY_WAIT_MAX_NS = 2_000_000_000
-"""The program stops waiting for a copy that has run this long, unless the user set `--try-calls`."""
+LOCK_WAIT_S = 2.0
+"""How long one of the first calls waits for the fork of another thread."""
 TIMED_CALLS = 50
 TIMED_SHARE = 0.1
 """Share of the first calls beyond `TIMED_CALLS` that is timed as well as compared. Timing doubles the cost."""
@@ -169,13 +167,10 @@ class Trial:
     The probe calls `due`, `fork` and `returned` around each call of the old function, and calls `poll` regularly.
     """
 
-    def __init__(
-        self, old_name: str, new_name: str, tolerance: float = 0.0, first_calls: int = 0, limits_delay: bool = True
-    ) -> None:
+    def __init__(self, old_name: str, new_name: str, tolerance: float = 0.0, first_calls: int = 0) -> None:
         """The trial compares each of the first `first_calls` calls, and a sample of the later calls."""
         self.old_name, self.new_name, self.tolerance = old_name, new_name, tolerance
-        self._first_calls, self._limits_delay = first_calls, limits_delay
-        self._delay_ns = 0
+        self._first_calls = first_calls
         self._sampler = Sampler(monotonic_ns())
         self._lock = threading.RLock()
         self._copies: list[Copy] = []
@@ -198,7 +193,7 @@ class Trial:
             self._sampler.countdown = math.inf
             return None
         # The wait is limited because this thread may hold a lock that another thread's fork handlers need.
-        if not self._lock.acquire(timeout=COPY_WAIT_MAX_NS / 1e9 if self._first_calls else 0):
+        if not self._lock.acquire(timeout=LOCK_WAIT_S if self._first_calls else 0):
             return None
         if self._forking:  # A signal handler or a fork handler has called the old function.
             self._lock.release()
@@ -207,16 +202,14 @@ class Trial:
         try:
             self._advance()
             began_ns, cpu_ns = monotonic_ns(), thread_time_ns()
-            is_first_call = self._wait_for_room(began_ns)
+            is_first_call = self._wait_for_room()
             if not is_first_call and not self._sampler.take(began_ns, len(self._copies) < _copies_max()):
                 return None
             # One copy is enough to check the name of a coroutine's replacement.
             self._stopped = inspect.iscoroutinefunction(old)
             copy = self._fork(Call(old, self.old_name, self.new_name, tuple(args), kwargs, self.tolerance))
-            stall_ns = monotonic_ns() - began_ns
-            if is_first_call:
-                self._delay_ns += stall_ns
-            else:
+            if not is_first_call:
+                stall_ns = monotonic_ns() - began_ns
                 # After a fork, the program pays about the same processor time again in page faults.
                 self._sampler.charge(stall_ns + thread_time_ns() - cpu_ns)
             return copy
@@ -263,22 +256,16 @@ class Trial:
                 self._reports.append({"not_compared": reason})
             self._copies, self._running = [], None
 
-    def _wait_for_room(self, began_ns: int) -> bool:
+    def _wait_for_room(self) -> bool:
         """Wait until another copy may be forked, if this is one of the first calls, which are all compared.
 
         Return False if the call is a later one, or if the wait was given up.
         """
         while self._results + len(self._copies) < self._first_calls:
-            running, now_ns = self._running, monotonic_ns()
-            delay_ns = now_ns - began_ns + sum(trial._delay_ns for trial in _trials)
-            if self._limits_delay and delay_ns > DELAY_MAX_NS:
-                break
             if len(self._copies) < _copies_max():
                 return True
-            if running is None:  # Every copy waits for a call that is still running in another thread.
+            if self._running is None:  # Every copy waits for a call that is still running in another thread.
                 return False
-            if self._limits_delay and now_ns - (running.started_ns or 0) > COPY_WAIT_MAX_NS:
-                break
             sleep(_POLL_S)
             self._advance()
         self._first_calls = 0

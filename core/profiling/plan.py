@@ -53,8 +53,6 @@ class Plan:
     """Number of cycles after which the program is interrupted; 0 for no limit."""
     try_calls: int = 0
     """Number of initial calls that each `--try` compares in full, before it starts sampling calls."""
-    limits_delay: bool = True
-    """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
     more_cycles: tuple[str, ...] = ()
     """Further functions whose call is a cycle too."""
     pid: int = 0
@@ -94,6 +92,5 @@ class Plan:
             chooses=not self.cycle,
             find=not self.spans,
             try_calls=self.try_calls,
-            limits_delay=self.limits_delay,
             cycle_overrides=() if self.cycle else tuple(name for recipe in used for name in recipe.cycle_overrides),
         )

@@ -51,8 +51,6 @@ class Config:
     """Whether to time the cycle function's callees from the first cycle on."""
     try_calls: int = 0
     """Number of initial calls that each `--try` compares in full, before it starts sampling calls."""
-    limits_delay: bool = True
-    """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
     cycle_overrides: tuple[str, ...] = ()
     """Methods whose overrides begin a cycle."""
     chooses: bool = False

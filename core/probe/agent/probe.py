@@ -194,7 +194,7 @@ class Probe:
             link = Link(self.config["socket"])
         except OSError:
             return
-        options = [self.config[name] for name in ("tolerance", "try_calls", "limits_delay")]
+        options = [self.config[name] for name in ("tolerance", "try_calls")]
         self.recorder.trials = [self.trial_module.Trial(*names, *options) for names in self.config["tries"]]
         if self.config["chooses"]:
             self.sampler.candidates = Candidates(self.recorder, self.scouts, self.sampler.function_at)

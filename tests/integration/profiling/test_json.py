@@ -228,7 +228,6 @@ def test_a_try_is_reported_with_its_first_difference(profile, tmp_path):
     assert (code, tried["old"], tried["new"], tried["equal"]) == (0, "bot:score", "faster:score", False)
     assert "-1" in tried["first_difference"]
     assert "not a sandbox" in errors
-    assert errors.startswith("tradetui: --try compares each of the first 500 calls")
 
 
 def test_no_file_of_the_session_holds_a_secret_of_the_command_line(profile, tmp_path):

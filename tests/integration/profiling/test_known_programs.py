@@ -76,7 +76,7 @@ def test_freqtrade_shows_its_stages_and_the_slow_indicator_without_flags(freqtra
 
 
 def test_freqtrades_vectorised_indicator_is_faster_and_equal(freqtrade, tmp_path):
-    code, log = in_sandbox(profile_freqtrade, tmp_path, freqtrade, ("--try", FREQTRADE_TRY))
+    code, log = in_sandbox(profile_freqtrade, tmp_path, freqtrade, ("--try", FREQTRADE_TRY, "--try-calls", "500"))
     assert code == 0, log
     assert_found_and_fixed(result_in(tmp_path), "channel:channel_position")
 
@@ -102,7 +102,7 @@ def test_backtrader_shows_its_slow_indicator_and_a_faster_equal_one(backtrader, 
     assert {f"backtrader.strategy:Strategy.{cycle}", "backtest:Trend.next"} <= spans.keys()
     assert max(spans, key=lambda name: spans[name]["exclusive_ms"]) == "backtest:trend"
 
-    assert output_of(*PROFILE, "--try", "backtest:trend=faster:trend", "--") == alone
+    assert output_of(*PROFILE, "--try", "backtest:trend=faster:trend", "--try-calls", "500", "--") == alone
     assert_found_and_fixed(result_in(tmp_path), "backtest:trend")
 
 

@@ -62,7 +62,7 @@ def trying(folder, source, new, old="bot:score", try_calls=0, **variables):
     """Start `source` with a try, and yield the program and its tally."""
     folder.mkdir(exist_ok=True)
     tally = TryTally(old, new)
-    config = Config(cycles=("bot:step",), tries=((old, new),), find=False, try_calls=try_calls, limits_delay=False)
+    config = Config(cycles=("bot:step",), tries=((old, new),), find=False, try_calls=try_calls)
     with probed.started(folder, source, config, **variables) as program:
         program.on_message = lambda _, message: tally.add(message.report) if isinstance(message, Try) else None
         yield program, tally

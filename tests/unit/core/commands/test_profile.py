@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from core.commands.profile import delay_warning, plan_of, result_notes
+from core.commands.profile import plan_of, result_notes
 from core.model.tries import TryResult
 from core.profiling.totals import Summary
 from core.runtime.settings import ConfigError
@@ -26,14 +26,12 @@ def test_everything_after_the_separator_belongs_to_the_program():
 
 @pytest.mark.parametrize(
     ("words", "expected"),
-    [((), (0, True)), (("--json", "out.json"), (500, True)), (("--json", "out.json", "--try-calls", "9"), (9, False))],
+    [((), 0), (("--json", "out.json"), 0), (("--try-calls", "9"), 9)],
 )
-def test_the_first_calls_are_compared_without_a_screen_or_on_request(words, expected, tmp_path, monkeypatch):
+def test_the_program_waits_for_its_first_calls_only_on_request(words, expected, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     made = plan("--try", "a:f=b:f", *words, "--", "true")
-    config = made.probe_config()
-    assert (config.try_calls, config.limits_delay) == expected
-    assert ("--try-calls 0" in delay_warning(made)) == bool(config.try_calls)
+    assert made.probe_config().try_calls == expected
 
 
 def test_recipes_apply_unless_the_user_names_cycle_or_stages():

@@ -126,7 +126,7 @@ def test_the_program_does_not_see_the_copy(tmp_path):
     }
 
 
-def first_calls(monkeypatch, report, copy_s, *, limits_delay=True):
+def first_calls(monkeypatch, report, copy_s):
     """Make 600 instant calls in virtual time, without sampling. Return the copies' turns and the delay in seconds."""
     now_ns, turns = [0], []
 
@@ -148,7 +148,7 @@ def first_calls(monkeypatch, report, copy_s, *, limits_delay=True):
     monkeypatch.setattr(trial, "monotonic_ns", lambda: now_ns[0])
     monkeypatch.setattr(trial, "sleep", lambda _: now_ns.append(now_ns.pop() + round(min(copy_s, 0.1) * 1e9)))
     monkeypatch.setattr(Sampler, "take", lambda *_: False)
-    tried = trial.Trial("a:f", "b:f", 0.0, 500, limits_delay)
+    tried = trial.Trial("a:f", "b:f", 0.0, 500)
     monkeypatch.setattr(tried, "_fork", lambda _: tried._copies.append(Copy()))
     for _ in range(600):
         tried.fork(verdict, (), {})
@@ -156,21 +156,19 @@ def first_calls(monkeypatch, report, copy_s, *, limits_delay=True):
 
 
 @pytest.mark.parametrize(
-    ("report", "copy_s", "limits_delay", "copies", "delay_s"),
+    ("report", "copy_s", "copies", "delay_s"),
     [
-        ({"equal": True}, 0.01, True, 500, 4.99),
-        ({"equal": True}, 1.0, True, 21, 20.1),
-        ({"equal": True}, 5.0, True, 1, 2.1),
-        ({"equal": True}, 3.0, False, 500, 1497.0),
-        ({"difference": "result"}, 1.0, False, 1, 1.0),
-        ({"not_compared": "it hung", "hung": True}, 5.0, False, 1, 5.0),
-        ({"not_compared": "it uses the network"}, 0.1, False, 20, 2.0),
+        ({"equal": True}, 0.01, 500, 4.99),
+        ({"equal": True}, 3.0, 500, 1497.0),
+        ({"difference": "result"}, 1.0, 1, 1.0),
+        ({"not_compared": "it hung", "hung": True}, 5.0, 1, 5.0),
+        ({"not_compared": "it uses the network"}, 0.1, 20, 2.0),
     ],
 )
-def test_the_wait_for_the_first_calls_ends_at_its_limits_or_with_a_verdict(
-    monkeypatch, report, copy_s, limits_delay, copies, delay_s
+def test_the_wait_for_the_first_calls_ends_with_the_last_of_them_or_with_a_verdict(
+    monkeypatch, report, copy_s, copies, delay_s
 ):
-    turns, waited_s = first_calls(monkeypatch, report, copy_s, limits_delay=limits_delay)
+    turns, waited_s = first_calls(monkeypatch, report, copy_s)
     assert (len(turns), waited_s) == (copies, delay_s)
     assert all(turn.is_urgent for turn in turns)
     assert all(turn.is_timed for turn in turns[: trial.TIMED_CALLS])
