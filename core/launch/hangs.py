@@ -1,4 +1,4 @@
-"""Decides whether a supervised gateway or node hangs.
+"""Decides whether a supervised gateway, node or recorder hangs.
 
 The member's event loop writes a heartbeat to its standard output, and the supervisor inspects the process only while
 heartbeats are missing. Silence is counted in the supervisor's checks and in the member's CPU time, never by a clock. So
@@ -32,7 +32,7 @@ _EXCUSED: Final = (psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP, psutil.STATU
 
 
 def is_watched(name: str) -> bool:
-    return name.startswith(("gateway", "node"))
+    return name.startswith(("gateway", "node", "recorder"))
 
 
 def allowance_s(name: str, settings: Settings) -> float:
@@ -86,12 +86,6 @@ class HangWatch:
         self._last: ProcessSample | None = None
         self._blocked_s = 0.0
         self._busy_s = 0.0
-        self.has_heartbeats = False
-        """Whether any heartbeat has arrived. After a downgrade, a restarted member sends none."""
-
-    def on_heartbeat(self) -> None:
-        self.has_heartbeats = True
-        self.reset()
 
     def reset(self) -> None:
         """Forget the silence so far."""
@@ -107,7 +101,7 @@ class HangWatch:
         """
         was_silent = self._is_silent
         self._is_silent = True
-        if not was_silent or not (self.has_heartbeats or is_starting):
+        if not was_silent:
             return ""
         sample = sample_process(self._pid)
         if sample is None:

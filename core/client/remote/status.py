@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from core.client.remote.contacts import Contact
 from core.model.records import SwarmSnapshot
@@ -15,7 +15,8 @@ UNKNOWN = "unknown"
 class MemberStatus:
     """One member's row in the output of `tradetui status`."""
 
-    id: int
+    id: int | None
+    """None for a host's own recorder while it is not connected: it takes any free key when it connects."""
     name: str
     role: str
     host: str
@@ -47,6 +48,29 @@ def member_status(contact: Contact, snapshot: SwarmSnapshot) -> MemberStatus:
     return MemberStatus(
         entry.id, entry.name, contact.role, contact.host, state, lag, contact.version or UNKNOWN, detail
     )
+
+
+def with_own_recorder(members: Sequence[MemberStatus]) -> list[MemberStatus]:
+    """Return the members of a swarm on one host, with its recorder under that name, whether it responds or not."""
+    others = [each for each in members if each.role != "recorder"]
+    absent = MemberStatus(
+        id=None,
+        name="recorder",
+        role="recorder",
+        host="",
+        state=UNKNOWN,
+        lag_entries=None,
+        version=UNKNOWN,
+        detail="it is not connected",
+    )
+    found = next((each for each in members if each.role == "recorder"), absent)
+    return [*others, replace(found, name="recorder")]
+
+
+def silent_recorders_warning(members: Sequence[MemberStatus]) -> str:
+    """Return a warning if the swarm has recorders and none of them responds; otherwise an empty string."""
+    states = {each.state for each in members if each.role == "recorder"}
+    return "no recorder responds, so no alert may be sent" if states == {UNKNOWN} else ""
 
 
 def is_leader_beside_gateway(members: Sequence[MemberStatus]) -> bool | None:

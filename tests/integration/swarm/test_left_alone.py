@@ -16,6 +16,7 @@ import pytest
 
 from core.accounting.verify import verify
 from core.client.alerts import alerts
+from core.commands.hosts.status import query_status
 from core.model.records import Fault
 from core.runtime.session import sessions_root
 from core.state.signed_changes import FOLDER_LOST, TradingState
@@ -127,6 +128,26 @@ def test_a_swarm_without_its_folder_halts_and_can_be_stopped(words):
             assert "stopped" in output
             assert "position" in output
             assert running(pids) == []
+
+    asyncio.run(trade())
+
+
+def test_status_shows_a_hung_recorder_until_it_is_replaced(tmp_path):
+    async def recorder_state(swarm):
+        document, _ = await query_status(swarm.session)
+        (state,) = [each["state"] for each in document["members"] if each["name"] == "recorder"]
+        return state, document["warnings"]
+
+    async def trade():
+        async with virtual_swarm(tmp_path, toggles="optimised", pace="0.1/s") as swarm:
+            await until(lambda: swarm.session.running().processes[-1].state == "running", what="the recorder")
+            assert await recorder_state(swarm) == ("recording", [])
+            os.kill(hung := swarm.pid("recorder"), signal.SIGSTOP)
+            await asyncio.sleep(10)
+            assert await recorder_state(swarm) == ("unknown", ["no recorder responds, so no alert may be sent"])
+            await swarm.told("recorder: started again")
+            assert running([hung]) == []
+            assert await recorder_state(swarm) == ("recording", [])
 
     asyncio.run(trade())
 

@@ -16,13 +16,11 @@ from core.runtime.session import Session
 from core.runtime.settings import Settings
 
 
-def silence_until_hung_s(monkeypatch, status, cpu_share, *, extra_s=0.0, is_starting=False, has_heartbeats=True):
+def silence_until_hung_s(monkeypatch, status, cpu_share, *, extra_s=0.0, is_starting=False):
     """Return how long a process may be silent; None if it outlasts an hour."""
     cpu_s = itertools.count(100.0, cpu_share * CHECK_INTERVAL_S)
     monkeypatch.setattr(hangs, "sample_process", lambda pid: ProcessSample(next(cpu_s), status))
     watch = HangWatch(1, extra_s)
-    if has_heartbeats:
-        watch.on_heartbeat()
     return next((k * CHECK_INTERVAL_S for k in range(720) if watch.check(is_starting=is_starting)), None)
 
 
@@ -36,8 +34,7 @@ def silence_until_hung_s(monkeypatch, status, cpu_share, *, extra_s=0.0, is_star
         pytest.param(psutil.STATUS_DISK_SLEEP, 0, {}, None, id="slow disk"),
         pytest.param(psutil.STATUS_TRACING_STOP, 0, {}, None, id="debugger"),
         pytest.param(psutil.STATUS_RUNNING, 1, {"is_starting": True}, None, id="slow start"),
-        pytest.param(psutil.STATUS_SLEEPING, 0, {"is_starting": True, "has_heartbeats": False}, 60, id="stuck start"),
-        pytest.param(psutil.STATUS_SLEEPING, 0, {"has_heartbeats": False}, None, id="earlier release"),
+        pytest.param(psutil.STATUS_SLEEPING, 0, {"is_starting": True}, 60, id="stuck start"),
     ],
 )
 def test_the_limit_depends_on_what_the_process_does(monkeypatch, status, cpu_share, options, expected_s):
@@ -54,7 +51,7 @@ def test_a_process_with_heartbeats_is_not_inspected(monkeypatch):
     monkeypatch.setattr(hangs, "sample_process", lambda pid: pytest.fail("inspected"))
     watch = HangWatch(1, 0.0)
     for _ in range(20):
-        watch.on_heartbeat()
+        watch.reset()
         assert not watch.check(is_starting=False)
 
 
