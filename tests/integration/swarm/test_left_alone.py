@@ -132,6 +132,7 @@ def test_a_swarm_without_its_folder_halts_and_can_be_stopped(words):
     asyncio.run(trade())
 
 
+@pytest.mark.events_max(70_000, "a process counts as hung only after 30 s")
 def test_status_shows_a_hung_recorder_until_it_is_replaced(tmp_path):
     async def recorder_state(swarm):
         document, _ = await query_status(swarm.session)
