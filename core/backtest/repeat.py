@@ -52,7 +52,6 @@ class BacktestCheck:
     def _findings(self, outcome: BacktestOutcome) -> Iterator[Finding]:
         backtester = self._backtester
         data = outcome.data
-        symbols = data.spec.symbols
         elapsed_s = self._watch.elapsed_s()
         wall_s = time.monotonic() - self._began_s
         running_share = elapsed_s / wall_s if wall_s else 1.0  # On a busy machine, a start seems slower.
@@ -61,8 +60,6 @@ class BacktestCheck:
             wording = Wording(
                 name=backtester.sources[index].name if len(outcome.samples) > 1 else backtester.name,
                 when=lambda row: f"on {time_text(data, row)}",
-                order_remedy="A recording sorts its symbols by name, but a live market keeps the order of --market."
-                " Address them by name, as in a dict or with market.symbols.index(), or sort them in --market",
             )
             if self._problem:
                 yield wording.unchecked(self._problem)
@@ -76,8 +73,7 @@ class BacktestCheck:
                     toggles=parse_toggles(backtester.settings.toggles),
                     switch_keys=sample.switch_keys,
                 )
-                rotated = (*symbols[1:], symbols[0]) if len(symbols) > 1 else ()
-                job = Repetition(setup=setup, limit_s=limit_s, calls=sample.calls, symbols=rotated)
+                job = Repetition(setup=setup, limit_s=limit_s, calls=sample.calls)
                 yield from self._checks[index].of_sample(job, wording)
 
 

@@ -32,15 +32,12 @@ class Readiness:
     warnings: tuple[str, ...] = ()
     remembered: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """`TrialResult.remembered`, for the takeover."""
-    questions: tuple[str, ...] = ()
-    """The warnings that a user at a terminal must confirm."""
 
     def __add__(self, other: Readiness) -> Readiness:
         return Readiness(
             refusals=self.refusals + other.refusals,
             warnings=self.warnings + other.warnings,
             remembered=self.remembered | other.remembered,
-            questions=self.questions + other.questions,
         )
 
     def accept(self, *, has_stops: bool = False) -> tuple[str, ...]:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, tzinfo
 from typing import TYPE_CHECKING, Any, Final, cast
 from zoneinfo import ZoneInfo
 
 from core.market.layout import STEPS_LEAST
+from core.market.symbols import sorted_symbols
 
 if TYPE_CHECKING:
     from core.market.spec import Instruments
@@ -135,6 +136,13 @@ class Wanted:
     """Make inferred ticks so small that rounding modelled quotes to them adds no cost."""
     bars_need_close: bool = False
     """Read no open, high and low beside a close that is named `Price` or `Last`, as log versions 4 and 5 did."""
+
+    def in_row_order(self, symbols: Iterable[str]) -> list[str]:
+        """Return a recording's symbols in the order of its rows. A stored session keeps its own order."""
+        if self.traded is None:
+            return sorted(symbols) if self.as_released else list(sorted_symbols(symbols))
+        rows = {symbol: row for row, symbol in enumerate(self.traded.symbols)}
+        return sorted(symbols, key=lambda symbol: (rows.get(symbol, len(rows)), symbol))
 
 
 NOTHING_WANTED: Final = Wanted()

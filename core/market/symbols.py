@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable
 
 
@@ -17,6 +18,14 @@ def resolve_symbol(name: str, symbols: Collection[str]) -> str:
     plain = plain_symbol(name)
     found = [symbol for symbol in symbols if plain_symbol(symbol) == plain]
     return found[0] if len(found) == 1 else name
+
+
+def sorted_symbols(names: Iterable[str]) -> tuple[str, ...]:
+    """Return the symbols in the order of a new market's rows: by name, ignoring case and separators.
+
+    A strategy may count rows, so a file with `eth/usdt` or `ETH_USDT` must give the order of a market with `ETHUSDT`.
+    """
+    return tuple(sorted(names, key=lambda name: (re.sub("[_-]", "", plain_symbol(name)), name)))
 
 
 def distinct_symbols(names: Iterable[str]) -> tuple[str, ...]:

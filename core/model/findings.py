@@ -16,6 +16,7 @@ class Dependence(StrEnum):
     CHANCE = "chance"
     HASH_SEED = "hash seed"
     SYMBOL_ORDER = "symbol order"
+    """Only stored sessions have it: their symbols may be in another order than a backtest's."""
     STEP = "step"
     START_ACCOUNT = "account at the start"
     START_BARS = "bars at the start"

@@ -7,7 +7,6 @@ import argparse
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_new_session_flag
-from core.commands.asking import confirm_warnings
 from core.commands.hosts.common import say
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.home import sessions_root
@@ -51,7 +50,6 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     traded, readiness = check_new_session(settings, Patience(say), describe=say)
     for text in readiness.accept():
         say(text)
-    confirm_warnings(readiness.questions)
     settings, traded = take_from_exchange(settings, traded, say)
     if reads_account(settings):
         from core.takeover.account import warn_of_positions

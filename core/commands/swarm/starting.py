@@ -8,7 +8,6 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.asking import confirm_warnings
 from core.commands.other_swarms import confirm_shared_account
 from core.gateway.adapters.live_venue import confirm_live
 from core.launch import start
@@ -36,7 +35,6 @@ def start_new_swarm(
     traded, readiness = check_new_session(settings, patience, describe=say, with_dates=True)
     if readiness.refusals and not _swarms_at_venue(settings):
         readiness.accept()  # Refuse before the user is asked to confirm anything.
-    confirm_warnings(readiness.questions)
     confirm_live(settings, live)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded
     if not start.reads_account(settings):

@@ -69,7 +69,8 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
     There is one step per second, from the first second by which every symbol has traded to the last second with a
     trade. Raises MarketDataError.
     """
-    parts = _read_parts(connection, files, recording.source)
+    found = _read_parts(connection, files, recording.source)
+    parts = {symbol: found[symbol] for symbol in recording.wanted.in_row_order(found)}
     tables = [part.trades for part in parts.values()]
 
     def ranges() -> list[PriceRange]:

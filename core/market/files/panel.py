@@ -58,7 +58,7 @@ def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
 
 def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> tuple[MarketData, tuple[str, ...]]:
     """Merge unsorted price files into one recording. Also return notices of omitted data. Raises MarketDataError."""
-    symbols, left_out = _symbols_with_prices(files, recording.source, choices)
+    symbols, left_out = _symbols_with_prices(files, recording, choices)
     numbers = {symbol: place for place, symbol in enumerate(symbols)}
     names = list(dict.fromkeys(name for prices in files for name in prices.own))
     own = names[: own_columns_max(sum(len(prices.table) for prices in files))]
@@ -133,7 +133,9 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     return data, left_out + said
 
 
-def _symbols_with_prices(files: Sequence[Prices], source: str, choices: Choices) -> tuple[list[str], tuple[str, ...]]:
+def _symbols_with_prices(
+    files: Sequence[Prices], recording: Recording, choices: Choices
+) -> tuple[list[str], tuple[str, ...]]:
     """Return the chosen symbols that have a price, and a notice of the others, such as failed downloads."""
     priced: set[str] = set()
     for prices in files:
@@ -141,11 +143,11 @@ def _symbols_with_prices(files: Sequence[Prices], source: str, choices: Choices)
             priced.update(prices.symbols)
         else:
             priced.update(compress(prices.symbols, np.bincount(prices.table[prices.instrument])))
-    chosen = chosen_symbols(files, source, choices)
+    chosen = chosen_symbols(files, recording, choices)
     symbols = [symbol for symbol in chosen if symbol in priced]
     empty = [symbol for symbol in chosen if symbol not in priced]
     if not symbols:
-        raise MarketDataError(source, f"there are no prices of {named(empty)}", "Leave out fewer instruments")
+        raise MarketDataError(recording.source, f"there are no prices of {named(empty)}", "Leave out fewer instruments")
     return symbols, (f"left out, because they have no prices: {named(empty)}",) if empty else ()
 
 

@@ -12,6 +12,7 @@ from core.market.choices import Choices
 from core.market.errors import MarketDataError
 from core.market.files.limits import check_instruments
 from core.market.files.recognise import Kind
+from core.market.files.recording import Recording
 from core.market.files.table import Table
 
 
@@ -53,9 +54,11 @@ class Prices:
         return np.full(len(self.table), own[0]) if self.instrument is None else own[self.table[self.instrument]]
 
 
-def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> list[str]:
+def chosen_symbols(files: Sequence[Prices], recording: Recording, choices: Choices) -> list[str]:
     """Return the files' sorted symbols, except those in `choices.without`. Raises MarketDataError if none remains."""
-    found = sorted({symbol for prices in files for symbol in prices.symbols} - set(choices.without))
+    source = recording.source
+    named = {symbol for prices in files for symbol in prices.symbols}
+    found = recording.wanted.in_row_order(named - set(choices.without))
     check_instruments(source, len(found))
     if not found:
         problem = "the option `without=` of the setting data_reading excludes every instrument"

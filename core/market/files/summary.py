@@ -14,6 +14,7 @@ from core.market.files.own_columns import unbooked_dividends
 from core.market.files.panel import step_of
 from core.market.files.prices import Prices
 from core.market.files.recognise import Kind
+from core.market.symbols import sorted_symbols
 
 _SHARE_MOST: Final = 0.02
 """A minimum order should cost at most this share of the cash, because a position is only a few percent of it."""
@@ -79,7 +80,7 @@ def remarks(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> t
 
 def _reordered_columns(symbols: Sequence[str], files: Sequence[Prices]) -> Iterator[str]:
     """Warn if a list of weights in the order of a table's columns would go to the wrong instruments."""
-    if any(prices.kind is Kind.WIDE and list(prices.symbols) != sorted(prices.symbols) for prices in files):
+    if any(prices.kind is Kind.WIDE and tuple(prices.symbols) != sorted_symbols(prices.symbols) for prices in files):
         yield (
             f"instruments are sorted by name, unlike the columns: {named(symbols)}; a list of signals or weights"
             " follows that order, whereas a dict is matched by symbol"

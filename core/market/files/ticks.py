@@ -41,7 +41,7 @@ def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
 
     The files may be unsorted and hold several instruments. Their tables are emptied. Raises MarketDataError.
     """
-    symbols = chosen_symbols(files, recording.source, choices)
+    symbols = chosen_symbols(files, recording, choices)
     found: dict[str, list[Table]] = {symbol: [] for symbol in symbols}
     for prices in files:
         own = sorted(symbol for symbol in set(prices.symbols) if symbol in found)

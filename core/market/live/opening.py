@@ -19,6 +19,7 @@ from core.market.live.live_market import HISTORY_LEAST, HISTORY_ROWS, LiveMarket
 from core.market.live.pause import Pause
 from core.market.live.source import Listing, MarketSource, Page, SourceError
 from core.market.spec import Instruments
+from core.market.symbols import sorted_symbols
 from core.market.units import chosen_lots, units_for
 
 Answer = TypeVar("Answer")
@@ -84,7 +85,7 @@ async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
     step_ms = parse_step(step)
     source = source_of(choice.exchange, address, step=step)
     try:
-        listings = await source.listings(choice.symbols)
+        listings = await source.listings(sorted_symbols(choice.symbols))
         if check_streams := getattr(source, "check_streams", None):
             await check_streams()
         opened_ms = await source.clock_ms()

@@ -34,8 +34,8 @@ class RepeatCheck:
         while self._idle:
             self._idle.popitem()[1].close()
 
-    def after_rehearsal(self, job: Rehearsal, symbols: tuple[str, ...], wording: Wording) -> list[Finding]:
-        """Make a sample, and repeat it. `symbols` is another order of the symbols, or empty."""
+    def after_rehearsal(self, job: Rehearsal, wording: Wording) -> list[Finding]:
+        """Make a sample, and repeat it."""
         try:
             sample = self._result(job)
         except UncheckedError as error:
@@ -44,7 +44,7 @@ class RepeatCheck:
             return [wording.too_slow(job.limit_s)]
         if isinstance(sample, Failure):
             return [wording.outside(sample.denied) if sample.denied else wording.unchecked(f"it fails ({sample.text})")]
-        return self.of_sample(Repetition(setup=job.setup, limit_s=job.limit_s, calls=sample, symbols=symbols), wording)
+        return self.of_sample(Repetition(setup=job.setup, limit_s=job.limit_s, calls=sample), wording)
 
     def of_sample(self, job: Repetition, wording: Wording) -> list[Finding]:
         if not job.calls:

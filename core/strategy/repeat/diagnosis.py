@@ -21,7 +21,6 @@ _STARTS_S: Final = 0.15
 _CALLS_S: Final = 0.15
 """The search spreads this much time for calls, and `_STARTS_S` for restarts, over the sample, and skips the rest."""
 _CALLS_MIN: Final = 8
-_ORDER_CALLS: Final = 32
 _EXAMINED_S: Final = 0.04
 """Further runs that differ are examined while all of them together took less than this."""
 
@@ -32,9 +31,6 @@ class Diagnosis:
     def __init__(self, job: Repetition, replayer: Replayer, verdict: Verdict) -> None:
         self._job = job
         self._replayer = replayer
-        self._remembers = any(call.remembered for call in job.calls)
-        self._order = () if self._remembers else job.symbols
-        """The other order of the symbols, unless the sampled remembered values may be arranged by row."""
         self._verdict = verdict
         self._symbols = job.setup.data.spec.symbols
         self._runs: list[Run] = []
@@ -46,20 +42,7 @@ class Diagnosis:
         self._search()
         if self._runs:
             self._explain()
-        if self._remembers and self._job.symbols and not self._verdict.differences:
-            self._compare_orders()
         self._verdict.is_complete = True
-
-    def _compare_orders(self) -> None:
-        """Run a strategy that remembers in both orders of the symbols, each time from its initial values."""
-        replayer = self._replayer
-        calls = self._job.calls[:_ORDER_CALLS]
-        self._runs = [calls]
-        results = []
-        for varied in ((), (Dependence.SYMBOL_ORDER,)):
-            replayer.restart(calls[0], varied, self._job.symbols)
-            results.append([replayer.call(call, remembers_own=True) for call in calls])
-        self._verdict.differences = self._first(Dependence.SYMBOL_ORDER, results[0], results[1])
 
     @property
     def _calls(self) -> list[Call]:
@@ -103,7 +86,7 @@ class Diagnosis:
                 run = []
                 results = []
                 began_s = elapsed_s()
-                self._replayer.restart(call, VARIATIONS, self._order)
+                self._replayer.restart(call, VARIATIONS)
                 starts_s += elapsed_s() - began_s
             elif not can_continue or call.row == run[-1].row + 1:  # A gap exposes state without a restart.
                 continue
@@ -143,9 +126,7 @@ class Diagnosis:
         if not self._first(Dependence.UNKNOWN, restarted, self._varied):
             return
         for variation in VARIATIONS:
-            if variation is Dependence.SYMBOL_ORDER and not self._order:
-                continue
-            results = replayer.repeat(self._runs, (variation,), self._order)
+            results = replayer.repeat(self._runs, (variation,))
             if self._first(variation, restarted, results):
                 found += self._first(variation, restarted, results, self._computed_in_start(variation))
                 self._verdict.differences = found

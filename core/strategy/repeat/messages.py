@@ -64,8 +64,6 @@ class Repetition(msgspec.Struct, frozen=True, kw_only=True):
     setup: Setup
     limit_s: float
     calls: list[Call]
-    symbols: tuple[str, ...]
-    """Another order of the symbols; empty to keep theirs."""
 
 
 class Retrial(msgspec.Struct, frozen=True, kw_only=True):

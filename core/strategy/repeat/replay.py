@@ -27,10 +27,8 @@ from core.strategy.repeat.sample import Call
 from core.strategy.runner import StrategyRunner
 from core.strategy.user.answers import fields_of
 from core.strategy.user.history import BarHistory, market_before, strict_window
-from core.strategy.user.listings.views import View
 
 VARIATIONS: Final = (
-    Dependence.SYMBOL_ORDER,
     Dependence.STEP,
     Dependence.CLOCK,
     Dependence.START_ACCOUNT,
@@ -81,18 +79,16 @@ class Replayer:
         self.confinement = confinement
         self.runner = StrategyRunner(loader.subject.source, loader.subject.prefix)
 
-    def repeat(
-        self, runs: list[Run], varied: Collection[Dependence] = (), symbols: tuple[str, ...] = ()
-    ) -> list[Result]:
+    def repeat(self, runs: list[Run], varied: Collection[Dependence] = ()) -> list[Result]:
         """Return the results of all calls, after a restart for each run."""
         results: list[Result] = []
         for run in runs:
-            self.restart(run[0], varied, symbols)
+            self.restart(run[0], varied)
             results += map(self.call, run)
         return results
 
-    def restart(self, first: Call, varied: Collection[Dependence] = (), symbols: tuple[str, ...] = ()) -> None:
-        """Start a new instance for the calls from `first` on. `symbols` is the order to use if that is `varied`."""
+    def restart(self, first: Call, varied: Collection[Dependence] = ()) -> None:
+        """Start a new instance for the calls from `first` on."""
         self._varied = varied
         # A new session's first step is 0, and its later steps are shifted.
         self._step_shift = (1 if first.row % 2 else -first.step) if Dependence.STEP in varied else 0
@@ -101,12 +97,9 @@ class Replayer:
             first.row,
             cash=(Dependence.START_ACCOUNT in varied and first.equity) or self._setup.cash,
             is_new_session=Dependence.START_BARS in varied,
-            symbols=symbols if Dependence.SYMBOL_ORDER in varied else (),
         )
 
-    def start(
-        self, row: int, *, cash: float, is_new_session: bool = False, symbols: tuple[str, ...] = ()
-    ) -> Failure | None:
+    def start(self, row: int, *, cash: float, is_new_session: bool = False) -> Failure | None:
         """Start a new instance that serves `row`, and return its failure, if any."""
         setup = self._setup
         self.runner = runner = StrategyRunner(self.runner.source, self.runner.prefix)
@@ -114,8 +107,7 @@ class Replayer:
         self.confinement.denied = ""
         self._failure = None
         try:
-            kind = self._loader.load()
-            runner.prepare(_reordered(kind, symbols) if symbols else kind, setup.data)
+            runner.prepare(self._loader.load(), setup.data)
             runner.assign_keys(iter(setup.switch_keys))
             runner.start(self._start_market(row, cash, is_new_session), setup.parameters)
             runner.set_switches(setup.toggles)
@@ -138,15 +130,14 @@ class Replayer:
         schedule = FitSchedule(self.runner.terms, self._setup.data)
         return schedule.at_row(one.row) == schedule.at_row(other.row)
 
-    def call(self, call: Call, *, remembers_own: bool = False) -> Result:
-        """Repeat a call with its sampled remembered values or, with `remembers_own`, with those of this instance."""
+    def call(self, call: Call) -> Result:
+        """Repeat a call with its sampled remembered values."""
         if self._failure is not None:
             return self._failure
         market = self.market(call.row, call.length, step=call.step + self._step_shift, **call.inputs)
         self._set_clock(call)
         self.confinement.denied = ""
-        if not remembers_own:
-            self.runner.remembered = call.remembered
+        self.runner.remembered = call.remembered
         try:
             result = self.runner.call(market._for_strategy(0, strict_window) or market)
             return fields_of(self.runner.checked(result, market.symbols))
@@ -177,24 +168,6 @@ class Replayer:
 def starting_at(data: MarketData, row: int) -> MarketData:
     """Return `data` as a session sees it whose first step is at `row`."""
     return replace(data, layout=replace(data.layout, library_rows=row - data.layout.history_rows))
-
-
-def _reordered(kind: Any, symbols: tuple[str, ...]) -> type[Strategy]:
-    """Return a subclass that sees its instruments in the order of `symbols`, and answers in the market's order."""
-    rank = {symbol: at for at, symbol in enumerate(symbols)}
-
-    def view_of(market: Market) -> View:
-        rows = np.argsort([rank[symbol] for symbol in market.symbols])
-        return View(market.symbols, np.ones(len(market), np.bool_), rows)
-
-    def start(self: Strategy, market: Market) -> None:
-        kind.start(self, view_of(market).of(market))
-
-    def signals(self: Strategy, market: Market) -> Any:
-        view = view_of(market)
-        return view.restored(kind.signals(self, view.of(market)), self.agents)
-
-    return type(kind.__name__, (kind,), {"start": start, "signals": signals})
 
 
 def change(expected: Result, found: Result, symbols: tuple[str, ...]) -> str:

@@ -35,7 +35,6 @@ _EXPLANATIONS: Final = {
         "with another hash seed",
         "Iterate over sorted(...), because that order also changes with Python's version",
     ),
-    Dependence.SYMBOL_ORDER: ("the order of the symbols", "in the other order", "{order}"),
     Dependence.STEP: (
         "market.step, which restarts at 0 in each session",
         "in a new session",
@@ -66,7 +65,6 @@ class Wording:
     """The strategy's name."""
     when: Callable[[int], str]
     """Names a row, such as `on 2020-01-31`."""
-    order_remedy: str
 
     def finding(self, difference: Difference) -> Finding:
         if difference.dependence is Dependence.OUTSIDE:
@@ -74,7 +72,7 @@ class Wording:
         cause, situation, remedy = _EXPLANATIONS[difference.dependence]
         names = named(difference.names) if difference.names else "a value"
         brief = f"{self.name} depends on {cause.format(names=names)}"
-        remedy = remedy.format(remember=_remember(difference.names), order=self.order_remedy)
+        remedy = remedy.format(remember=_remember(difference.names))
         text = f"{brief}: {situation}, {difference.change} {self.when(difference.row)}. {remedy}"
         return _finding(difference.dependence, brief, text)
 

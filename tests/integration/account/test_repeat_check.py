@@ -11,7 +11,6 @@ import pytest
 from core.client.order_checks import Checked, order_checks
 from core.runtime.hosts.invitation import invitation_to
 from core.runtime.session.findings import FINDINGS
-from core.runtime.settings import ConfigError
 from core.strategy.trial.check import Trial
 from tests.support.virtual.account import virtual_account, write_prices
 from tests.support.waiting import until
@@ -28,29 +27,23 @@ class Mine(Strategy):
 """
 
 
-def test_the_start_asks_and_the_findings_outlast_a_resume(tmp_path, monkeypatch, capsys):
+def test_the_findings_outlast_a_resume(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     (strategy := tmp_path / "mine.py").write_text(GUARDED_FIRST_ROW, encoding="utf-8")
     prices = write_prices(tmp_path / "prices.csv", dict.fromkeys(("ETHUSDT", "BTCUSDT"), lambda bar: 100 + bar % 2))
     flags = {"market": "binance:ETHUSDT,BTCUSDT", "strategy": str(strategy), "toggles": "optimised,m=bft"}
-    monkeypatch.setattr("core.commands.asking.can_ask", lambda: True)
-    monkeypatch.setattr("sys.stdin", io.StringIO("\ny\n"))
 
     async def trade():
         async with virtual_account(tmp_path, prices, "--balance", "USDT=100000", **flags) as account:
             with mock.patch("core.launch.preflight.Trial", Trial):
-                with pytest.raises(ConfigError, match="not confirmed"):
-                    await account.start()
-                assert not (tmp_path / "session-1").exists()
-                assert "order ETHUSDT,BTCUSDT, but a backtest has BTCUSDT,ETHUSDT" in capsys.readouterr().err
                 swarm = await account.start()
             await account.trade_bars(swarm)
-            assert await account.balance("ETH") > 0, "the typed order is kept"
+            assert await account.balance("BTC") > 0, "the first row is a backtest's, however the symbols were typed"
             await account.shut_down(swarm)
             resumed = await account.resume(swarm.session)
             await until(lambda: order_checks(resumed.snapshot()).checked is Checked.ORDERS)
             text = order_checks(resumed.snapshot()).text
-            assert "but mine.py depends on the order of the symbols; mine.py depends on self.initial" in text
+            assert "but mine.py depends on self.initial" in text
             assert FINDINGS in invitation_to(swarm.session, mock.MagicMock()).files
 
     asyncio.run(trade())

@@ -11,8 +11,9 @@ from core.gateway.adapters.factory import make_connector
 from core.gateway.settings import GatewaySettings
 from core.market.choices import Wanted
 from core.market.live.live_market import LiveMarket, parse_market
+from core.market.load import load_market
 from core.market.spec import Instruments
-from core.market.symbols import resolve_symbol
+from core.market.symbols import resolve_symbol, sorted_symbols
 from core.market.units import units_for
 from core.model.scale import MarketScale
 from core.protocols.fix.message import FixMessage, body_of
@@ -74,3 +75,28 @@ def test_orders_to_a_binance_venue(tmp_path: Path) -> None:
 def test_fix_fields_come_back_as_they_were_sent() -> None:
     message = FixMessage(((55, "小猫USDT".encode()), (58, "é".encode("latin-1"))))
     assert (message.get(55), body_of(message)) == ("小猫USDT", [(55, "小猫USDT"), (58, r"\xe9")])
+
+
+def recording_of(folder: Path, names: list[str]) -> Path:
+    """Write prices at which each symbol costs its index in `names`, plus 1."""
+    days = np.datetime64("2020-01-01") + np.arange(1_000)
+    rows = [f"{day},{name},{at + 1}" for day in days for at, name in enumerate(names)]
+    path = folder / "prices.csv"
+    path.write_text("\n".join(["date,instrument,close", *rows]), encoding="utf-8")
+    return path
+
+
+@pytest.mark.parametrize("reading", ["", "exact"])
+@pytest.mark.parametrize("spelling", ["{}USDT", "{}/USDT", "{}_USDT", "{}-usdt"])
+def test_every_spelling_gives_the_same_rows(tmp_path: Path, spelling: str, reading: str) -> None:
+    names = [spelling.format(asset) for asset in ("ETHW", "ETH", "ETHFI", "btc")]
+    data = load_market(recording_of(tmp_path, names), reading=reading)
+    assert data.spec.symbols == sorted_symbols(names) == tuple(reversed(names))
+    assert data.closes(0, 1).ravel().tolist() == [4, 3, 2, 1]
+
+
+def test_a_stored_session_keeps_the_order_of_its_recording(tmp_path: Path) -> None:
+    stored = Instruments(("ETH/USDT", "ETHFI/USDT"), 0.01, 1.0)
+    data = load_market(recording_of(tmp_path, list(stored.symbols)), stored)
+    assert data.spec.symbols == stored.symbols != sorted_symbols(stored.symbols)
+    assert data.closes(0, 1).ravel().tolist() == [1, 2]

@@ -59,11 +59,6 @@ CAUSES = {
          "rises = np.array(market.symbols) == first"},
         "the order of a set",
     ),
-    "position": ({"signals": "rises[0] = False"}, "the order of the symbols"),
-    "position and remembered": (
-        {"declared": "mean = remembered(None)", "signals": f"{AVERAGE}; rises[0] = False"},
-        "the order of the symbols",
-    ),
     "file": (
         {"start": "open('count', 'a').close()", "signals": "n = len(open('count').read()); rises &= n % 3 == 0; "
          "open('count', 'w').write('x' * (n + 1))"},
@@ -107,7 +102,7 @@ def findings(strategy, **options):
 
 
 @pytest.mark.parametrize("case", CAUSES)
-@pytest.mark.ci_cases(*CAUSES.keys() - {"attribute", "position", "time"})
+@pytest.mark.ci_cases(*CAUSES.keys() - {"attribute", "time"})
 def test_the_true_cause_is_named_with_the_first_difference(case):
     parts, cause = CAUSES[case]
     (finding,) = findings(write(**parts))
@@ -116,9 +111,10 @@ def test_the_true_cause_is_named_with_the_first_difference(case):
 
 
 def test_two_causes_are_both_named():
-    state, order = findings(write(start="self.mean = None", signals=f"{AVERAGE}; rises[0] = False"))
+    signals = f"{AVERAGE}; rises &= market.step % 2 == 0"
+    state, step = findings(write(start="self.mean = None", signals=signals))
     assert "self.mean" in state
-    assert "the order of the symbols" in order
+    assert "market.step" in step
 
 
 @pytest.mark.parametrize("case", HARMLESS)
