@@ -1,16 +1,14 @@
-"""What commands say and ask about this user's other swarms, and how `kill` and `stop` choose among them."""
+"""What commands say about this user's other swarms, and how `kill` and `stop` choose among them."""
 
 from __future__ import annotations
 
 import os
-import sys
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.asking import can_ask
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import plain
 from core.runtime.registry.account import account_of, stored_account
@@ -47,9 +45,10 @@ def name_swarm(session: Session, console: Console) -> None:
     remarks(console).print(text, soft_wrap=True)
 
 
-def name_other_swarms(chosen: Session, command: str, console: Console) -> None:
-    """Print every active swarm that `command` leaves alone, because it chose another by default."""
-    others = [swarm for swarm in active_swarms() if swarm.session.directory != chosen.directory.resolve()]
+def name_other_swarms(chosen: Collection[Session], command: str, console: Console) -> None:
+    """Print every active swarm that `command` leaves alone, because it chose others by default."""
+    directories = {session.directory.resolve() for session in chosen}
+    others = [swarm for swarm in active_swarms() if swarm.session.directory not in directories]
     for swarm in others:
         remedy = command if swarm.has_folder else "stop"
         _warn(f"not affected: {swarm_sentence(swarm)}; use `tradetui {remedy} {plain(swarm.name)}`", console)
@@ -84,25 +83,22 @@ def session_elsewhere() -> Session | None:
     return swarms[0].session if swarms and not is_ambiguous else None
 
 
-def confirm_shared_account(
+def refuse_shared_account(
     settings: Settings, symbols: Iterable[str], console: Console, own: Session | None = None
 ) -> None:
-    """Warn if another swarm trades these symbols on the same account. In a terminal, also ask whether to start.
+    """Raise SessionError if another swarm trades one of these symbols on the same account.
 
-    Raises SessionError unless the user agrees.
+    A swarm of which this host cannot tell that only causes a warning, because the user has no way to prove it wrong.
     """
     overlaps = find_overlaps(account_of(settings, os.environ), symbols, own)
+    if certain := [overlap.warning for overlap in overlaps if overlap.is_certain]:
+        raise SessionError(f"nothing was started: {'; '.join(certain)}")
     for overlap in overlaps:
         _warn(f"warning: {overlap.warning}", console)
-    if not overlaps or not can_ask():
-        return
-    remarks(console).print("Start another swarm on this account? [y/N] ", end="")
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise SessionError("another swarm on this account was not confirmed, so nothing was started")
 
 
-def confirm_shared_restart(session: Session, settings: Settings, console: Console) -> None:
-    """Check that a stored session's key belongs to its account, and call `confirm_shared_account`."""
+def check_restart(session: Session, settings: Settings, console: Console) -> None:
+    """Check that a stored session's key belongs to its account, and call `refuse_shared_account`."""
     from core.launch.start import reads_account
 
     if reads_account(settings):
@@ -112,7 +108,7 @@ def confirm_shared_restart(session: Session, settings: Settings, console: Consol
         check_resumed_account(session, settings, lambda text: _warn(text, console))
     instruments = session.instruments() if settings.venue_address else None
     symbols = () if instruments is None else instruments.symbols
-    confirm_shared_account(settings, symbols, console, own=session)
+    refuse_shared_account(settings, symbols, console, own=session)
 
 
 def _warn(text: str, console: Console) -> None:

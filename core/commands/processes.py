@@ -79,7 +79,7 @@ def _run_process(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _run_foreground(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.other_swarms import confirm_shared_restart
+    from core.commands.other_swarms import check_restart
     from core.gateway.adapters.live_venue import confirm_live, give_leave
     from core.launch.companion import recorder_beside
     from core.launch.process import run_process
@@ -93,7 +93,7 @@ def _run_foreground(arguments: argparse.Namespace, console: Console) -> int:
     if name == "gateway":
         name = gateway_name(GATEWAY_ID + getattr(arguments, "id", 0))
         confirm_live(session.settings(), arguments.live, session=session)
-        confirm_shared_restart(session, session.settings(), console)
+        check_restart(session, session.settings(), console)
         give_leave(session, session.settings(), arguments.live)
         if session.settings().venue_address:
             session.mark_unfinished()

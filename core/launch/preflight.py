@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from core.launch.readiness import Readiness, market_readiness
+from core.launch.required import check_required
 from core.launch.start import checked_market
 from core.market.events import MarketData
 from core.market.spec import Instruments
@@ -30,6 +31,7 @@ def check_new_session(
 
     `describe` receives a description of the market and of the copied files. Raises ConfigError.
     """
+    check_required(settings)
     if settings.strategy:
         # The child imports the strategies while this process loads the market.
         with contextlib.closing(Trial(settings, patience, toggle_keys)) as trial:

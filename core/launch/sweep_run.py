@@ -25,6 +25,7 @@ from typing import Any
 
 import numpy as np
 
+from core.launch.required import check_required
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.runtime.module_command import module_command
 from core.runtime.settings import ConfigError, Settings, load_settings, read_toml, shown_value
@@ -211,7 +212,7 @@ def read_spec(path: Path) -> SweepSpec:
             "factors, values or replicates"
         )
     for cell in spec.cells():
-        load_settings(**flags_of(spec, cell))
+        check_required(load_settings(**flags_of(spec, cell)))
     return spec
 
 

@@ -159,6 +159,7 @@ def _live(symbols: str, *, has_stop: bool = False, crashes: bool = False, has_ke
             market=f"binance:{symbols}",
             market_address=f"http://{address}",
             venue_address=f"ws://{address}",
+            step="1s",
             strategy="hold.py",
             toggles="optimised",
             existing_holdings="keep",

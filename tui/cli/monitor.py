@@ -266,7 +266,7 @@ def _existing_swarm(
 ) -> tuple[Session, _Opening]:
     """Prepare to attach to the session `running` or, if that is None, to the one named on the command line. A stopped
     local swarm is restarted. Return the session and the options for opening the monitor."""
-    from core.commands.other_swarms import confirm_shared_restart
+    from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch import early_supervisor
@@ -291,7 +291,7 @@ def _existing_swarm(
         if changed := changed_links_notice(session.directory):
             console.print(changed, style="yellow")
         confirm_live(settings, arguments.live)
-        confirm_shared_restart(session, settings, console)
+        check_restart(session, settings, console)
         start_swarm(settings, owned=False, session=session, live=arguments.live)
         if changed := changed_strategy_notice(session):
             console.print(changed, style="yellow")

@@ -16,6 +16,7 @@ from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
 from core.commands.usage.setting_groups import grouped_settings
+from core.launch.required import REQUIRED_SETTINGS
 from core.runtime.settings import RETIRED_SETTINGS, ConfigError, Settings, shown_value
 from core.runtime.settings.editing import overridden, settings_of, with_text, write_changes
 from tui.keys import parse_keys
@@ -69,6 +70,8 @@ class SettingsScreen(ModalScreen[str]):
         self._session_file = session_file
         self._withheld = Settings.model_fields.keys() - PAGE_SETTINGS if on_page else set()
         self._warned_of: dict[str, object] = {}
+        self._entered: set[str] = set()
+        """The settings for which the user has entered a value, even if it is the one that they had."""
         self._problem = ""
         self._searching = False
         """True while the input box holds a search for a setting's name, not a value."""
@@ -120,10 +123,12 @@ class SettingsScreen(ModalScreen[str]):
 
     @property
     def _changes(self) -> dict[str, object]:
+        # A start may require these settings to be in the file, even with their defaults.
+        stated = self._entered.intersection(REQUIRED_SETTINGS) - self._before.model_fields_set
         return {
             name: getattr(self._settings, name)
             for name in Settings.model_fields
-            if getattr(self._settings, name) != getattr(self._before, name)
+            if name in stated or getattr(self._settings, name) != getattr(self._before, name)
         }
 
     def _chosen(self) -> str:
@@ -190,6 +195,7 @@ class SettingsScreen(ModalScreen[str]):
             self._say(str(error))
             return False
         self._settings = settings
+        self._entered.add(name)
         self.query_one(OptionList).replace_option_prompt(name, self._line(name))
         self._leave_the_value()
         return True

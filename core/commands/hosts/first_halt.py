@@ -17,6 +17,7 @@ from typing import Final, NoReturn
 from core.client.connection_keys import take_seat
 from core.commands.session_argument import add_session_argument
 from core.model.control_requests import ChangeTrading
+from core.runtime.registry.swarms import active_swarms, swarms_at_exchanges
 from core.runtime.session import Session, SessionError, default_sessions, find_session
 from core.state.signed_changes import TradingState, encode_change, sign_trading
 from net.identity import Identity, member_id
@@ -55,13 +56,13 @@ def halt_gateways(words: list[str]) -> None:
 
 
 def _chosen_sessions(arguments: argparse.Namespace) -> list[Session]:
-    """Return the sessions that the regular command will halt. The registry is imported only if it is needed."""
+    """Return the sessions that the regular command will halt."""
     if arguments.session is not None:
         return [] if arguments.all else [find_session(arguments.session)]
     if arguments.all:
-        from core.runtime.registry.swarms import active_swarms
-
         return [swarm.session for swarm in active_swarms()]
+    if at_exchanges := swarms_at_exchanges():
+        return [swarm.session for swarm in at_exchanges]
     if defaults := default_sessions():
         return defaults[:1]
     from core.commands.other_swarms import session_elsewhere

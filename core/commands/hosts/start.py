@@ -62,7 +62,7 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
 
 
 def _start(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.other_swarms import confirm_shared_restart
+    from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
     from core.launch.start import changed_strategy_notice, start_swarm
     from core.runtime.hosts.admission import awaited
@@ -84,7 +84,7 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
         remarks(console).print(notice, style="yellow", soft_wrap=True)
     settings, processes = prepare(session, arguments)
     if any(name.startswith("gateway") for name in processes):
-        confirm_shared_restart(session, settings, console)
+        check_restart(session, settings, console)
     asyncio.run(stop_session(session))
     _refuse_second_copies(session)
     failure = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))

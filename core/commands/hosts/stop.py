@@ -58,7 +58,7 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
         return 0 if asyncio.run(stop(session, console, local=arguments.local)) else 1
     finally:
         if arguments.session is None:
-            name_other_swarms(session, "stop", console)
+            name_other_swarms([session], "stop", console)
 
 
 def confirm_stop(session: Session) -> None:

@@ -46,7 +46,7 @@ def _flatten(arguments: argparse.Namespace, console: Console) -> int:
         raise ConfigError("--symbols names no instrument; omit it to close all positions")
     session = running_session(arguments.session)
     if arguments.session is None:
-        name_other_swarms(session, "flatten", console)
+        name_other_swarms([session], "flatten", console)
     if not arguments.yes and not sys.stdin.isatty():
         raise ConfigError("flatten asks for confirmation, but there is no terminal; add --yes")
     return asyncio.run(_connected(session, names, arguments, console))

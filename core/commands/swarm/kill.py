@@ -1,11 +1,11 @@
-"""`tradetui kill`: halts one swarm or all of them. `core.commands.hosts.first_halt` has already told the gateways."""
+"""`tradetui kill`: halts one swarm or several. `core.commands.hosts.first_halt` has already told the gateways."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
 import io
-from pathlib import Path
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from rich.console import Console
@@ -30,8 +30,8 @@ def add_kill_command(commands: Commands) -> None:
         example='tradetui kill --reason "wrong prices"',
     )
     add_reason_flag(kill)
-    add_session_argument(kill)
-    kill.add_argument("--all", action="store_true", help="halt all your swarms, wherever their folders are")
+    add_session_argument(kill, "every swarm that trades at an exchange, or else the newest")
+    kill.add_argument("--all", action="store_true", help="halt all your swarms, also those on paper")
     kill.add_argument(
         "--cancel-stops",
         action="store_true",
@@ -41,39 +41,61 @@ def add_kill_command(commands: Commands) -> None:
 
 
 def _kill(arguments: argparse.Namespace, console: Console) -> int:
-    if not arguments.all:
-        halt = kill_one(arguments.session, arguments.reason, console, cancels_stops=arguments.cancel_stops)
-        return 0 if asyncio.run(halt) else 1
-    if arguments.session is not None:
+    from core.commands.other_swarms import deleted_session
+
+    reason = arguments.reason
+    if arguments.all and arguments.session is not None:
         raise SessionError("nothing was halted: give either --all or a session")
-    return 0 if asyncio.run(kill_all(arguments.reason, console, cancels_stops=arguments.cancel_stops)) else 1
+    if arguments.all:
+        halt = kill_all(reason, console, cancels_stops=arguments.cancel_stops)
+    elif arguments.session is None:
+        halt = kill_default(reason, console, cancels_stops=arguments.cancel_stops)
+    else:
+        named = deleted_session(arguments.session) or running_session(arguments.session)
+        halt = _halt(named, reason, console, cancels_stops=arguments.cancel_stops)
+    return 0 if asyncio.run(halt) else 1
 
 
-async def kill_one(directory: Path | None, reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
-    """Halt the swarm in `directory`, or else the default one, and return whether it halted. Raises SessionError."""
-    from core.commands.other_swarms import deleted_session, name_other_swarms, session_elsewhere
+async def kill_default(reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
+    """Halt every swarm at an exchange, or else the newest swarm, and return whether each has halted.
 
-    if directory is not None:
-        named = deleted_session(directory) or running_session(directory)
-        return await _halt(named, reason, console, cancels_stops=cancels_stops)
+    Raises SessionError.
+    """
+    from core.commands.other_swarms import name_other_swarms
+    from core.runtime.registry.swarms import swarms_at_exchanges
+
+    swarms = swarms_at_exchanges()
+    sessions = [swarm.session for swarm in swarms] or [_newest_session(console)]
+    try:
+        if len(swarms) > 1:
+            return await _halt_each(swarms, reason, console, cancels_stops=cancels_stops)
+        return await _halt(sessions[0], reason, console, cancels_stops=cancels_stops)
+    finally:
+        name_other_swarms(sessions, "kill", console)
+
+
+def _newest_session(console: Console) -> Session:
+    from core.commands.other_swarms import session_elsewhere
+
     session = session_elsewhere()
     if session is None:
-        session = running_session(None)
-    else:
-        remarks(console).print(f"using session {session.directory}", soft_wrap=True)
-    try:
-        return await _halt(session, reason, console, cancels_stops=cancels_stops)
-    finally:
-        name_other_swarms(session, "kill", console)
+        return running_session(None)
+    remarks(console).print(f"using session {session.directory}", soft_wrap=True)
+    return session
 
 
 async def kill_all(reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
-    """Halt all swarms at once, and return whether each has halted. Raises SessionError if none is running."""
+    """Halt all swarms, and return whether each has halted. Raises SessionError if none is running."""
     from core.runtime.registry.swarms import active_swarms
 
     swarms = active_swarms()
     if not swarms:
         raise SessionError(f"no swarm is running with the home directory {home_directory()}, so nothing was halted")
+    return await _halt_each(swarms, reason, console, cancels_stops=cancels_stops)
+
+
+async def _halt_each(swarms: Sequence[KnownSwarm], reason: str, console: Console, *, cancels_stops: bool) -> bool:
+    """Halt the swarms concurrently, and return whether each has halted."""
     halts = [_halt_among_others(swarm, reason, console, cancels_stops=cancels_stops) for swarm in swarms]
     outcomes = await asyncio.gather(*halts)
     failed = [swarm.name for swarm, has_halted in zip(swarms, outcomes, strict=True) if not has_halted]

@@ -33,4 +33,4 @@ def _reduce(arguments: argparse.Namespace, console: Console) -> int:
         return 0 if asyncio.run(change_trading(session, TradingState.REDUCING, arguments.reason, console)) else 1
     finally:
         if arguments.session is None:
-            name_other_swarms(session, "reduce", console)
+            name_other_swarms([session], "reduce", console)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.other_swarms import confirm_shared_account
+from core.commands.other_swarms import refuse_shared_account
 from core.gateway.adapters.live_venue import confirm_live
 from core.launch import start
 from core.launch.preflight import check_new_session
@@ -38,7 +38,7 @@ def start_new_swarm(
     confirm_live(settings, live)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded
     if not start.reads_account(settings):
-        confirm_shared_account(settings, instruments.symbols, console)
+        refuse_shared_account(settings, instruments.symbols, console)
         session = start.new_session(settings, directory, traded=traded, console=console)
         for text in readiness.accept():
             say(text, style="yellow")
@@ -55,7 +55,7 @@ def start_new_swarm(
         refuse_occupied_folder(directory)
     with account_lock(settings, say):
         recognise_account(settings, instruments)
-        confirm_shared_account(settings, instruments.symbols, console)
+        refuse_shared_account(settings, instruments.symbols, console)
         session = create_successor(settings, traded, directory=directory, console=console, readiness=readiness)
         return start.start_swarm(session.settings(), owned=owned, session=session, live=live)
 

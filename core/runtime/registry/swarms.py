@@ -77,6 +77,11 @@ def active_swarms() -> list[KnownSwarm]:
     return sorted(_find(with_stopped=False), key=lambda swarm: swarm.started_ns, reverse=True)
 
 
+def swarms_at_exchanges() -> list[KnownSwarm]:
+    """Return the active swarms that trade at an outside venue, all of which a bare `tradetui kill` halts."""
+    return [swarm for swarm in active_swarms() if swarm.account is not None]
+
+
 def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
     entries = {Path(entry.directory): entry for entry in read_entries()}
     scanned = scan_processes()

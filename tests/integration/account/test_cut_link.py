@@ -76,6 +76,7 @@ def start_trading(folder: Path, exchange: ExchangeProcess, protocol: str) -> Non
     settings = f"""
         strategy = "hold.py"
         market = "{MARKETS[protocol]}"
+        step = "1s"
         market_address = "http://127.0.0.1:{PORT}"
         gateway_protocol = "{protocol}"
         venue_address = "{exchange.address}"

@@ -21,7 +21,7 @@ from rich.console import Console
 from core.accounting.orders.export import export_settled_orders
 from core.accounting.trading_record import performance_of
 from core.accounting.verify import verify
-from core.commands.other_swarms import confirm_shared_restart
+from core.commands.other_swarms import check_restart
 from core.gateway.adapters.binance.connector import BinanceConnector
 from core.gateway.adapters.preflight import ExchangeLook
 from core.gateway.journal import OrderJournal
@@ -278,11 +278,9 @@ def test_a_new_key_takes_over_and_another_accounts_key_does_not(tmp_path: Path, 
             assert taken(last) == about(await account.balance("AAA") - KEPT)
             assert taken(last) > 90
             if proof == "id":
-                await asyncio.to_thread(confirm_shared_restart, last, beside, Console(quiet=True))
+                await asyncio.to_thread(check_restart, last, beside, Console(quiet=True))
                 with pytest.raises(SessionError, match="belongs to another account"):
-                    await asyncio.to_thread(
-                        confirm_shared_restart, last, account.settings(venue_keys=foreign), Console()
-                    )
+                    await asyncio.to_thread(check_restart, last, account.settings(venue_keys=foreign), Console())
 
     asyncio.run(trade())
 

@@ -78,6 +78,7 @@ async def live_site(
         settings = {
             "strategy": str(folder / "own.py"),
             "market": "binance:AAAUSDT",
+            "step": "1s",
             "market_address": exchange.address.replace("ws:", "http:"),
             "venue_address": exchange.address,
             "venue_keys": str(exchange.keys_file),

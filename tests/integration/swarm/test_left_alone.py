@@ -98,6 +98,33 @@ def test_two_swarms_on_one_account_name_each_other_until_one_stops(tmp_path):
     asyncio.run(trade())
 
 
+@pytest.mark.events_max(120_000, "three swarms run at once")
+def test_a_bare_kill_halts_every_swarm_at_an_exchange_even_if_one_fails(tmp_path):
+    data = flat_market(tmp_path)
+
+    async def trade():
+        async with running_exchange(tmp_path / "exchange", "--bar", "1m", "--data", str(data)) as (venue, address):
+            settings = {"market_address": f"http://{address}", "step": "1m"}
+            settings |= {"venue_address": f"ws://{address}", "venue_keys": str(venue.settings.keys_file)}
+            async with (
+                virtual_swarm(tmp_path / "first", market="binance:S00", **settings) as first,
+                virtual_swarm(tmp_path / "second", market="binance:S01", **settings) as second,
+                virtual_swarm(sessions_root(), **DEMONSTRATION) as newest,
+            ):
+                keys = (second.session.directory / "keys").rename(tmp_path / "keys")
+                output = await tradetui("kill", code=1)
+                keys.rename(second.session.directory / "keys")
+                assert f"{first.session.directory}: swarm: " in output
+                assert f"{second.session.directory} may still send orders" in output
+                await reaches(first, TradingState.HALTED)
+
+                assert "not affected: swarm session at the embedded venue" in await tradetui("kill")
+                await reaches(second, TradingState.HALTED)
+                assert newest.snapshot().trading == TradingState.ACTIVE
+
+    asyncio.run(trade())
+
+
 def test_a_second_flatten_names_what_the_first_leaves_open():
     async def trade():
         async with virtual_swarm(sessions_root(), **DEMONSTRATION) as swarm:

@@ -113,6 +113,19 @@ def test_whom_to_alert_holds_for_the_running_swarm_unless_a_web_page_says_it(is_
     assert read_settings(running) == load_settings(nodes=7, on_alert="" if is_web else "tell")
 
 
+def test_a_required_setting_is_written_although_its_value_is_the_default(tmp_path):
+    async def session():
+        app, _ = monitor(tmp_path / "swarm.toml")
+        async with app.run_test(size=SIZES[1]) as pilot:
+            app.action_settings("on_alert")
+            await pilot.pause()
+            await pilot.press("enter", *"none", "ctrl+s")
+            await settle(app, pilot)
+
+    asyncio.run(session())
+    assert 'on_alert = "none"' in (tmp_path / "swarm.toml").read_text(encoding="utf-8")
+
+
 @pytest.mark.slow
 def test_escape_leaves_the_value_and_then_the_screen_and_nothing_is_written(tmp_path):
     path = tmp_path / "swarm.toml"
