@@ -93,8 +93,8 @@ class ExitSender:
 
     @property
     def is_urgent(self) -> bool:
-        """Whether the exit of a stop that fired within a bar is due."""
-        return any(map(self._has_fired, self._state.due_exits()))
+        """Whether a `flatten`, or the exit of a stop that fired within a bar, is due."""
+        return any(map(self._cannot_wait, self._state.due_exits()))
 
     @property
     def precedes_cycle(self) -> bool:
@@ -109,6 +109,9 @@ class ExitSender:
             if is_unpriced and time.monotonic() < attempts.since_s + PRECEDENCE_S:
                 return True
         return False
+
+    def _cannot_wait(self, due: DueExit) -> bool:
+        return due.reason == Reason.FLATTEN or self._has_fired(due)
 
     def _has_fired(self, due: DueExit) -> bool:
         return due.reason in STOP_REASONS and due.instrument in self._state.stops.fired
@@ -142,7 +145,7 @@ class ExitSender:
         untried_at_s = {due.instrument: each.next_s for due, each in before.items() if each.obstacle is None}
         self._attempts = {}
         for due in self._state.due_exits():
-            delay_s = 0.0 if due.reason == Reason.FLATTEN or self._has_fired(due) else AFTER_CYCLE_S
+            delay_s = 0.0 if self._cannot_wait(due) else AFTER_CYCLE_S
             # With short bars, each cycle may change the exit's size. That must not restart the wait.
             delay_s = min(delay_s, untried_at_s.get(due.instrument, math.inf) - now_s)
             if before:  # after a partial fill, the order book needs a moment to fill up again

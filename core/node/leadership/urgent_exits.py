@@ -1,4 +1,4 @@
-"""Sends the exit of a fired stop while a slow strategy, or slow pattern matching, keeps a live cycle busy."""
+"""Sends a `flatten`, or a fired stop's exit, while a slow strategy or slow pattern matching keeps a live cycle busy."""
 
 from __future__ import annotations
 

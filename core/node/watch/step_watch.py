@@ -13,7 +13,7 @@ class StepWatch:
         self._state = parts.state
         self._prices = parts.prices
         self._condition = parts.condition
-        self._workload = workload
+        self.workload = workload
         self.debt = StepDebt()
         self._decided = -1
         """The newest step at which the log has decided every instrument."""
@@ -46,7 +46,7 @@ class StepWatch:
         if obstacles.awaits_fit:
             due = None
         if due is not None:
-            allowance_s = self._workload.allowance_s(self._state, due, is_first=self._is_first)
+            allowance_s = self.workload.allowance_s(self._state, due, is_first=self._is_first)
             grace += round(allowance_s)
             if 1e3 * allowance_s >= self._state.spec.step_ms:
                 self.debt.allow_skipping()

@@ -15,6 +15,10 @@ from core.strategy.guarded import START_MAX_S
 from core.strategy.step.missed_bars import FETCH_TIMEOUT_S, RECENT_STEPS
 from core.tracing.hangs.leader import WARM_UP_S
 
+STRATEGY_S: Final = 1.0
+"""The time per step of a user's strategy that the normal grace covers."""
+CALLS_IN_TURN: Final = 3
+"""A leader calls the strategy again after an exit, and the peers may repeat that call only after the leader has."""
 PYTHON_CELL_S: Final = 1e-6
 """The time allowed for one cell of a DTW matrix in plain Python."""
 KERNEL_CELL_S: Final = 2e-8
@@ -34,6 +38,9 @@ class Analysis(Protocol):
     @property
     def strategies(self) -> Sized: ...
 
+    @property
+    def leader_strategy_s(self) -> float: ...
+
 
 @dataclass(frozen=True, slots=True)
 class Workload:
@@ -42,13 +49,19 @@ class Workload:
     settings: Settings
     analysis: Analysis
 
+    @property
+    def slow_strategies_s(self) -> float:
+        """The time for which slow strategies may keep an honest leader from all of its other work."""
+        usual_s = len(self.analysis.strategies) * STRATEGY_S
+        return CALLS_IN_TURN * max(0.0, self.analysis.leader_strategy_s - usual_s)
+
     def allowance_s(self, state: SwarmState, step: int, *, is_first: bool) -> float:
         """Return the further time for `step`. `is_first` means that no step was decided since this node started."""
         settings = self.settings
         strategies = len(self.analysis.strategies)
         seconds = parse_pace(settings.pace).seconds_per_step + self._matching_s(state)
         # The normal grace covers one strategy. The peers may run each of them only after the leader has.
-        seconds += 2 * max(0, strategies - 1) * settings.strategy_time_max_ms / 1e3
+        seconds += 2 * max(0, strategies - 1) * STRATEGY_S
         if is_first:
             seconds += START_MAX_S if strategies else WARM_UP_S
         if state.live_bars is None:

@@ -22,7 +22,6 @@ from core.node.watch.obstacles import ObstacleFinder, Obstacles
 from core.node.watch.step_watch import StepWatch
 from core.node.watch.waste import WastedOrders
 from core.runtime.endpoints import timer_scale
-from core.runtime.settings import Settings
 from core.state.deadlines import deadlines_of
 from core.state.entries import Applied, DecisionBatch
 from core.state.open_orders import has_open_orders, open_ids_up_to, orders_of_step
@@ -34,23 +33,19 @@ from net.messages import Committed
 CHECK_INTERVAL_S: Final = 1.0
 GRACE_CHECKS: Final = 5
 """Short enough that a leader is late before an order of the default lifetime expires."""
-STRATEGY_S: Final = 1.0
-"""The time per step of a user's strategy that `GRACE_CHECKS` covers."""
 INSTRUMENT_CHECKS: Final = 0.5
 """Further grace for each instrument, while the leader decides or sends orders one at a time."""
 SKIPPED_AUDITS: Final = 4
 """Audits that are skipped after one that found nothing, unless the log changes. Dust can stay due for weeks."""
 
 
-def grace_checks(settings: Settings, toggles: Toggles, instruments: int) -> int:
+def grace_checks(toggles: Toggles, instruments: int, slow_strategies_s: float) -> int:
     """Return how many checks a debt may last. An honest leader may have to finish a cycle first."""
     checks: float = GRACE_CHECKS
     sends_together = toggles.parallel_orders or toggles.async_confirmation
     if not (toggles.batching and sends_together):
         checks += INSTRUMENT_CHECKS * instruments
-    if settings.strategy:  # The peers may run the strategy only after the leader has.
-        checks += 2 * max(0.0, settings.strategy_time_max_ms / 1e3 - STRATEGY_S) / CHECK_INTERVAL_S
-    return math.ceil(checks)
+    return math.ceil(checks + slow_strategies_s / CHECK_INTERVAL_S)
 
 
 class LeaderWatch(LogFollower):
@@ -70,7 +65,6 @@ class LeaderWatch(LogFollower):
         event: Callable[[Severity, str], None],
     ) -> None:
         """`own_budget` is the budget that this node keeps to while it leads."""
-        self._settings = parts.settings
         self._state = parts.state
         self._agreement = parts.agreement
         self._own_budget = own_budget
@@ -147,7 +141,8 @@ class LeaderWatch(LogFollower):
 
     @property
     def _grace(self) -> int:
-        return grace_checks(self._settings, self._state.toggles, len(self._state.spec.instruments))
+        instruments = len(self._state.spec.instruments)
+        return grace_checks(self._state.toggles, instruments, self._steps.workload.slow_strategies_s)
 
     def _follow_leader(self) -> None:
         leader = self._replica.leader

@@ -27,6 +27,12 @@ def test_toggles_that_the_user_wrote_win(tmp_path: Path, monkeypatch: pytest.Mon
     assert load_settings(market=MARKET).toggles == "baseline"
 
 
+@pytest.mark.parametrize(("step", "limit_s"), [("1s", 1), ("1m", 6), ("1d", 30)])
+def test_the_time_limit_of_a_strategy_follows_from_the_step(step: str, limit_s: int) -> None:
+    assert Settings(market=MARKET, step=step).strategy_time_max_ms == 1_000 * limit_s
+    assert Settings(market=MARKET, step=step, strategy_time_max_ms=1_000).strategy_time_max_ms == 1_000
+
+
 def test_a_session_stores_the_resolved_values(tmp_path: Path) -> None:
     settings = load_settings(market=MARKET, step="1h")
     write_settings(settings, tmp_path / "session.toml")
