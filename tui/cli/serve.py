@@ -27,13 +27,9 @@ def add_serve_command(commands: Commands) -> None:
     add_session_argument(parser)
     parser.add_argument("--host", default="127.0.0.1", help="address on which the web server listens")
     add_number(parser, "--port", 8000, "TCP port on which the web server listens")
+    parser.add_argument("--control", action="store_true", help="let the pages change the swarm")
     parser.add_argument(
-        "--control", action="store_true", help="print a URL with a token; pages opened with it can change the swarm"
-    )
-    parser.add_argument(
-        "--no-token",
-        action="store_true",
-        help="with --control: require no token, so that anybody who reaches the port can change the swarm",
+        "--no-token", action="store_true", help="serve anybody who reaches the port, not only the printed URL"
     )
     parser.add_argument(
         "--proxy",
@@ -79,7 +75,7 @@ def serve(
 ) -> None:
     """Serve until Ctrl-C. `proxies` is a list in the format of the setting `serve_proxies`.
 
-    With `control`, pages opened with the printed token can change the swarm; without `use_token`, all pages can.
+    With `control`, pages can change the swarm. Without `use_token`, they open without the printed token.
     Raises ConfigError for an invalid proxy.
     """
     from tui.web.access import Access
@@ -89,20 +85,19 @@ def serve(
         listed = parse_proxies(proxies)
     except ValueError as error:
         raise ConfigError(str(error)) from None
-    token = secrets.token_urlsafe(TOKEN_BYTES) if control and use_token else ""
+    token = secrets.token_urlsafe(TOKEN_BYTES) if use_token else ""
     access = Access(host, listed, control, token)
 
-    if not control:
-        allowed = "read-only"
-    else:
-        allowed = "with control; read-only without the token" if token else "anybody who opens it controls the swarm"
+    allowed = "with control" if control else "read-only"
+    if not token:
+        allowed += ", to anybody who reaches the port"
     name = {"0.0.0.0": "127.0.0.1", "": "127.0.0.1", "::": "::1"}.get(host, host)
     url = f"http://{f'[{name}]' if ':' in name else name}:{port}{token and f'/?token={token}'}"
     lines = [f"{url} shows {session.directory.name}, {allowed}; Ctrl-C ends it"]
     # Browsers do not send a fragment, so the token stays out of the proxy's access log.
     lines += [f"through the proxy: {proxy}/{token and f'#token={token}'}" for proxy in listed]
     if not access.is_loopback:
-        lines.append(f"listening on {host or 'all addresses'} without encryption: anybody who reaches it can watch")
+        lines.append(f"listening on {host or 'all addresses'} without encryption; prefer an ssh tunnel")
     console.print("\n".join(lines), soft_wrap=True)
     console.file.flush()
     MonitorServer(session, host, port, access).serve()

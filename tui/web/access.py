@@ -1,4 +1,4 @@
-"""Decides from a request's headers whether it is served, and whether its page may change the swarm."""
+"""Decides from a request's headers and token whether it is served."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ class Access:
     """The address or name that the server listens on."""
     proxies: tuple[WebOrigin, ...] = ()
     control: bool = False
+    """Whether pages may change the swarm."""
     token: str = field(default="", repr=False)
-    """The token that a page must present for control. If empty, `control` applies to every page."""
+    """The token that every request must present; empty if none is needed."""
 
     @property
     def is_loopback(self) -> bool:
@@ -48,14 +49,12 @@ class Access:
             )
         return ""
 
-    def read_only_reason(self, token: str) -> str:
-        """Return why a page that presents `token` is read-only, or an empty string if it has control."""
-        if not self.control:
-            return "Read-only: tradetui serve was started without --control."
+    def token_refusal(self, token: str) -> str:
+        """Return why a request that presents `token` is refused, or an empty string."""
         if not self.token or hmac.compare_digest(token.encode(errors="replace"), self.token.encode()):
             return ""
-        cause = "the token is wrong or from an earlier start" if token else "this page was opened without the token"
-        return f"Read-only: {cause}. To control the swarm, open the URL that tradetui serve printed."
+        cause = "The token is wrong or from an earlier start" if token else "This page was opened without the token"
+        return f"{cause}. Open the URL that tradetui serve printed."
 
     def _is_own(self, name: str) -> bool:
         """Return whether `name` is safe from DNS rebinding: one of our own names, or an allowed IP address."""

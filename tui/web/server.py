@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import html
 import logging
 import secrets
 import shlex
 import sys
 from pathlib import Path
 from string import Template
-from typing import Final, NamedTuple
+from typing import Final
 
 from aiohttp import WSCloseCode, hdrs, web
 from aiohttp.typedefs import Handler
@@ -33,6 +32,9 @@ RELOAD_WAIT_S: Final = 0.5
 
 _PROTOCOL: Final = "tradetui"
 _TOKEN_PROTOCOL: Final = "token."
+_TOKEN_HEADER: Final = "Tradetui-Token"
+"""`Authorization` is left to the log-in of a reverse proxy."""
+_READ_ONLY_NOTICE: Final = "Read-only: tradetui serve was started without --control."
 _POLICY: Final = "default-src 'self'; style-src 'self' 'unsafe-inline'; base-uri 'none'; frame-ancestors 'none'"
 _HEADERS: Final = {
     "Content-Security-Policy": _POLICY,
@@ -46,11 +48,6 @@ ROWS_MAX: Final = 300
 """A monitor's memory grows with the size that the page reports, so larger sizes are clamped."""
 EXIT_TIMEOUT_S: Final = 60.0
 """How long a monitor with control may take to restore the toggles of an experiment, or to stop the swarm."""
-
-
-class _OpenPage(NamedTuple):
-    read_only: bool
-    monitor: asyncio.Task[None]
 
 
 class MonitorProcess(AppService):
@@ -100,8 +97,8 @@ class MonitorServer(Server):
         self._session = session
         self._access = access
         self._page = Template(Path(__file__).with_name("page.html").read_text(encoding="utf-8"))
-        self._pages: dict[web.WebSocketResponse, _OpenPage] = {}
-        """The open pages. A page counts towards the limits until its process has ended."""
+        self._pages: dict[web.WebSocketResponse, asyncio.Task[None]] = {}
+        """The task that runs each open page's monitor. A page counts towards the limit until its process has ended."""
 
     def initialize_logging(self) -> None:
         """Turn off textual-serve's logging of URLs and of local variables in tracebacks: both can contain the token."""
@@ -113,10 +110,10 @@ class MonitorServer(Server):
 
     async def on_shutdown(self, app: web.Application) -> None:
         await asyncio.gather(*(_close(page, "tradetui serve was stopped.") for page in self._pages))
-        await asyncio.gather(*(each.monitor for each in self._pages.values()))
+        await asyncio.gather(*self._pages.values())
 
     async def _make_app(self) -> web.Application:
-        app = web.Application(middlewares=[self._refuse_foreign])
+        app = web.Application(middlewares=[self._check_access])
         app.add_routes(
             [
                 web.get("/", self._index),
@@ -129,44 +126,47 @@ class MonitorServer(Server):
         return app
 
     @web.middleware
-    async def _refuse_foreign(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+    async def _check_access(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if refusal := self._access.refusal(request.headers.get(hdrs.HOST, ""), request.headers.get(hdrs.ORIGIN)):
+            return web.Response(status=403, text=f"{refusal}\n")
+        if refusal := self._access.token_refusal(_token(request)):
+            if request.path == "/":  # The empty page sends the token from the URL's fragment, or from before a reload.
+                return self._empty_page(request, status=403)
             return web.Response(status=403, text=f"{refusal}\n")
         return await handler(request)
 
     async def _index(self, request: web.Request) -> web.Response:
+        return self._empty_page(request, status=200)
+
+    def _empty_page(self, request: web.Request, status: int) -> web.Response:
+        """Return the page that loads the terminal and opens its socket. It holds nothing of the session."""
         nonce = secrets.token_urlsafe()
-        page = self._page.substitute(
-            notice=html.escape(self._access.read_only_reason(_token(request))),
-            font_size=to_int(request.query.get("fontsize", "16"), 16),
-            nonce=nonce,
-        )
-        policy = f"{_POLICY}; script-src 'self' 'nonce-{nonce}'"
+        page = self._page.substitute(font_size=to_int(request.query.get("fontsize", "16"), 16), nonce=nonce)
+        policy = f"{_POLICY}; script-src 'nonce-{nonce}'"
         headers = {"Content-Security-Policy": policy, "Cache-Control": "no-store"}
-        return web.Response(text=page, content_type="text/html", headers=headers)
+        return web.Response(status=status, text=page, content_type="text/html", headers=headers)
 
     async def handle_websocket(self, request: web.Request) -> web.WebSocketResponse:
-        reason = self._access.read_only_reason(_token(request))
-        read_only = bool(reason)
         page = web.WebSocketResponse(heartbeat=15, protocols=[_PROTOCOL], max_msg_size=MESSAGE_BYTES_MAX)
         # A refusal is sent over the socket: browsers hide the response to a failed handshake from the page.
         await page.prepare(request)
-        if self._lack_of_room(read_only):
+        if self._lack_of_room():
             await asyncio.sleep(RELOAD_WAIT_S)
-        if refusal := self._lack_of_room(read_only):
+        if refusal := self._lack_of_room():
             await _close(page, refusal, WSCloseCode.TRY_AGAIN_LATER)
             return page
         width, height = to_int(request.query.get("width", ""), 80), to_int(request.query.get("height", ""), 24)
-        monitor = asyncio.create_task(self._run_monitor(page, reason, width, height))
-        self._pages[page] = _OpenPage(read_only, monitor)
+        monitor = asyncio.create_task(self._run_monitor(page, width, height))
+        self._pages[page] = monitor
         monitor.add_done_callback(lambda _: self._pages.pop(page))
         await asyncio.shield(monitor)  # a cancelled request must not leave its process behind
         return page
 
-    def _lack_of_room(self, read_only: bool) -> str:
-        """Return an error message if no more read-only (or control) browser pages may open, else an empty string."""
+    def _lack_of_room(self) -> str:
+        """Return an error message if no more browser pages may open, else an empty string."""
+        read_only = not self._access.control
         kind, limit = ("read-only pages", READ_ONLY_PAGES_MAX) if read_only else ("control pages", CONTROL_PAGES_MAX)
-        if sum(each.read_only == read_only for each in self._pages.values()) >= limit:
+        if len(self._pages) >= limit:
             return f"{limit} {kind} are already open, which is the limit. Close one and try again."
         role, count, reserved = ("observer", OBSERVERS, 0) if read_only else ("operator", OPERATORS, 1)
         taken = sum(_is_locked(self._session.directory / "keys" / f"{role}-{k}.lock") for k in range(count))
@@ -174,9 +174,9 @@ class MonitorServer(Server):
             return f"The session has reached its limit of {role}s. Close another monitor or page and try again."
         return ""
 
-    async def _run_monitor(self, page: web.WebSocketResponse, reason: str, width: int, height: int) -> None:
-        """Connect `page` to a new monitor until either ends. `reason` says why it is read-only, if it is."""
-        read_only = bool(reason)
+    async def _run_monitor(self, page: web.WebSocketResponse, width: int, height: int) -> None:
+        """Connect `page` to a new monitor until either ends."""
+        read_only = not self._access.control
         monitor = MonitorProcess(
             f"exec {self.command}{' --read-only' if read_only else ''}",
             write_bytes=page.send_bytes,
@@ -188,7 +188,7 @@ class MonitorServer(Server):
         closing = asyncio.create_task(self._close_after(monitor, page))
         try:
             with contextlib.suppress(ConnectionError):
-                await page.send_json(["notice", reason])
+                await page.send_json(["notice", _READ_ONLY_NOTICE if read_only else ""])
                 await self._process_messages(page, monitor)
         except (AssertionError, AttributeError, LookupError, OverflowError, RecursionError, TypeError, ValueError):
             await _close(page, "The page sent an invalid message.", WSCloseCode.UNSUPPORTED_DATA)
@@ -215,7 +215,7 @@ def _token(request: web.Request) -> str:
     for protocol in map(str.strip, request.headers.get(hdrs.SEC_WEBSOCKET_PROTOCOL, "").split(",")):
         if protocol.startswith(_TOKEN_PROTOCOL):
             return protocol.removeprefix(_TOKEN_PROTOCOL)
-    return request.query.get("token", "")
+    return request.headers.get(_TOKEN_HEADER) or request.query.get("token", "")
 
 
 def _is_locked(path: Path) -> bool:

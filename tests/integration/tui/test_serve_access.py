@@ -16,14 +16,12 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
-import aiohttp
 import psutil
 import pytest
 
 from tests.released.ports import free_port
 from tests.support.processes.browser import CHROMIUM, Page, answers, browser_page, start
 from tests.support.processes.swarm import RunningSwarm, running_swarm
-from tests.support.tiers import is_full
 from tests.support.waiting import until
 
 pytestmark = [
@@ -84,36 +82,11 @@ async def serving(swarm: RunningSwarm, port: int, log: Path, *flags: str) -> Asy
         *flags,
     ]
     with log.open("wb") as out, ended(start(command, out)) as server:
-        await until(lambda: answers(f"http://127.0.0.1:{port}"), 60, "the server")
+        await until(lambda: "token=" in log.read_text(encoding="utf-8"), 60, "the URL")
+        await until(lambda: answers(log.read_text(encoding="utf-8").split()[0]), 60, "the server")
         yield psutil.Process(server.pid)
         monitors = psutil.Process(server.pid).children()
     assert [monitor for monitor in monitors if monitor.is_running()] == []
-
-
-@contextlib.asynccontextmanager
-async def other_pages(url: str, count: int) -> AsyncIterator[None]:
-    """Keep `count` WebSockets open. They respond to the server's pings only while they are read."""
-
-    async def read(socket: aiohttp.ClientWebSocketResponse) -> None:
-        async for _ in socket:
-            pass
-
-    async with aiohttp.ClientSession() as client:
-        readers = [asyncio.create_task(read(await client.ws_connect(url))) for _ in range(count)]
-        try:
-            yield
-        finally:
-            for reader in readers:
-                reader.cancel()
-            await asyncio.wait(readers)
-
-
-def read_only_monitors(server: psutil.Process) -> int:
-    count = 0
-    for monitor in server.children():
-        with contextlib.suppress(psutil.NoSuchProcess):  # The previous page's monitor may be exiting.
-            count += "--read-only" in monitor.cmdline()
-    return count
 
 
 async def becomes_true(page: Page, expression: str) -> None:
@@ -164,7 +137,7 @@ async def foreign_page_gets_nothing(page: Page, url: str, folder: Path) -> None:
         await page.listen_for("frame-ancestors")
 
 
-def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
+def test_only_the_printed_url_shows_and_controls_the_swarm(tmp_path: Path) -> None:
     port, log = free_port(), tmp_path / "serve.log"
 
     async def run() -> None:
@@ -178,12 +151,10 @@ def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
             await visit(page, url.replace("127.0.0.1", "rebound.test"), "document.body.innerText.includes('--proxy')")
             assert server.children() == []
 
-            await visit(page, plain, DRAWN)
-            assert "opened without the token" in await page.evaluate(NOTICE)
-            assert [monitor.cmdline()[-1] for monitor in server.children()] == ["--read-only"]
-            await press(page, "b")
-            await keep_picture(page, "read-only")
-            assert swarm.snapshot().toggles.batching
+            await visit(page, plain, f"{MESSAGE}.includes('opened without the token')")
+            await keep_picture(page, "no-token")
+            await visit(page, f"{plain}?token=earlier", f"{MESSAGE}.includes('The token is wrong')")
+            assert server.children() == []
 
             await visit(page, url, DRAWN)
             assert await page.evaluate("location.href + document.cookie") == plain
@@ -193,14 +164,6 @@ def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
             await keep_picture(page, "settings")
             await visit(page, plain, DRAWN)
             assert await page.evaluate(NOTICE) == "", "a reload keeps control"
-
-            await page.evaluate("sessionStorage.clear()")
-            if is_full():  # `test_serve.py` tests the limit without starting seven monitors.
-                async with other_pages(f"{plain}ws", 7):
-                    await until(lambda: read_only_monitors(server) == 7, what="a monitor for each page", every_s=0.2)
-                    await visit(page, plain, f"{MESSAGE}.includes('7 read-only pages are already open')")
-                    assert read_only_monitors(server) == 7
-                    await keep_picture(page, "refused")
 
             await foreign_page_gets_nothing(page, url, tmp_path / "site")
         assert log.read_text(encoding="utf-8").count(token) == 1
@@ -229,7 +192,7 @@ def test_a_listed_proxy_works_with_tls_and_an_unlisted_one_is_explained(tmp_path
             await visit(page, url, DRAWN)
             assert await page.evaluate(NOTICE) == ""
             other = f"https://other.test:{public}"
-            await visit(page, other, f"{MESSAGE}.endsWith('--proxy {other}')")
+            await visit(page, url.replace("monitor.test", "other.test"), f"{MESSAGE}.endsWith('--proxy {other}')")
             await keep_picture(page, "unlisted-proxy")
             await visit(page, f"{other}/tradetui/", "document.body.innerText.includes('the name other.test')")
             assert url.partition("token=")[2] not in (tmp_path / "access.log").read_text(encoding="utf-8")

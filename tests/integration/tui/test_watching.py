@@ -96,7 +96,7 @@ async def screenshots(profile: Path, url: str, count: int) -> list[bytes]:
 def test_a_browser_shows_moving_figures(runner: asyncio.Runner, swarm: RunningSwarm, tmp_path: Path) -> None:
     async def sitting() -> list[bytes]:
         port = free_port()
-        with start([*command("serve", swarm), "--port", str(port)]) as server:
+        with start([*command("serve", swarm), "--port", str(port), "--no-token"]) as server:
             try:
                 url = f"http://127.0.0.1:{port}"
                 await until(lambda: answers(url), 30, "the server")

@@ -131,17 +131,18 @@ def _trade(tradetui: Path, quit_key: str) -> None:
 def _serve(tradetui: Path) -> None:
     port = free_port()
     with _open(tradetui, "serve", "--port", str(port)) as terminal:
-        _expect(terminal, f"127.0.0.1:{port}")
-        asyncio.run(_read_page(port))
+        _expect(terminal, rf"127.0.0.1:{port}/\?token=\S+ shows")
+        (token,) = re.findall(r"token=(\S+)", terminal.text())
+        asyncio.run(_read_page(port, token))
 
 
-async def _read_page(port: int) -> None:
+async def _read_page(port: int, token: str) -> None:
     """Connect as the web page does, and read until the monitor has drawn cycles."""
     async with asyncio.timeout(TIMEOUT_S), aiohttp.ClientSession() as client:
         page = None
         while page is None:
             try:
-                page = await client.ws_connect(f"http://127.0.0.1:{port}/ws?width=120&height=40")
+                page = await client.ws_connect(f"http://127.0.0.1:{port}/ws?width=120&height=40&token={token}")
             except aiohttp.ClientConnectorError:
                 await asyncio.sleep(0.1)
         async with page:

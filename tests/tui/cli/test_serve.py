@@ -15,12 +15,11 @@ from rich.console import Console
 from textual_serve.server import Server
 
 from core.client.place import LocalPlace
-from core.runtime.session import Session, create_session
+from core.runtime.session import create_session
 from core.runtime.settings import ConfigError, load_settings
 from core.runtime.settings.editing import write_changes
 from tests.support.sessions.running import session_that_runs
 from tui.cli.commands import build_parser
-from tui.cli.serve import serve
 
 MONITOR = """
 import os, sys
@@ -61,6 +60,10 @@ class Served:
         return re.search(r"token=(\S+)", self.printed)[1]
 
     @property
+    def socket(self):
+        return f"/ws?token={self.token}"
+
+    @property
     def processes(self):
         return len(self._started.read_text(encoding="utf-8").split())
 
@@ -80,18 +83,16 @@ async def shown(page):
     raise AssertionError("the socket closed without a sentence")
 
 
-def test_the_page_asks_no_other_host(tmp_path, monkeypatch):
-    async def visit(server):
-        async with TestClient(TestServer(await server._make_app())) as client:
-            page = await (await client.get("/")).text()
-            addresses = re.findall(r"""(?:href=|src=|url\()["']([^"']+)""", page)
-            assert [each for each in addresses if not each.startswith(f"{server.public_url}/")] == []
-            assert any(each.endswith(".ttf") for each in addresses)
-            for each in addresses:
-                assert (await client.head(each.removeprefix(server.public_url))).status == 200
+def test_the_page_asks_no_other_host(served):
+    async def visit(client):
+        page = await (await client.get(f"/?token={served.token}")).text()
+        addresses = re.findall(r"""(?:href=|src=|url\(|load\()["']([^"']+)""", page)
+        assert any(each.endswith(".ttf") for each in addresses)
+        for each in addresses:
+            assert each.startswith("./")
+            assert (await client.head(each.removeprefix("."), headers={"Tradetui-Token": served.token})).status == 200
 
-    monkeypatch.setattr(Server, "serve", lambda server: asyncio.run(visit(server)))
-    serve(Session(tmp_path), "127.0.0.1", 8000, control=False, console=Console())
+    served(visit)
 
 
 @pytest.mark.slow
@@ -129,19 +130,24 @@ def test_the_page_cannot_be_framed_cached_or_tracked_and_never_holds_the_token(s
 
 
 @pytest.mark.slow
-def test_only_the_printed_token_gives_control(served):
+@pytest.mark.parametrize(("flags", "mode"), [([], "read-only"), (["--control"], "control")])
+def test_every_route_needs_the_printed_token(served, flags, mode):
     async def visit(client):
-        assert f"http://127.0.0.1:8000/?token={served.token} " in served.printed, "on one line in a narrow terminal"
-        assert await shown(await client.ws_connect(f"/ws?token={served.token}")) == "control 80"
-        protocols = ["tradetui", f"token.{served.token}"]
-        assert await shown(await client.ws_connect("/ws", protocols=protocols)) == "control 80"
         for query, why in (("", "without the token"), ("?token=", "without the token"), ("?token=é", "wrong")):
-            assert why in await (await client.get(f"/{query}")).text()
-            page = await client.ws_connect(f"/ws{query}")
-            assert why in (await page.receive_json())[1]
-            assert await shown(page) == "read-only 80"
+            assert (await client.get(f"/{query}")).status == 403
+            for path in ("/static/js/textual.js", "/ws", "/missing"):
+                response = await client.get(f"{path}{query}")
+                assert response.status == 403
+                assert why in await response.text()
+            with pytest.raises(WSServerHandshakeError, match="403"):
+                await client.ws_connect(f"/ws{query}")
+        assert served.processes == 0
+        assert f"http://127.0.0.1:8000/?token={served.token} " in served.printed, "on one line in a narrow terminal"
+        assert await shown(await client.ws_connect(served.socket)) == f"{mode} 80"
+        protocols = ["tradetui", f"token.{served.token}"]
+        assert await shown(await client.ws_connect("/ws", protocols=protocols)) == f"{mode} 80"
 
-    served(visit, "--control")
+    served(visit, *flags)
     first = served.token
     served(lambda client: asyncio.sleep(0), "--control")
     assert served.token != first
@@ -160,15 +166,14 @@ def test_without_a_token_control_decides_alone(served, flags, mode):
 @pytest.mark.slow
 def test_a_page_beyond_the_limit_gets_a_sentence_and_no_process(served):
     async def visit(client):
-        pages = await asyncio.gather(*(client.ws_connect("/ws") for _ in range(12)))
+        pages = await asyncio.gather(*(client.ws_connect(served.socket) for _ in range(12)))
         texts = [await shown(page) for page in pages]
         assert served.processes == 7
         assert texts.count("7 read-only pages are already open, which is the limit. Close one and try again.") == 5
-        assert await shown(await client.ws_connect(f"/ws?token={served.token}")) == "control 80"
         await pages[texts.index("read-only 80")].close()
-        assert await shown(await client.ws_connect("/ws")) == "read-only 80"
+        assert await shown(await client.ws_connect(served.socket)) == "read-only 80"
 
-    served(visit, "--control")
+    served(visit)
 
 
 @pytest.mark.slow
@@ -178,12 +183,12 @@ def test_other_monitors_count_and_one_operator_is_left_for_the_kill_switch(serve
         places = [LocalPlace(served.session, read_only=read_only) for _ in range(attached)]
         for place in places:
             place.open()
-        text = await shown(await client.ws_connect("/ws" if read_only else f"/ws?token={served.token}"))
+        text = await shown(await client.ws_connect(served.socket))
         for place in places:
             place.close()
         assert f"limit of {role}" in text
 
-    served(visit, "--control")
+    served(visit, *([] if read_only else ["--control"]))
     assert served.processes == 0
 
 
@@ -199,7 +204,7 @@ def test_other_monitors_count_and_one_operator_is_left_for_the_kill_switch(serve
 )
 def test_the_page_is_told_why_it_ended(served, message, sentence):
     async def visit(client):
-        page = await client.ws_connect("/ws?width=1000000")
+        page = await client.ws_connect(f"{served.socket}&width=1000000")
         assert await shown(page) == "read-only 1000"
         await page.send_str(message)
         assert (await shown(page)).startswith(sentence)
@@ -212,7 +217,8 @@ def test_proxies_come_from_the_flag_then_the_environment_then_the_session(served
     def accepts(wanted):
         async def visit(client):
             for name in ("flag.test", "environment.test", "session.test"):
-                assert (await client.get("/", headers={"Host": name})).status == (200 if name == wanted else 403)
+                response = await client.get(f"/?token={served.token}", headers={"Host": name})
+                assert response.status == (200 if name == wanted else 403)
 
         return visit
 
@@ -233,7 +239,8 @@ def test_invalid_arguments_are_named(served, flag, value):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("host", "url", "warns"), [("::1", "http://[::1]:8000 ", False), ("0.0.0.0", "http://127.0.0.1:8000 ", True)]
+    ("host", "url", "warns"),
+    [("::1", "http://[::1]:8000/?token=", False), ("0.0.0.0", "http://127.0.0.1:8000/?token=", True)],
 )
 def test_the_printed_url_can_be_opened(served, host, url, warns):
     served(lambda client: asyncio.sleep(0), "--host", host)
