@@ -148,7 +148,7 @@ class ProgramStatus:
     loop: Loop
     state: ProgramState = ProgramState.STARTING
     command: str = ""
-    """The command line, with secrets masked."""
+    """The program, with its arguments masked."""
     pid: int = 0
     exit_code: int | None = None
     """None while the program runs, or if the code is unknown; negative for a signal."""

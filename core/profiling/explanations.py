@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -12,7 +13,7 @@ from core.model.program import CycleCandidate
 from core.probe.agent.spans import State
 from core.profiling import messages, wire
 from core.profiling.plan import Plan
-from core.runtime.masking import mask_command
+from core.runtime.masking import MASK
 from core.runtime.plain_text import plain
 from net.bounded import shorten
 
@@ -37,19 +38,23 @@ def one_sentence(text: str) -> str:
 
 def why_unfit(command: Sequence[str]) -> str:
     """Return why `command` cannot be started with the probe, if that is known beforehand; else an empty string."""
-    name, path = mask_command(command[:1]), shutil.which(command[0])
+    name = shlex.quote(command[0])
+    path = shutil.which(command[0])
     if path is None:
         if Path(command[0]).is_file():
             start = f"python {name}" if name.endswith(".py") else f"./{name}"
             return f"{name} is not a command; try `-- {start}`"
-        return f"{name}: command not found" + (f"; write `-- env {name} …`" if "=" in name else "")
+        if "=" in command[0]:
+            assignment = f"{command[0].partition('=')[0]}={MASK}"
+            return f"{assignment}: command not found; write `-- env {assignment} …`"
+        return f"{name}: command not found"
     if flag := wire.isolating_flag(command):
         return f"the probe cannot enter a Python that is started with {flag}; remove that option"
     interpreter = _interpreter(Path(path))
     if flag := wire.isolating_flag(interpreter):
         return (
             f"the probe cannot enter {name}, whose first line starts Python with {flag}; "
-            f"write `-- {mask_command([interpreter[0], path])} …` instead"
+            f"write `-- {shlex.join([interpreter[0], path])} …` instead"
         )
     return ""
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from core.profiling.wire import Config
-from core.runtime.masking import mask_command
+from core.runtime.masking import program_words
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,10 +73,7 @@ class Plan:
     @property
     def label(self) -> str:
         """A short name for the program: its script or module, or else the command."""
-        words = self.command
-        module = words[words.index("-m") + 1 :][:1] if "-m" in words[:3] else ()
-        scripts = [word for word in words if word.endswith(".py")]
-        return Path(mask_command([[*module, *scripts, words[0]][0]])).name
+        return Path(program_words(self.command)[-1]).name
 
     def probe_config(self) -> Config:
         """Return the probe's configuration. If `spans` names no stages, they come from recipes and stack sampling."""

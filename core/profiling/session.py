@@ -8,14 +8,14 @@ import os
 import shlex
 import shutil
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import msgspec
 import psutil
 import tomlkit
 
-from core.runtime.masking import mask_text
+from core.runtime.masking import mask_stored_command, mask_text
 from core.runtime.plain_text import without_controls
 from core.runtime.session import JSON_BYTES_MAX, Session, SessionError, machine, sessions_root
 from net.bounded import LimitError, read_bytes
@@ -30,7 +30,7 @@ class ProgramFile:
     """The contents of `program.json`, which the collector keeps up to date."""
 
     command: str
-    """The command line, with secrets masked."""
+    """The program, with its arguments masked."""
     socket: str = ""
     """Path of the Unix socket on which the collector serves monitors."""
     pid: int = 0
@@ -52,9 +52,10 @@ class ProgramFile:
     def read(session: Session) -> ProgramFile:
         """Read the session's file. Raises SessionError."""
         try:
-            return msgspec.json.decode(read_bytes(session.program_file, JSON_BYTES_MAX), type=ProgramFile)
+            file = msgspec.json.decode(read_bytes(session.program_file, JSON_BYTES_MAX), type=ProgramFile)
         except (OSError, LimitError, msgspec.DecodeError) as error:
             raise SessionError(f"{session.program_file} cannot be read: {error}") from None
+        return replace(file, command=mask_stored_command(file.command))
 
 
 def log_file(session: Session) -> Path:

@@ -1,10 +1,10 @@
-"""Masks the secrets that a URL can hold: user name and password, tokens in the path, query string and fragment."""
+"""Masks the arguments of a command, and a URL's user name, password, tokens in the path, query string and fragment."""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 from urllib.parse import unquote
@@ -23,12 +23,9 @@ _URL_IN_TEXT: Final = re.compile(rf'{_SCHEME}[^\s"<>\\]+')
 _PUNCTUATION: Final = ".,;:)'`…"
 """Characters that end the sentence around a URL rather than the URL."""
 _WORD: Final = re.compile(r"[A-Za-z][a-z]{1,15}(?:[A-Z][a-z]{2,15}){0,2}\d{0,2}")
-_SECRET_NAME: Final = r"(?:key|secret|token|pass|pwd|auth|credential|mnemonic)[\w.-]{0,40}"
-_SECRET_FLAG: Final = re.compile(rf"-[\w.-]{{0,40}}{_SECRET_NAME}", re.IGNORECASE)
-_SECRET_ASSIGNMENT: Final = re.compile(
-    rf"""({_SECRET_NAME}(?:=|["']\s?:\s?)|(?<!\S)-[\w.-]{{0,40}}{_SECRET_NAME}\s).+""", re.IGNORECASE | re.DOTALL
-)
-"""Matches a secret's name and the rest of the argument, because in a script or JSON the value's end is unknown."""
+_PYTHON: Final = re.compile(r"(.*/)?(python|pypy)[\d.]*t?", re.IGNORECASE)
+_PYTHON_OPTION: Final = re.compile(r"-[A-Za-z]*?(?P<letter>[cmWX])(?P<value>.*)|-[A-Za-z]+", re.DOTALL)
+"""Matches a group of Python's short options. It ends with the first `letter` that takes a value, if there is one."""
 _SHORT_CHARACTERS_MAX: Final = 7
 _SECRETS_MAX: Final = 32
 _SECRET_CHARACTERS_MIN: Final = 4
@@ -76,22 +73,39 @@ def mask_text(text: str, *urls: str) -> str:
     return text
 
 
-def mask_command(words: Sequence[str]) -> str:
-    """Return a shell-quoted command line with its secrets masked.
-
-    It masks URLs, and the values of arguments whose names suggest a secret: `--api-key X`, `--password=X`, `TOKEN=X`.
-    """
-    shown, is_secret = [], False
-    for word in words:
-        text = _SECRET_ASSIGNMENT.sub(rf"\1{MASK}", mask_text(word))
-        shown.append(MASK if is_secret else text if _is_one_word(text) else shlex.quote(text))
-        is_secret = not is_secret and _SECRET_FLAG.fullmatch(word) is not None
-    return " ".join(shown)
+def program_words(command: Sequence[str]) -> list[str]:
+    """Return the words of `command` that name the program: the first one and, for Python, its script or module."""
+    if command and _PYTHON.fullmatch(command[0]):
+        return [command[0], *_python_target(iter(command[1:]))]
+    return list(command[:1])
 
 
-def _is_one_word(text: str) -> bool:
-    unmasked = text.replace(MASK, "")
-    return shlex.quote(unmasked) == unmasked
+def _python_target(arguments: Iterator[str]) -> list[str]:
+    for word in arguments:
+        if not word.startswith("-"):
+            return [word]
+        if (option := _PYTHON_OPTION.fullmatch(word)) is None or option["letter"] == "c":
+            break
+        if option["letter"]:
+            value = option["value"] or next(arguments, "")
+            if option["letter"] == "m":
+                return ["-m", value]
+    return []
+
+
+def mask_command(command: Sequence[str]) -> str:
+    """Return the program that `command` runs, with `***` in place of all arguments: any of them can be a secret."""
+    words = program_words(command)
+    shown = [word if word == MASK else shlex.quote(word) for word in words]
+    return " ".join([*shown, MASK] if len(command) > len(words) else shown)
+
+
+def mask_stored_command(line: str) -> str:
+    """Apply `mask_command` to a shell-quoted command line. Releases up to 0.7 stored the arguments."""
+    try:
+        return mask_command(shlex.split(line))
+    except ValueError:  # The line was cut inside a quotation.
+        return mask_command(line.split())
 
 
 def mask_values(value: Any, *urls: str) -> Any:

@@ -42,8 +42,6 @@ class PageFilter:
     def __call__(self, snapshot: SwarmSnapshot) -> SwarmSnapshot:
         if snapshot.events is not self._events:  # events are rare, snapshots are not
             self._events, self._filtered = snapshot.events, tuple(map(_filtered, snapshot.events))
-        if snapshot.program is not None:  # its command line may hold secrets
-            snapshot = replace(snapshot, program=replace(snapshot.program, command=""))
         return replace(
             snapshot,
             events=self._filtered,

@@ -231,10 +231,10 @@ def test_a_try_is_reported_with_its_first_difference(profile, tmp_path):
 
 
 def test_no_file_of_the_session_holds_a_secret_of_the_command_line(profile, tmp_path):
-    secrets = ("--api-key", "hunter2", "--password=hunter2", "https://ann:hunter2@127.0.0.1/")
+    secrets = ("-p", "hunter2", "hunter2.py", "--password=hunter2", "https://ann:hunter2@127.0.0.1/")
     assert profile(*CYCLE, "--", *write_bot(tmp_path, "run(2)"), *secrets)[0] == 0
     files = {path.name: path.read_bytes() for path in sessions_root().rglob("*") if path.is_file()}
-    assert b"--api-key ***" in files["program.json"]
+    assert b"bot.py ***" in files["program.json"]
     assert [name for name, data in files.items() if b"hunter2" in data] == []
 
 

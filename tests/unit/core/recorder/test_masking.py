@@ -1,7 +1,8 @@
-"""A feed's key that an earlier release recorded appears in no report, export or replay."""
+"""A key or an argument that an earlier release recorded appears in no report, export or replay."""
 
 import contextlib
 import json
+import tarfile
 from dataclasses import replace
 
 import duckdb
@@ -9,12 +10,14 @@ import msgpack
 import pytest
 
 from core.model.records import EventRow, Severity
+from core.profiling.session import ProgramFile
 from core.recorder.process import recording_file
 from core.recorder.recording import Moment, SessionRecording
 from core.report.evidence import read_evidence
 from core.report.report import make_report, to_dict, under_what
 from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
+from tests.support.paths import REPOSITORY
 from tests.support.recorded.sitting import load
 
 FEED = "http://me:letmein@127.0.0.1/feed?key=letmein"
@@ -58,3 +61,29 @@ def test_an_export_is_masked(session, tmp_path):
     assert "letmein" not in text
     assert b"letmein" not in state
     assert msgpack.unpackb(state)["captions"] == [f"headlines from {MASKED}"]
+
+
+@pytest.fixture
+def program(tmp_path) -> Session:
+    """Return a profiled program's session of release 0.7, which stored the arguments."""
+    with tarfile.open(REPOSITORY / "tests/released/0.7-program.tar.xz") as archive:
+        archive.extractall(tmp_path / "session", filter="data")
+    session = Session(tmp_path / "session")
+    command = "python bot.py -p letmein"
+    ProgramFile(command).write(session)
+    with duckdb.connect(recording_file(session)) as database:
+        database.execute("UPDATE events SET text = replace(text, 'python bot.py', ?)", [command])
+        for row, packed in database.execute("SELECT rowid, state FROM states").fetchall():
+            state = msgpack.unpackb(packed)
+            state["program"]["command"] = command
+            database.execute("UPDATE states SET state = ? WHERE rowid = ?", [msgpack.packb(state), row])
+    return session
+
+
+def test_a_programs_stored_arguments_are_masked_wherever_they_are_read(program, tmp_path):
+    with contextlib.closing(SessionRecording(recording_file(program), read_only=True)) as recording:
+        snapshot = recording.snapshot(recording.span_ns()[1], 1, 10, 0)
+        tables = [duckdb.read_parquet(str(file)).fetchall() for file in recording.export_parquet(tmp_path / "export")]
+    assert snapshot.program.command == ProgramFile.read(program).command == "python bot.py ***"
+    assert snapshot.events[0].text.endswith(": python bot.py ***")
+    assert "letmein" not in repr((snapshot, tables))

@@ -1,8 +1,10 @@
 """Secrets in URLs are masked; everything else stays readable."""
 
+import shlex
+
 import pytest
 
-from core.runtime.masking import mask_command, mask_text, mask_url, mask_values
+from core.runtime.masking import mask_command, mask_stored_command, mask_text, mask_url, mask_values
 
 
 @pytest.mark.parametrize(
@@ -60,15 +62,22 @@ def test_parts_of_a_known_url_are_masked_where_a_library_quotes_them():
 
 
 @pytest.mark.parametrize(
-    ("words", "shown"),
+    ("line", "shown"),
     [
-        (["bot", "--api-key", "abc", "-c", "my config.json"], "bot --api-key *** -c 'my config.json'"),
-        (["env", "API_SECRET=abc", "bot", "--password=a b"], "env API_SECRET=*** bot --password=***"),
-        (["bot", "--db-url", "postgresql://ann:abcd@db/trades"], "bot --db-url postgresql://***@db/trades"),
-        (["sh", "-c", "bot --token abc"], "sh -c 'bot --token ***'"),
-        (["bot", '{"secret": "abc"}'], """bot '{"secret": ***'"""),
-        (["python", "keys.py", "abc"], "python keys.py abc"),
+        ("bot", "bot"),
+        ("bot -p word --key=word", "bot ***"),
+        ("env LOGIN=word python bot.py", "env ***"),
+        ("sh -c 'bot word'", "sh ***"),
+        ("python bot.py", "python bot.py"),
+        (".venv/bin/python3.13 'my bot.py' word.py", ".venv/bin/python3.13 'my bot.py' ***"),
+        ("python -u -X word -Wword bot.py", "python bot.py ***"),
+        ("python -m bot", "python -m bot"),
+        ("python -umbot -m word", "python -m bot ***"),
+        ("python -uc 'connect(word)' word", "python ***"),
+        ("python - word", "python ***"),
     ],
 )
-def test_a_command_line_is_shown_without_its_secrets(words, shown):
-    assert mask_command(words) == shown
+def test_a_command_is_shown_without_its_arguments(line, shown):
+    assert mask_command(shlex.split(line)) == shown
+    assert mask_stored_command(line) == shown
+    assert mask_stored_command(shown) == shown
