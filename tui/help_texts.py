@@ -347,7 +347,7 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Open positions", "The title says which prices are used: the middle of the current quotes, or else the last "
          "close. “Entry” is the average price of the lots that are still open, first in, first out, and “profit” is "
          "measured from it, after entry fees. › marks the instrument of the price chart and the book."),
-        ("Stops", "A stop “at close”, like a take-profit, acts when a bar closes at or beyond it. With `within_bar`, a "
+        ("Stops", "A stop “at close”, like a take-profit, acts when a bar closes at or beyond it. Any other "
          "stop is “resting” as an order at the venue, or “watched” by the running swarm. It is “unconfirmed” while no "
          "gateway can tell which, “passed” while only the quote is beyond it, “triggered” until the position is "
          "closed, and “off” while it cannot act. “At risk” is the loss from the shown price to the stop; a gap, the "

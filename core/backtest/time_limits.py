@@ -127,8 +127,8 @@ class TimeLimits:
             calls = "1 call" if slow.count == 1 else f"{slow.count:,} calls"
             yield (
                 f"{name} exceeded a swarm's time limit of {self.limit_ns / 1e9:g} s in {calls} of signals(), first at"
-                f" {time_text(data, slow.first_row)}, and took up to {slow.longest_ns / 1e9:.3g} s. A swarm stops such"
-                f" a call and gets no signals from it; {REMEDIES['signals']}"
+                f" {time_text(data, slow.first_row)}, and took up to {slow.longest_ns / 1e9:.3g} s. A swarm on this"
+                f" data stops such a call and gets no signals from it; {REMEDIES['signals']}"
             )
 
 

@@ -75,7 +75,7 @@ def trigger_price(request: OrderRequest, scale: MarketScale, rules: Sequence[Sym
 
 
 def stops_notice(symbols: Sequence[SymbolRules]) -> str:
-    """Describe for which of an exchange's symbols the stops of `within_bar=True` rest there, and how deep."""
+    """Describe for which of an exchange's symbols the stops rest there, and how deep."""
     resting = ", ".join(each.symbol for each in symbols if each.has_stop_orders)
     watched = ", ".join(each.symbol for each in symbols if not each.has_stop_orders)
     if not resting:

@@ -25,8 +25,8 @@ from core.state.order_messages import StopsSigned
 from core.state.wanted_stops import unwanted_stops, wanted_stops
 
 NOT_OVER_FIX: Final = (
-    "stops act only at the close, so the trades differ from a backtest's: on a recording, within_bar needs stop orders,"
-    " which are not sent over FIX; set gateway_protocol to binance"
+    "stops act only at the close, so the trades differ from a backtest's: a recording needs stop orders, which are"
+    " not sent over FIX; set gateway_protocol to binance"
 )
 
 

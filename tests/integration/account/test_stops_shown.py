@@ -15,7 +15,7 @@ from tests.support.waiting import until
 from tui.widgets.orders.closed_trades import ClosedTradesPanel
 
 pytestmark = pytest.mark.virtual
-ABOVE_60 = "Targets(ones * (close > 60), sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=True)"
+ABOVE_60 = "Targets(ones * (close > 60), sizes=0.1, rebalance=False, stop_loss=0.05)"
 
 
 def test_a_fill_is_shown_and_stop_waits_for_a_placement(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -25,7 +25,7 @@ def side_of(closes: Any) -> int:
 
 def ours(bars: Any, stop_loss: float, fill: str, fee_bps: int) -> Any:
     def signals(market: Market) -> Targets:
-        return Targets([side_of(market.closes[0])], sizes=SIZE, stop_loss=stop_loss, rebalance=False, within_bar=True)
+        return Targets([side_of(market.closes[0])], sizes=SIZE, stop_loss=stop_loss, rebalance=False)
 
     account: dict[str, Any] = {"whole_account": True, "starting_cash": CASH, "lot_sizes": 1}
     return backtest(strategy_of(signals), bars, fill=fill, fee_bps=fee_bps, spread_bps=0, **account)

@@ -13,7 +13,7 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
 
-HOLD = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=True)"
+HOLD = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05)"
 
 
 @pytest.mark.parametrize("rests", [False, True], ids=["watched", "resting"])
@@ -47,7 +47,7 @@ def test_a_dip_during_a_reboot_sells_once(
 def test_a_dip_before_a_late_purchase_does_not_touch_the_raised_level(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    adding = "Targets(ones, sizes=np.where(close > 103, 0.2, 0.02), stop_loss=0.05, within_bar=True)"
+    adding = "Targets(ones, sizes=np.where(close > 103, 0.2, 0.02), stop_loss=0.05)"
     closes = {"AAA": lambda bar: steady(bar) if bar < HEALTHY_BARS else 104}
 
     async def main() -> None:

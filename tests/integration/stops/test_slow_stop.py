@@ -12,7 +12,7 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
 
-HOLD = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=True)"
+HOLD = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05)"
 
 
 def test_the_stop_orders_are_named_although_the_nodes_were_lost_first(tmp_path, monkeypatch):

@@ -62,7 +62,7 @@ from tradetui import Strategy, Targets
 class Trend(Strategy):
     def signals(self, market):
         rises = market.closes[:, -3:].mean(axis=1) > market.closes[:, -15:].mean(axis=1)
-        return Targets(1.0 * rises, sizes=0.05, rebalance=False, stop_loss=0.04, take_profit=0.2, within_bar=True)
+        return Targets(1.0 * rises, sizes=0.05, rebalance=False, stop_loss=0.04, take_profit=0.2)
 """
 
 

@@ -18,7 +18,7 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
 
-HOLD_ABOVE_101 = "Targets(ones * (close > 101), sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=True)"
+HOLD_ABOVE_101 = "Targets(ones * (close > 101), sizes=0.1, rebalance=False, stop_loss=0.05)"
 PROMPT_S = 2.0
 
 
@@ -179,8 +179,7 @@ def test_a_sale_at_every_bar_neither_hides_a_withheld_stop_nor_deposes_an_honest
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, withholds: bool
 ) -> None:
     buy_and_offer_too_high = (
-        "Targets(ones * (close < 101), sizes=0.1, rebalance=False, limit_prices=close * 1.004, "
-        "stop_loss=0.05, within_bar=True)"
+        "Targets(ones * (close < 101), sizes=0.1, rebalance=False, limit_prices=close * 1.004, stop_loss=0.05)"
     )
     for method in ("place", "cancel"):
         delay_requests(monkeypatch, method, 0.2)

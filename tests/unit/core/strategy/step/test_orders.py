@@ -54,7 +54,7 @@ def test_a_spot_account_sells_neither_what_is_being_sold_nor_what_is_being_bough
 
 @pytest.mark.parametrize("filled_fraction", [0.3, 1.0])
 def test_what_a_stop_has_sold_before_an_open_sale_is_not_bought_back(tmp_path, filled_fraction):
-    answer = "Targets(ones * (market.step < 1), sizes=0.01, stop_loss=0.05, within_bar=True)"
+    answer = "Targets(ones * (market.step < 1), sizes=0.01, stop_loss=0.05)"
     desk = Desk(tmp_path, answer, [100, 100, 100])
     desk.state.limits = replace(desk.state.limits, short_max_bps=0)
     (bought,) = desk.trade(0)
