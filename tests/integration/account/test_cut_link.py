@@ -30,7 +30,7 @@ from tradetui import Strategy, Targets
 
 class Hold(Strategy):
     def signals(self, market):
-        return Targets([1], sizes=0.1, rebalance=False, stop_loss={STOP_LOSS})
+        return Targets([1], sizes=0.1, rebalance=False, stop_loss={STOP_LOSS}, within_bar=False)
 """
 CUT = f"""
 table inet outage {{

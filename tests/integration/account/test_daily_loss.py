@@ -14,7 +14,7 @@ from core.gateway.journal import set_aside
 from core.gateway.transfer_prices import TransferPrices
 from core.runtime.session.market import market_data
 from core.takeover.settling import OrderLookup
-from tests.support.agreement.rig import CASH, HOLD_WITH_STOP, LONG_ABOVE_98, steady, trading
+from tests.support.agreement.rig import CASH, LONG_ABOVE_98, STOP_AT_CLOSE, steady, trading
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
@@ -95,7 +95,7 @@ def test_a_takeover_keeps_the_lost_fraction_after_a_transfer(tmp_path, monkeypat
     closes = {"AAA": lambda bar: steady(bar) if bar < 2 else 96}
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, closes, HOLD_WITH_STOP, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, closes, STOP_AT_CLOSE, **FLAGS) as rig:
             await rig.trade_bars()
             await until(lambda: rig.swarm.snapshot().equity < CASH - 300, 5, "the loss")
             kept = rig.swarm.snapshot().equity / CASH
@@ -249,7 +249,7 @@ def test_the_user_is_told_when_coins_leave_without_a_price(tmp_path, monkeypatch
     monkeypatch.setattr(OrderLookup, "round_trip_loss", AsyncMock(side_effect=TimeoutError))
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, {"AAA": steady}, HOLD_WITH_STOP, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, STOP_AT_CLOSE, **FLAGS) as rig:
             await transfer(rig, "withdraw AAA 60")
             await until(lambda: any("booked at the last close" in each for each in rig.swarm.events()), 5, rig.summary)
             await rig.account.stop(rig.swarm)

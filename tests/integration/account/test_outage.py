@@ -23,7 +23,7 @@ from tradetui import Strategy, Targets
 
 class Hold(Strategy):
     def signals(self, market):
-        return Targets([1.0, 1.0], sizes=0.1, rebalance=False, stop_loss=0.05)
+        return Targets([1.0, 1.0], sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=False)
 """
 
 

@@ -12,7 +12,7 @@ from rich.console import Console
 from core.client.flatten import flatten
 from core.commands.results.pnl import show_performance
 from core.model.records import StopState
-from tests.support.agreement.rig import HOLD_WITH_STOP, RAFT, trading
+from tests.support.agreement.rig import HOLD_WITH_STOP, RAFT, STOP_AT_CLOSE, trading
 from tests.support.status import read_status
 from tests.support.tui.positions import drawn
 from tests.support.virtual.swarm import VirtualSwarm
@@ -35,7 +35,7 @@ def test_the_shown_stop_sells_and_closed_trades_agree_with_pnl(tmp_path: Path, m
     closes = {"AAA": lambda bar: 100 if bar < 3 else STOP + TICK if bar == 3 else STOP, "BBB": lambda bar: 50}
 
     async def trade() -> VirtualSwarm:
-        async with trading(tmp_path, monkeypatch, closes, HOLD_WITH_STOP, RAFT, ("--fees-in", "received")) as rig:
+        async with trading(tmp_path, monkeypatch, closes, STOP_AT_CLOSE, RAFT, ("--fees-in", "received")) as rig:
             swarm = rig.swarm
             rig.begin_fault()
             await rig.trade_bars(2)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from core.state.signed_changes import TradingState
-from tests.support.agreement.rig import HOLD_WITH_STOP, falling, steady, trading
+from tests.support.agreement.rig import STOP_AT_CLOSE, falling, steady, trading
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
@@ -33,7 +33,7 @@ def test_neither_a_commission_nor_dust_is_bought_again(tmp_path, monkeypatch):
 
 def test_a_position_that_left_the_account_raises_an_alert_and_waits_for_resume(tmp_path, monkeypatch):
     async def trade():
-        async with trading(tmp_path, monkeypatch, {"AAA": steady}, HOLD_WITH_STOP, reconcile_interval_s=1) as rig:
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, STOP_AT_CLOSE, reconcile_interval_s=1) as rig:
             held = await rig.held()
             await rig.account.trade_by_hand("AAAUSDT", -60)
             await until(lambda: any("60 AAAUSDT left the account" in text for text in rig.alerts), 20, rig.summary)
@@ -49,7 +49,7 @@ def test_a_position_that_left_the_account_raises_an_alert_and_waits_for_resume(t
 def test_a_stop_outlives_a_failing_strategy_and_a_restart(tmp_path, monkeypatch):
     async def trade():
         async with trading(
-            tmp_path, monkeypatch, {"AAA": falling}, f"{HOLD_WITH_STOP} if close[0] > 98 else 1 / 0"
+            tmp_path, monkeypatch, {"AAA": falling}, f"{STOP_AT_CLOSE} if close[0] > 98 else 1 / 0"
         ) as rig:
             await rig.account.shut_down(rig.swarm)
             rig.swarm = await rig.account.resume(rig.swarm.session)

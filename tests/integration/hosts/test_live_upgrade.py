@@ -149,7 +149,6 @@ def test_an_old_session_hands_over_its_open_position(tmp_path: Path, release: Re
             purchases = fills_at(exchange, 1)
             entry_ticks = sum(each.quantity_lots * each.price_ticks for each in purchases) / lots_of(purchases)
             earlier = len(orders_at(exchange))
-            write_strategy(tmp_path, f"{HOLD}, within_bar=True")
             processes.start("new", new, *run_words(tmp_path))
             await until(lambda: orders_at(exchange)[earlier:], PATIENCE_S, "the stop order", every_s=0.5)
             (stop,) = orders_at(exchange)[earlier:]

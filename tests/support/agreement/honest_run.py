@@ -34,8 +34,11 @@ THIN_DEPTH = 3_000.0
 CYCLE_S = 0.05
 """A change that comes this soon before or after a close crosses the cycle's messages."""
 STRATEGIES = {
-    "targets": "Targets(ones * (close > 99.8), sizes=self.size / (2 - (market.positions > 0)), trailing_stop=0.002)",
-    "weights": "Weights(self.size * (0.3 * (close > 99.8) + 0.4 * (close > 100.1)), stop_loss=0.004)",
+    "targets": (
+        "Targets(ones * (close > 99.8), sizes=self.size / (2 - (market.positions > 0)), trailing_stop=0.002,"
+        " within_bar=False)"
+    ),
+    "weights": "Weights(self.size * (0.3 * (close > 99.8) + 0.4 * (close > 100.1)), stop_loss=0.004, within_bar=False)",
 }
 MODES = {"bft": BYZANTINE, "baseline": DEFAULT, "auto": AUTO, "bft-two-rounds": "b,s,x,p,c", "raft": RAFT}
 

@@ -53,6 +53,8 @@ class Mine(Strategy):
         return {}
 """
 HOLD_WITH_STOP = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05)"
+STOP_AT_CLOSE = "Targets(ones, sizes=0.1, rebalance=False, stop_loss=0.05, within_bar=False)"
+"""No order locks the coins, and only the nodes' plan can sell them."""
 LONG_ABOVE_98 = "Targets(ones * (close > 98), sizes=0.1, rebalance=False)"
 
 

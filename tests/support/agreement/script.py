@@ -86,7 +86,7 @@ class Script:
     def _expression(self, *, age: str, size: str) -> str:
         last_phase = Phase.HOLD if self.exit is Exit.SIGNAL else Phase.EXIT
         signals = f"ones * ({age} >= 0) * ({age} % 4 <= {last_phase.value})"
-        stop = "" if self.exit is Exit.SIGNAL else f", {self.exit}={STOP_FRACTION}"
+        stop = "" if self.exit is Exit.SIGNAL else f", {self.exit}={STOP_FRACTION}, within_bar=False"
         if self.has_weights:
             return f"Weights({size} * {signals}{stop})"
         return f"Targets({signals}, sizes={size}, rebalance=False{stop})"

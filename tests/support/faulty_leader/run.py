@@ -52,7 +52,8 @@ class Restless(Strategy):
 
     def signals(self, market):
         self.last_step = market.step
-        return Targets(np.ones(len(market)), sizes=0.01 + 0.004 * (market.step % 17), stop_loss=0.02)
+        sizes = 0.01 + 0.004 * (market.step % 17)
+        return Targets(np.ones(len(market)), sizes=sizes, stop_loss=0.02, within_bar=False)
 """
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from core.node.plans.polling import Polling
 from tests.support.agreement import rig as rigs
-from tests.support.agreement.rig import BYZANTINE, DEFAULT, HOLD_WITH_STOP, Rig, change_proposals, steady, trading
+from tests.support.agreement.rig import BYZANTINE, DEFAULT, STOP_AT_CLOSE, Rig, change_proposals, steady, trading
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
@@ -48,7 +48,7 @@ def test_a_faulty_leader_cannot_trade_with_their_signatures(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, trick: str
 ) -> None:
     async def main() -> None:
-        async with trading(tmp_path, monkeypatch, {"AAA": steady}, HOLD_WITH_STOP) as rig:
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, STOP_AT_CLOSE) as rig:
             leader = rig.begin_fault()
             failed = [node for node in rig.nodes.values() if node is not leader][:2]
             for node in failed:
@@ -82,7 +82,7 @@ def test_a_stop_and_flatten_still_sell(
 
     async def main() -> None:
         closes = {"AAA": rigs.falling, "BBB": steady}
-        async with trading(tmp_path, monkeypatch, closes, HOLD_WITH_STOP, toggles) as rig:
+        async with trading(tmp_path, monkeypatch, closes, STOP_AT_CLOSE, toggles) as rig:
             await reboot(rig, map(int, failing))
             assert sum(not node._trader.is_loaded for node in rig.nodes.values()) == len(failing)
             await rig.trade_bars(timeout_s=PROMPT_S)

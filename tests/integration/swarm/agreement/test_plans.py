@@ -16,9 +16,9 @@ from tests.support.agreement.rig import (
     AUTO,
     BYZANTINE,
     DEFAULT,
-    HOLD_WITH_STOP,
     LONG_ABOVE_98,
     RAFT,
+    STOP_AT_CLOSE,
     STRATEGY,
     change_strategy,
     falling,
@@ -99,8 +99,8 @@ def test_the_leader_and_one_follower_outvote_a_follower_that_they_need(second, t
 def test_a_false_stop_that_raft_has_committed_is_never_sent(tmp_path, monkeypatch):
     async def trade():
         closes = {"AAA": lambda bar: 100 if bar < 2 else 98}
-        async with trading(tmp_path, monkeypatch, closes, HOLD_WITH_STOP, RAFT) as rig:
-            tight = Targets([1.0], sizes=0.1, rebalance=False, stop_loss=0.01)
+        async with trading(tmp_path, monkeypatch, closes, STOP_AT_CLOSE, RAFT) as rig:
+            tight = Targets([1.0], sizes=0.1, rebalance=False, stop_loss=0.01, within_bar=False)
             change_strategy(rig.begin_fault(), lambda market: tight)
             await rig.bars(2, wait_s=3)
             assert not rig.orders(), rig.summary()
@@ -191,7 +191,7 @@ def test_a_bar_that_differs_on_every_node_costs_one_view_and_stops_no_other_inst
         return lambda take, bar: take((*bar[:4], bar[4] + number) if bar[3] > above_ticks else bar)
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, {"AAA": falling, "BBB": steady}, HOLD_WITH_STOP) as rig:
+        async with trading(tmp_path, monkeypatch, {"AAA": falling, "BBB": steady}, STOP_AT_CLOSE) as rig:
             steady_ticks = rig.begin_fault()._state.marks[1]
             for number, node in rig.nodes.items():
                 node._prices._feed.pass_on = with_other_volume(number, above_ticks=0.99 * steady_ticks)
