@@ -19,6 +19,7 @@ from core.commands.usage.setting_groups import grouped_settings
 from core.launch.required import REQUIRED_SETTINGS
 from core.runtime.settings import RETIRED_SETTINGS, ConfigError, Settings, shown_value
 from core.runtime.settings.editing import overridden, settings_of, with_text, write_changes
+from core.runtime.settings.live_defaults import live_defaults
 from tui.keys import parse_keys
 from tui.web.privacy import PAGE_SETTINGS
 from tui.widgets.panel import titled_box
@@ -110,12 +111,12 @@ class SettingsScreen(ModalScreen[str]):
         listed.highlighted = listed.get_option_index(self._first) if self._first else 1
 
     def _line(self, name: str) -> Text:
-        value, before = getattr(self._settings, name), getattr(self._before, name)
-        line = Text("● " if value != before else "  ")
+        value = getattr(self._settings, name)
+        line = Text("● " if self._is_changed(name) else "  ")
         line.append(f"{name:<{NAME_CELLS}} ")
         if name in self._withheld:
             return line.append("not available in a browser", "dim")
-        line.append(_shown(value), "bold" if value != before else "")
+        line.append(_shown(value), "bold" if self._is_changed(name) else "")
         running = self._runs_with.get(name, value)
         if name != "keys" and _shown(running) not in (_shown(value), _shown(shown_value(name, value))):
             line.append(f"   runs with {_shown(running)}", "dim")
@@ -123,13 +124,16 @@ class SettingsScreen(ModalScreen[str]):
 
     @property
     def _changes(self) -> dict[str, object]:
-        # A start may require these settings to be in the file, even with their defaults.
-        stated = self._entered.intersection(REQUIRED_SETTINGS) - self._before.model_fields_set
-        return {
-            name: getattr(self._settings, name)
-            for name in Settings.model_fields
-            if name in stated or getattr(self._settings, name) != getattr(self._before, name)
-        }
+        return {name: getattr(self._settings, name) for name in Settings.model_fields if self._is_changed(name)}
+
+    def _is_changed(self, name: str) -> bool:
+        if name not in self._entered:  # A default that follows from another setting is only shown.
+            return False
+        # The file needs these settings even if they look unchanged: a start requires them, or their default varies.
+        must_be_stated = name in REQUIRED_SETTINGS or name in live_defaults(self._settings.step)
+        if must_be_stated and name not in self._before.model_fields_set:
+            return True
+        return bool(getattr(self._settings, name) != getattr(self._before, name))
 
     def _chosen(self) -> str:
         listed = self.query_one(OptionList)
@@ -196,7 +200,8 @@ class SettingsScreen(ModalScreen[str]):
             return False
         self._settings = settings
         self._entered.add(name)
-        self.query_one(OptionList).replace_option_prompt(name, self._line(name))
+        for each in (name, *live_defaults(settings.step)):
+            self.query_one(OptionList).replace_option_prompt(each, self._line(each))
         self._leave_the_value()
         return True
 

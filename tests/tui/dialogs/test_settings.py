@@ -13,6 +13,7 @@ from textual.widgets import Input
 from core.commands.usage.setting_groups import grouped_settings
 from core.runtime.settings import Settings, load_settings, read_settings, write_settings
 from core.runtime.settings.editing import settings_of
+from core.runtime.settings.sources import read_toml
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp
@@ -88,6 +89,29 @@ def test_a_setting_is_found_by_a_part_of_its_name_and_keys_are_told_where_they_a
 
     asyncio.run(session())
     assert load_settings(path).keys == "freeze=F9"
+
+
+@pytest.mark.slow
+def test_the_defaults_of_a_live_market_are_shown_and_written_only_if_replaced(tmp_path):
+    path = tmp_path / "swarm.toml"
+
+    async def session():
+        app, _ = monitor(path)
+        async with app.run_test(size=(200, 50)) as pilot:
+            await settle(app, pilot)
+            await pilot.press("S")
+            await pilot.pause()
+            for name, text in (("market", "binance:BTCUSDT"), ("step", "1m"), ("toggles", "baseline")):
+                await pilot.press("slash", *name, "enter", "enter")
+                typed = app.screen.query_one(Input)
+                if name == "toggles":
+                    assert typed.value == "optimised,m=bft"
+                typed.value = text
+                await pilot.press("enter")
+            await pilot.press("ctrl+s")
+
+    asyncio.run(session())
+    assert read_toml(path) == {"market": "binance:BTCUSDT", "step": "1m", "toggles": "baseline"}
 
 
 @pytest.mark.slow

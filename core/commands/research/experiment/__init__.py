@@ -65,6 +65,8 @@ def _experiment(arguments: argparse.Namespace, console: Console) -> int:
             directory = session_directory(word)
     session = running_session(directory) if arguments.attach or directory else None
     settings = session.settings() if session is not None else settings_of(arguments)
+    if "toggles" not in settings.model_fields_set:  # An experiment means the same on every market.
+        settings = settings.model_copy(update={"toggles": "baseline"})
     try:
         keys = [experiment_keys(word, settings) for word in keys]
         if session is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import contextlib
 import io
@@ -10,12 +11,14 @@ import os
 import signal
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from rich.console import Console
 
 import core.analysis.experiment_run
 import core.commands.research.experiment.running
+from core.commands.research.experiment import _experiment
 from core.commands.research.experiment.running import run_experiments
 from core.model.phase import RunState
 from core.model.records import CycleRecord, SwarmSnapshot
@@ -229,3 +232,16 @@ def test_a_swarm_that_does_not_go_back_is_told_of_with_its_answer(
         )
     assert f"b: the swarm did not confirm that it restored {BASELINE.label()}" in said.getvalue()
     assert "its last response: no node leads at present" in said.getvalue()
+
+
+@pytest.mark.parametrize(("given", "expected"), [(None, "baseline"), ("b", "b")])
+def test_a_new_swarm_on_a_live_market_starts_from_the_baseline_unless_toggles_are_given(
+    monkeypatch: pytest.MonkeyPatch, given: str | None, expected: str
+) -> None:
+    run = AsyncMock(return_value=False)
+    monkeypatch.setattr(core.commands.research.experiment.running, "run_experiments", run)
+    monkeypatch.setattr("core.launch.preflight.check_new_session", lambda *_, **__: (None, Mock(accept=list)))
+    flags = dict.fromkeys(("session", "config", "replicates", "json"))
+    arguments = argparse.Namespace(keys=["9"], attach=False, market="binance:BTCUSDT", toggles=given, **flags)
+    _experiment(arguments, Console(file=io.StringIO()))
+    assert run.call_args.args[0].toggles == expected
