@@ -43,7 +43,6 @@ class {name}(Strategy):
         closes = market.closes  # one row per instrument; the last column is the current step
         with self.span("mean"):  # times these lines in the monitor and in reports
             mean = closes[:, -self.steps :].mean(axis=1)
-        # Name the instruments, because the order of the rows can differ between a backtest and a live market.
         signals = dict(zip(market.symbols, np.where(closes[:, -1] > mean, 1.0, -1.0).tolist()))
         # Close a position as soon as it has lost 5 %.
         return Targets(signals, stop_loss=0.05)

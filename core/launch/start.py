@@ -280,11 +280,15 @@ def view_exchange(settings: Settings, traded: Instruments | OpenedMarket) -> Exc
 
 def describe_account(view: ExchangeView, taken: Settings, say: Callable[[str], None]) -> None:
     """Say how much of the account a new session with the settings `taken` uses."""
+    from core.gateway.adapters.preflight import MARGIN_REMEDY
+
     quote = view.symbols[0].quote
     used = f", of which the swarm uses {format_amount(taken.starting_cash)}" if taken.capital else ""
     say(f"the account has {format_amount(view.holding(quote))} {quote}{used}")
     if taken.starting_holdings or taken.existing_holdings == "keep":
         say(holdings_notice(taken))
+    if taken.account != view.kind:
+        say(f"this is a margin account, but the swarm neither sells short nor borrows; to allow that, {MARGIN_REMEDY}")
 
 
 def check_data(

@@ -73,6 +73,7 @@ def settings_of(gateways: int, toggles: str, order_lifetime_s: float) -> Setting
         position_notional_max=float(LIMIT_LOTS * PRICE),
         durability="none",
         venue_address="simulated",
+        existing_holdings="trade",
     )
 
 

@@ -66,8 +66,8 @@ def check_adoption(inheritance: Inheritance, traded: Instruments) -> None:
         held = Decimal(0) if position is None else position.amount
         if amounts[stop.symbol] > held:
             raise ConfigError(
-                f"{problem}, because it would manage only {figure(held)} of those coins. Resume the earlier session "
-                f"or use its --existing-holdings, {_OR_CANCEL}"
+                f"{problem}, because it would manage only {figure(held)} of those coins. Resume the earlier session, "
+                f"{_OR_CANCEL}"
             )
         if stop.amount % Decimal(str(lots[stop.symbol])):
             raise ConfigError(f"{problem}, because its lot is too large. Use smaller --lot-sizes, {_OR_CANCEL}")

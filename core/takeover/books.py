@@ -45,7 +45,7 @@ from core.model.records import OrderState
 from core.model.scale import scale_of
 from core.runtime.session import Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
-from core.runtime.session.takeover import Position, SettledFill, SettledOrder, read_opening, read_takeover
+from core.runtime.session.takeover import Position, SettledFill, SettledOrder, read_opening
 from core.state.decisions import apply_withdrawal, apply_without_orders
 from core.state.entries import DecisionBatch, Withdrawal
 from core.state.machine import SwarmState
@@ -97,7 +97,6 @@ class FinalBooks:
 
         self._held_lots: list[int] = genesis.portfolio.positions.tolist()
         """The positions after the reports that have been read so far."""
-        self._adopted_lots = self._adopted_at_start()
         self.open_orders = {name: request_of(each) for name, each in self._state.open_decisions.items()}
         stops = self._state.stops.orders
         self.acknowledged = dict.fromkeys(set(stops) - set(self.open_orders), 0)
@@ -144,12 +143,6 @@ class FinalBooks:
             self._read_settled(order)
         for at in range(len(self._symbols)):
             self._value_deposit(at)
-
-    def _adopted_at_start(self) -> list[int]:
-        takeover = read_takeover(self.session)
-        bought = {} if takeover is None else takeover.bought
-        each = zip(self._symbols, self._held_lots, self.scale.lots, strict=True)
-        return [max(0, lots - int(bought.get(symbol, 0) / lot.step)) for symbol, lots, lot in each]
 
     def _kept_in_journal(self, sources: OrderSources) -> dict[int, int]:
         """Return what the journal expects of the account beyond the positions. Only a log of version 7 stores that."""
@@ -253,7 +246,6 @@ class FinalBooks:
         if lots:
             self._changed_ms[at] = report.ts_ns // 1_000_000
             self._held_lots[at] += lots
-            self._adopted_lots[at] = max(0, self._adopted_lots[at] + lots)
             if not state.logs_stops:  # Under these rules, the state counts no shortfall itself.
                 state.shortfalls.transferred(at, lots, held_after=self._held_lots[at])
         if not is_logged:
@@ -323,7 +315,6 @@ class FinalBooks:
         lots = fill.side * fill.quantity
         self._booked_lots[fill.client_order_id] += fill.quantity
         self._held_lots[at] += lots
-        self._adopted_lots[at] = max(0, min(self._adopted_lots[at], self._held_lots[at]))
         self.last_fill_ms = max(self.last_fill_ms, ts_ns // 1_000_000)
         self._last_fill_step = max(self._last_fill_step, fill.step)
         self._changed_ms[at] = ts_ns // 1_000_000
@@ -439,14 +430,12 @@ class FinalBooks:
             shortfall = Shortfall()
         converter = PositionConverter(self.scale, self._market, state.portfolio)
         position = converter.to_position(at, tracks, shortfall=shortfall, mark_ticks=self._mark(at))
-        adopted_lots = 0 if self._settings.existing_holdings == "keep" else self._adopted_lots[at]
         if not position.stop and (reason := self._firings.unfinished_reason(at)):
             position = replace(position, stop=reason, signal=1)
         first_close_ms = 0 if self._market is None else self._market.closing_ms(0)
         return replace(
             position,
             changed_ms=self._changed_ms.get(at, first_close_ms),
-            adopted=max(Decimal(0), min(adopted_lots * self.scale.lots[at].step, position.amount)),
             distances=position.distances if state.logs_stops else None,
             former_strength=state.tracks.former_strength(at),
             has_rested=at in self._with_stop_order or state.has_rested(at),

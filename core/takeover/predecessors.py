@@ -96,9 +96,7 @@ def _after_stops(stored: dict[str, Position], ended: Collection[EndedStop]) -> d
         position = positions.get(each.order.symbol)
         if position is not None and each.sold:
             amount = max(Decimal(0), position.amount - each.sold)
-            positions[each.order.symbol] = structs.replace(
-                position, amount=amount, adopted=min(position.adopted, amount), stop=each.order.reason, signal=1
-            )
+            positions[each.order.symbol] = structs.replace(position, amount=amount, stop=each.order.reason, signal=1)
     return positions
 
 
@@ -180,23 +178,6 @@ def have_left_stops(swarms: list[KnownSwarm], symbols: Collection[str]) -> bool:
     return False
 
 
-def _keeper(swarms: list[KnownSwarm], symbols: Collection[str]) -> str:
-    """Return the name of a session that keeps the holdings of one of `symbols` aside, or an empty string.
-
-    A stopped session counts until a later one has inherited its choice, or overridden it.
-    """
-    undecided = set(symbols)
-    for swarm in swarms:
-        if is_pending(swarm.session):
-            continue
-        shared = _shared(swarm, symbols if swarm.activity is Activity.RUNNING else undecided)
-        if swarm.keeps_holdings and shared - read_handed_over(swarm.session).symbols:
-            return swarm.name
-        if not swarm.has_folder or read_takeover(swarm.session) is not None:
-            undecided.difference_update(swarm.symbols)
-    return ""
-
-
 class Predecessors:
     """Collects the legacies of an account's earlier sessions, and warnings about whatever stays with them."""
 
@@ -211,8 +192,6 @@ class Predecessors:
         self.legacies: list[Legacy] = []
         self.cessions: list[Cession] = []
         self.warnings: list[str] = []
-        self.keeper = ""
-        """The name of a session whose `existing_holdings = "keep"` still applies, even if it passes nothing on."""
         self.balances_final_s = 0.0
         """The Unix time from which the account's balances show every fill of the earlier sessions."""
 
@@ -220,7 +199,6 @@ class Predecessors:
         """Settle and read the sessions that own any of `symbols`. Raises SessionError if their books stay unknown."""
         self._warn_of_unreadable(swarms, set(symbols))
         self._warn_of_other_keys(symbols)
-        self.keeper = _keeper(swarms, symbols)
         busy = {symbol for each in swarms if each.activity is Activity.RUNNING for symbol in each.symbols}
         for earlier in _stopped(swarms):
             available = earlier.unclaimed_symbols() - busy
@@ -325,13 +303,10 @@ class Predecessors:
         return {stop.symbol for stop in stops}
 
     def _take_safeguards(self, earlier: _Earlier) -> None:
-        """Take the `keep`, the halt and the limits of a session whose positions are outdated."""
-        name = earlier.swarm.name
-        if earlier.keeps_holdings():
-            self.keeper = self.keeper or name
+        """Take the halt and the limits of a session whose positions are outdated."""
         if earlier.session.was_interrupted():
             legacy = Legacy(
-                name=name,
+                name=earlier.swarm.name,
                 positions={},
                 was_interrupted=True,
                 restriction=earlier.restriction(owned=()),

@@ -1,7 +1,7 @@
 """Asks before a takeover that may sell the owner's own holdings.
 
 If a session was created without a takeover, as in release 0.4, its owner may have sold the position by hand long ago,
-and the balances cannot tell it from the owner's other holdings. An inherited `flatten` also sells later purchases.
+and the balances cannot tell it from the owner's other holdings.
 """
 
 from __future__ import annotations
@@ -21,23 +21,22 @@ from core.takeover.inheritance import Inheritance, Legacy, figure
 
 
 def confirmed_inheritance(
-    settings: Settings, view: ExchangeView, legacies: Sequence[Legacy], *, keeper: str, console: Console
+    settings: Settings, view: ExchangeView, legacies: Sequence[Legacy], *, console: Console
 ) -> Inheritance:
     """Return the inheritance without the positions that the user declines. Raises ConfigError or SessionError."""
-    inheritance = Inheritance(settings, view, legacies, keeper=keeper)
+    inheritance = Inheritance(settings, view, legacies)
     if not can_ask():
         for name, symbol, amount in inheritance.unconfirmed:
             inheritance.warn(
                 f"if you have sold the {figure(amount)} {symbol} of session {name} by hand, this swarm takes them from "
-                "your own holdings. In that case stop it, move its folder away, and start again with "
-                "--existing-holdings keep"
+                "your own holdings. In that case stop it, move its folder away, and start again"
             )
         return inheritance
     by_name = {each.name: each for each in legacies}
     for name, symbol, amount in inheritance.unconfirmed:
         if not _is_wanted(f"{figure(amount)} {symbol} from session {name}", console):
             by_name[name] = replace(by_name[name], disowned=by_name[name].disowned | {symbol})
-    return Inheritance(settings, view, list(by_name.values()), keeper=keeper)
+    return Inheritance(settings, view, list(by_name.values()))
 
 
 def _is_wanted(position: str, console: Console) -> bool:
@@ -50,12 +49,3 @@ def _is_wanted(position: str, console: Console) -> bool:
     if answer not in ("y", "yes", "n", "no"):
         raise SessionError("the answer was neither yes nor no, so nothing was taken over or started")
     return answer in ("y", "yes")
-
-
-def confirm_flatten(inheritance: Inheritance, console: Console) -> None:
-    """In a terminal, ask before an inherited `flatten` sells the user's own holdings. Raises SessionError."""
-    if not inheritance.flattens_own_holdings or not can_ask():
-        return
-    remarks(console).print("Also sell what no session left? [y/N] ", end="")
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise SessionError("nothing was started; add --existing-holdings keep to sell only what the swarm bought")

@@ -11,7 +11,6 @@ read.
 
 from __future__ import annotations
 
-import contextlib
 import ipaddress
 import os
 import sys
@@ -165,29 +164,12 @@ def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
 
 
 def holdings_notice(settings: Settings) -> str:
-    """Return a sentence that lists the account's holdings that the swarm may sell, and names the setting for that."""
+    """Return a sentence that says which of the account's holdings the swarm may sell."""
     if settings.existing_holdings == "keep":
-        return "the swarm sells only what it has bought (--existing-holdings keep)"
+        return "the swarm sells only what it has bought or taken over"
     held = ", ".join(f"{amount:,.12g} {name}" for name, amount, _ in parse_holdings(settings.starting_holdings))
     listed = f" (at the session's start: {held})" if held else ""
-    return (
-        f"the swarm may sell whatever the account holds of its instruments{listed}; a new session with "
-        "--existing-holdings keep leaves that alone"
-    )
-
-
-def confirm_holdings(settings: Settings, ask: Callable[[str], str] | None = None) -> None:
-    """Ask whether a new live session may sell the account's holdings, if it has any. Raises ConfigError if not.
-
-    This follows `confirm_live`, because the exchange is not contacted before that confirmation.
-    """
-    may_sell = settings.starting_holdings and settings.existing_holdings == "trade"
-    if not may_sell or settings.gateway_protocol == "fix" or not needs_leave(settings):
-        return
-    with contextlib.suppress(EOFError):
-        if (ask or input)(f"Note that {holdings_notice(settings)}. Type yes to continue: ").strip() == "yes":
-            return
-    raise ConfigError("selling the account's holdings was not confirmed, so nothing was started")
+    return f"the swarm may sell whatever the account holds of its instruments{listed}"
 
 
 def confirm_live(
@@ -219,7 +201,7 @@ def confirm_live(
         if not sys.stdin.isatty():
             raise ConfigError("--live needs a terminal, where you type the address that orders go to")
         ask = input
-    notice = "" if settings.gateway_protocol == "fix" else f", and {holdings_notice(settings)}"
+    notice = "" if settings.existing_holdings == "keep" else f", and {holdings_notice(settings)}"
     try:
         typed = ask(f"Orders will be sent to {where} with real keys{notice}. Type {where} to continue: ")
     except EOFError:

@@ -46,8 +46,6 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     """The last price at which the session valued the position."""
     high: Decimal
     low: Decimal
-    adopted: Decimal = Decimal(0)
-    """The part of `amount` that no session bought: the owner's holdings, under `existing_holdings = "trade"`."""
     unfilled: Decimal = Decimal(0)
     """The strategy's last target minus `amount`."""
     signal: int = 0
@@ -121,8 +119,6 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     directory: str
     """The folder in which the session was created."""
     opening: Opening = Opening()
-    bought: dict[str, Decimal] = {}
-    """By symbol, the part of the starting holdings that earlier sessions bought."""
     remainders: dict[str, Position] = {}
     """By symbol, what was too small for this session's lots. It passes to the next session."""
     grant: str = ""

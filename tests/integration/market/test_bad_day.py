@@ -43,7 +43,7 @@ from tests.support.waiting import until
 LENGTH_S = max(150, int(os.environ.get("BAD_DAY_S", "1200")))
 HEALTHY = ("AAAUSDT", "BBBUSDT", "小猫USDT")
 HALTED, DELISTED, LATE, TICK, LOT, MINIMUM, DUST = (f"{letter * 3}USDT" for letter in "HGLTQMD")
-SYMBOLS = (*HEALTHY, HALTED, DELISTED, LATE, TICK, LOT, MINIMUM, DUST)
+SYMBOLS = tuple(sorted((*HEALTHY, HALTED, DELISTED, LATE, TICK, LOT, MINIMUM, DUST)))
 ALWAYS_PRICED = (*HEALTHY, TICK, LOT, MINIMUM, DUST)
 OUTAGE = "refuse-streams 6s"
 OUTAGE_STEPS = 25

@@ -1,4 +1,4 @@
-"""An earlier session left 59.9 AAA, of which the owner bought 10, under a stop order at 95.05."""
+"""An earlier session left 59.9 AAA under a stop order at 95.05."""
 
 from decimal import Decimal
 
@@ -37,7 +37,7 @@ VIEW = ExchangeView(
 
 def inherit(**changes: object) -> Inheritance:
     prices = dict.fromkeys(("entry_price", "close", "high", "low"), Decimal(100))
-    position = Position(amount=AMOUNT, adopted=Decimal(10), signal=1, **prices)
+    position = Position(amount=AMOUNT, signal=1, **prices)
     settings = load_settings(venue_address="ws://127.0.0.1:9").model_copy(update={"strategy": "own.py", **changes})
     return Inheritance(settings, VIEW, [Legacy(name="monday", positions={"AAAUSDT": position}, stops=(STOP,))])
 
@@ -59,7 +59,6 @@ def test_an_automatic_lot_does_not_outgrow_a_resting_order() -> None:
     ("changes", "lot", "cause"),
     [
         ({"strategy": ""}, 0.1, "exactly one strategy"),
-        ({"existing_holdings": "keep"}, 0.1, "only 49.9 of those coins"),
         ({}, 1.0, "its lot is too large"),
     ],
 )

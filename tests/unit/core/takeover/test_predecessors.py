@@ -1,7 +1,6 @@
 """What stored sessions pass on besides positions, and the warnings about those that pass on nothing."""
 
 import os
-import shutil
 from decimal import Decimal
 from unittest import mock
 
@@ -16,7 +15,6 @@ from core.runtime.registry.account import account_of
 from core.runtime.registry.index import register
 from core.runtime.session import SessionError
 from core.runtime.session.takeover import TAKEOVER, Takeover, commit
-from core.runtime.session.use import in_use
 from core.state.signed_changes import TradingState
 from core.takeover import predecessors
 from core.takeover.account import warn_of_positions
@@ -57,27 +55,14 @@ def collect(settings, symbol="AAAUSDT"):
     return found
 
 
-def test_keep_is_inherited_from_a_running_session(settings, tmp_path):
-    with in_use(earlier(settings, tmp_path / "a", "keep").directory):
-        assert collect(settings).keeper == str(tmp_path / "a")
-
-
-def test_keep_is_inherited_from_a_missing_folder_until_it_is_overridden(settings, tmp_path):
-    shutil.rmtree(earlier(settings, tmp_path / "a", "keep").directory)
-    assert collect(settings).keeper == str(tmp_path / "a")
-    earlier(settings, tmp_path / "b")
-    assert not collect(settings).keeper
-
-
-def test_a_session_with_outdated_positions_passes_on_keep_and_its_state_once(settings, tmp_path):
+def test_a_session_with_outdated_positions_passes_on_its_state_once(settings, tmp_path):
     earlier(settings, tmp_path / "flattening", "keep")
     earlier(settings, tmp_path / "b")
     found = collect(settings)
-    assert found.keeper == str(tmp_path / "flattening")
     assert [each.restriction for each in found.legacies] == [Restriction(), Restriction(TradingState.REDUCING)]
     earlier(settings, tmp_path / "c", cessions=found.cessions)
     found = collect(settings)
-    assert (found.keeper, len(found.legacies)) == ("", 1)
+    assert len(found.legacies) == 1
 
 
 def test_a_second_successor_gets_the_trading_state_but_no_cash(settings, tmp_path):

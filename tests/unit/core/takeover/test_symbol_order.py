@@ -1,0 +1,41 @@
+"""A takeover from a session that had its symbols as they were typed."""
+
+import numpy as np
+import pytest
+
+from core.runtime.settings import ConfigError, load_settings
+from core.state.remembered import RememberedValues
+from core.strategy.remembered.codec import encode_values
+from core.takeover.inheritance import Legacy
+from core.takeover.symbol_order import check_symbol_order
+
+UNSORTED = ("ETHUSDT", "BTCUSDT")
+
+
+def check(market, symbols=UNSORTED, strategies=1, values=None, declared=None):
+    remembered = RememberedValues({"old": encode_values(values)} if values else {})
+    legacy = Legacy(name="monday", positions={}, remembered=remembered, strategies=strategies, symbols=symbols)
+    check_symbol_order(load_settings(market=market, strategy="new.py"), [legacy], declared or {})
+
+
+def test_the_unchanged_command_is_refused_until_its_symbols_are_sorted():
+    with pytest.raises(ConfigError, match=r'market = "kraken:BTC/USDT,ETH/USDT".*tradetui start monday'):
+        check("kraken:eth/usdt,btc/usdt")
+    check("kraken:btc/usdt,eth/usdt")
+
+
+def test_the_typed_order_is_free_unless_a_strategy_has_seen_unsorted_rows():
+    check("binance:ETHUSDT,BTCUSDT", symbols=("BTCUSDT", "ETHUSDT"))
+    check("binance:ETHUSDT,BTCUSDT", strategies=0)
+
+
+@pytest.mark.parametrize("value", [[1.0, 2.0], np.zeros((5, 2)), {"peaks": (1, 2)}, [[1, 2]], {1: 9.5}])
+def test_values_by_row_do_not_carry_over_to_other_rows(value):
+    for declared in ({"new": ("peaks",)}, {}):
+        with pytest.raises(ConfigError, match="rename the remembered `peaks`"):
+            check("binance:BTCUSDT,ETHUSDT", values={"peaks": value}, declared=declared)
+    check("binance:BTCUSDT,ETHUSDT", values={"peaks": value}, declared={"new": ("highs",)})
+
+
+def test_values_by_name_carry_over():
+    check("binance:BTCUSDT,ETHUSDT", values={"peaks": {"ETHUSDT": 1.0, "BTCUSDT": 2.0}, "count": 2})
