@@ -21,7 +21,7 @@ def test_a_sale_that_cannot_be_booked_is_not_repeated(tmp_path: Path, monkeypatc
     own_coins = ("--balance", "AAA=500")
 
     async def main() -> None:
-        async with trading(tmp_path, monkeypatch, closes, HOLD, exchange=own_coins, existing_holdings="keep") as rig:
+        async with trading(tmp_path, monkeypatch, closes, HOLD, exchange=own_coins) as rig:
             exchange = rig.account.venue.exchange
             used_id = exchange._next_trade_id - 1
             monkeypatch.setattr(exchange, "_number", lambda *_: used_id)

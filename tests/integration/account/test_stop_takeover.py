@@ -61,7 +61,7 @@ async def left_with_stops(
     file = folder / "hold.py"
     file.write_text(STRATEGY, encoding="utf-8")
     balances = ("--balance", "USDT=100000", "--balance", f"AAA={KEPT}")
-    flags = {"market": "binance:AAAUSDT", "strategy": str(file), "existing_holdings": "keep"}
+    flags = {"market": "binance:AAAUSDT", "strategy": str(file)}
     async with virtual_account(folder, prices, *balances, recording_mb_max=0, **flags) as account:
         swarm = await account.start(market=f"binance:{','.join(symbols)}")
         await account.trade_bars(swarm)
@@ -153,7 +153,7 @@ def test_the_same_order_rests_through_failed_starts_and_new_sessions(tmp_path: P
 
 
 @pytest.mark.full
-def test_the_stop_grows_with_holdings_that_are_no_longer_kept_aside(tmp_path: Path) -> None:
+def test_the_stop_grows_with_adopted_holdings_and_passes_on_with_them(tmp_path: Path) -> None:
     async def trade() -> None:
         async with left_with_stops(tmp_path) as (account, _):
             swarm = await account.start(existing_holdings="trade")
@@ -162,9 +162,7 @@ def test_the_stop_grows_with_holdings_that_are_no_longer_kept_aside(tmp_path: Pa
                     await asyncio.sleep(0.2)
             await account.stop(swarm)
             assert verify(swarm.session).findings == []
-            with pytest.raises(ConfigError, match="only 99 of those coins"):
-                await account.create()
-            created = await account.create(existing_holdings="trade")
+            created = await account.create()
             await pass_the_dip(account)
             swarm = await account.resume(created)
             await account.trade_bars(swarm, 2)

@@ -77,7 +77,7 @@ def path_of(*closes: float) -> Callable[[int], float]:
 def account_with(folder: Path, closes: tuple[float, ...] = (100,), *arguments: str):
     prices = write_prices(folder / "prices.csv", {"AAAUSDT": path_of(*closes), "BBBUSDT": path_of(100)})
     balances = ("--balance", "USDT=100000", "--balance", f"AAA={KEPT}")
-    flags = {"market": "binance:AAAUSDT", "strategy": strategy(folder), "existing_holdings": "keep"}
+    flags = {"market": "binance:AAAUSDT", "strategy": strategy(folder)}
     return virtual_account(folder, prices, *balances, *arguments, recording_mb_max=0, **flags)
 
 
@@ -106,7 +106,7 @@ def test_a_trailing_stop_keeps_its_high_through_a_crash_and_an_edit(tmp_path: Pa
             entry_price = first.snapshot().positions[0].average_price
             await account.crash(first)
 
-            second = await account.start(strategy=strategy(tmp_path, "trailing_stop=0.05"), existing_holdings=None)
+            second = await account.start(strategy=strategy(tmp_path, "trailing_stop=0.05"))
             assert f"AAAUSDT from session {first.session.directory}: entry price" in account.printed
             await account.trade_bars(second)
             assert await account.balance("AAA") == KEPT + bought
@@ -511,7 +511,7 @@ def test_the_first_to_stop_of_two_overlapping_sessions_is_named(tmp_path: Path) 
     asyncio.run(trade())
 
 
-def test_keeping_holdings_after_a_session_on_recorded_prices_takes_only_what_that_bought(tmp_path: Path) -> None:
+def test_all_that_a_session_on_recorded_prices_managed_is_taken_over(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path) as account:
             recorded = {"market": None, "market_address": None, "data": str(tmp_path / "prices.csv"), "pace": "2/s"}
@@ -523,13 +523,13 @@ def test_keeping_holdings_after_a_session_on_recorded_prices_takes_only_what_tha
 
             third = await account.create(market=BOTH)
             assert await account.balance("AAA") > 100
-            assert taken(third) == 0
+            assert taken(third) == about(await account.balance("AAA"))
             assert taken(third, "BBBUSDT") == about(await account.balance("BBB"))
 
     asyncio.run(trade())
 
 
-def test_a_resumed_session_remembers_its_daily_loss_and_a_second_window_its_keep(tmp_path: Path) -> None:
+def test_a_resumed_session_remembers_its_daily_loss(tmp_path: Path) -> None:
     file = tmp_path / "dip.py"
     file.write_text(
         "from tradetui import Strategy, Targets\n"
@@ -551,7 +551,6 @@ def test_a_resumed_session_remembers_its_daily_loss_and_a_second_window_its_keep
             account.machine.suspend(86_400)
             await account.trade_bars(resumed, 2)
             assert await account.balance("AAA") > before
-            assert (await account.create(existing_holdings=None)).settings().existing_holdings == "keep"
 
     asyncio.run(trade())
 

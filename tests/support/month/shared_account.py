@@ -293,7 +293,6 @@ async def play_month(folder: Path, patch: pytest.MonkeyPatch, *, seed: int, roun
         exchange=(f"--balance=AAA={KEPT}",),
         step="1d",
         strategy=str(strategy),
-        existing_holdings="keep",
     ) as rig:
         account = SharedAccount(rig, folder, patch, chance)
         try:

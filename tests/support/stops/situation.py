@@ -210,7 +210,6 @@ class Stage:
             self.patch.setattr(client, "milliseconds", lambda: int(time.monotonic() * 1e3))
             flags["market"] = "binanceus:" + ",".join(f"{asset}/USDT" for asset in closes)
         if kept:
-            flags["existing_holdings"] = "keep"
             exchange += tuple(f"--balance={asset}={kept}" for asset in closes)
         requests = Requests(self.patch)
         async with trading(self.folder, self.patch, closes, None, exchange=exchange, **flags) as rig:

@@ -86,7 +86,9 @@ def test_a_warning_is_followed_by_the_sale_and_not_by_an_outdated_refusal() -> N
 
 @pytest.mark.parametrize("holdings", ["trade", "keep"])
 def test_moving_coins_back_is_advised_only_if_that_restores_their_stop(holdings: str) -> None:
-    snapshot = replace(swarm(drained=(("AAA", 6.0),)), settings={"existing_holdings": holdings})
+    snapshot = replace(
+        swarm(drained=(("AAA", 6.0),)), settings={"venue_address": "ws://127.0.0.1:9", "existing_holdings": holdings}
+    )
     (text,) = (each.text for each in alerts(snapshot, snapshot.taken_ns) if each.kind == "withdrawal of AAA")
     assert ("move them back" in text) == (holdings == "trade")
     assert ("count as your own and get no stop" in text) == (holdings == "keep")

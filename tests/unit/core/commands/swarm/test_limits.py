@@ -144,7 +144,7 @@ def test_a_negative_limit_is_refused_in_the_words_that_were_typed() -> None:
         parse_changes(["order_notional_max=-1"])
 
 
-@pytest.mark.parametrize("aside", [{"existing_holdings": "keep"}, {"capital": 5}])
+@pytest.mark.parametrize("aside", [{}, {"existing_holdings": "trade", "capital": 5}])
 def test_a_session_that_keeps_something_aside_cannot_be_allowed_to_sell_short(aside: dict[str, Any]) -> None:
     session: Any = SimpleNamespace(settings=lambda: load_settings(venue_address="ws://127.0.0.1:9000", **aside))
     with pytest.raises(SessionError, match="short_max_bps must stay 0"):

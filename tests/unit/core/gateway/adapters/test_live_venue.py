@@ -12,7 +12,6 @@ import pytest
 from core.gateway.adapters import live_venue
 from core.gateway.adapters.factory import make_connector
 from core.gateway.adapters.live_venue import (
-    confirm_holdings,
     confirm_live,
     give_leave,
     needs_leave,
@@ -187,13 +186,11 @@ def test_the_address_must_be_typed() -> None:
     assert FAR in asked[0]
 
 
-def test_the_confirmations_list_the_holdings_that_may_be_sold() -> None:
-    chosen, asked = settings(FAR).model_copy(update={"starting_holdings": "BTCUSDT=0.5@60000"}), []
+def test_the_confirmation_lists_the_holdings_that_may_be_sold() -> None:
+    chosen = settings(FAR).model_copy(update={"existing_holdings": "trade", "starting_holdings": "BTCUSDT=0.5@60000"})
+    asked = []
     confirm_live(chosen, live=True, ask=lambda question: asked.append(question) or FAR)
-    confirm_holdings(chosen, lambda question: asked.append(question) or "yes")
-    assert [("0.5 BTCUSDT" in each, "--existing-holdings keep" in each) for each in asked] == [(True, True)] * 2
-    with pytest.raises(ConfigError, match="not confirmed"):
-        confirm_holdings(chosen, lambda question: "")
+    assert "0.5 BTCUSDT" in asked[0]
 
 
 def test_nothing_starts_and_no_gateway_connects_without_the_leave(tmp_path: Path) -> None:

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
-from core.gateway.adapters.preflight import ExchangeLook, settings_from
+from core.gateway.adapters.preflight import Balance, ExchangeLook, settings_from
 from core.gateway.connector import ConnectorError
-from core.launch.start import check_data, take_from_exchange
+from core.launch.start import check_data, take_from_exchange, view_exchange
 from core.market.load import load_market
 from core.runtime.settings import ConfigError, load_settings
 from core.state.snapshot import starting_portfolio
@@ -90,19 +92,18 @@ def test_doctor_wants_an_address() -> None:
         doctor_venue(load_settings(), Console())
 
 
-def test_a_session_starts_with_what_the_account_holds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_session_can_start_with_all_that_the_account_holds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Cash and holdings, the exchange's lots, and nothing is sold that is not held."""
     exchange = ScriptedExchange()
     exchange.balances |= {"USD": "1000.00", "S0": "12.5"}
     said: list[str] = []
     with served(exchange):
-        given = settings_at(exchange, tmp_path, monkeypatch)
+        given = settings_at(exchange, tmp_path, monkeypatch).model_copy(update={"existing_holdings": "trade"})
         settings, traded = take_from_exchange(given, check_data(given), said.append)
     assert (settings.account, settings.starting_cash, settings.starting_holdings) == ("spot", 1_000.0, "S0=12.5@1")
     assert [lots * size for lots, size in zip(traded.order_lots, traded.lot_sizes, strict=True)] == [1.0, 1.0]
     assert said[0] == "the account has 1,000.00 USD"
     assert "12.5 S0" in said[1]
-    assert "--existing-holdings keep" in said[1]
     spec = load_market(settings.data, traded).spec
     portfolio = starting_portfolio(settings, spec)
     assert portfolio.positions.tolist() == [12, 0]
@@ -116,7 +117,7 @@ def test_a_session_can_start_with_part_of_the_account(tmp_path: Path, monkeypatc
     said: list[str] = []
     with served(exchange):
         given = settings_at(exchange, tmp_path, monkeypatch)
-        given = given.model_copy(update={"existing_holdings": "keep", "capital": 400.0})
+        given = given.model_copy(update={"capital": 400.0})
         settings, _ = take_from_exchange(given, check_data(given), said.append)
         with pytest.raises(ConfigError, match=r"holds only 1,000\.00 USD"):
             take_from_exchange(given.model_copy(update={"capital": 1_001.0}), check_data(given), print)
@@ -125,22 +126,29 @@ def test_a_session_can_start_with_part_of_the_account(tmp_path: Path, monkeypatc
 
 
 @pytest.mark.parametrize(
-    ("setting", "account"), [({}, "margin"), ({"capital": 5}, "spot"), ({"existing_holdings": "keep"}, "spot")]
+    ("setting", "account"),
+    [({}, "spot"), ({"existing_holdings": "trade"}, "margin"), ({"existing_holdings": "trade", "capital": 5}, "spot")],
 )
 def test_part_of_a_margin_account_is_traded_without_credit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: dict[str, object], account: str
 ) -> None:
     with served(exchange := ScriptedExchange()):
         given = settings_at(exchange, tmp_path, monkeypatch).model_copy(update=setting)
-        on_margin = lambda view, settings: settings_from(replace(view, kind="margin"), settings)  # noqa: E731
-        monkeypatch.setattr("core.gateway.adapters.preflight.settings_from", on_margin)
-        assert take_from_exchange(given, check_data(given), print)[0].account == account
+        traded = check_data(given)
+        view = replace(view_exchange(given, traded), kind="margin")
+    monkeypatch.setattr("core.launch.start.view_exchange", lambda *_: view)
+    said: list[str] = []
+    assert take_from_exchange(given, traded, said.append)[0].account == account
+    assert any("neither sells short nor borrows" in text for text in said) == (account == "spot")
+
+    short = replace(view, balances={**view.balances, "S0": Balance(Decimal(-5), Decimal(0))})
+    with pytest.raises(ConfigError, match="short of S0") if account == "spot" else contextlib.nullcontext():
+        settings_from(short, given)
 
 
-@pytest.mark.parametrize("setting", [{"capital": 5}, {"existing_holdings": "keep"}])
-def test_only_an_exchange_s_account_can_be_shared(setting: dict[str, object]) -> None:
-    with pytest.raises(ConfigError, match="need an exchange's account"):
-        load_settings(**setting)
+def test_capital_needs_an_exchange_s_account() -> None:
+    with pytest.raises(ConfigError, match="needs an exchange's account"):
+        load_settings(capital=5)
 
 
 def test_an_empty_account_starts_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -148,7 +156,7 @@ def test_an_empty_account_starts_nothing(tmp_path: Path, monkeypatch: pytest.Mon
     exchange.balances["USD"] = "0"
     with served(exchange):
         given = settings_at(exchange, tmp_path, monkeypatch)
-        with pytest.raises(ConfigError, match="holds no USD and none of the traded instruments"):
+        with pytest.raises(ConfigError, match="holds no USD, and the swarm sells only"):
             take_from_exchange(given, check_data(given), print)
 
 

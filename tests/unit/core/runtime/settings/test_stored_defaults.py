@@ -16,7 +16,6 @@ def test_every_setting_has_a_value_for_the_sessions_that_lack_it() -> None:
 
 
 def test_a_missing_setting_does_not_get_the_default_of_today(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Settings.model_fields["existing_holdings"], "default", "keep")
     monkeypatch.setattr(Settings.model_fields["step"], "default", "1d")
     file = tmp_path / "session.toml"
     file.write_text("nodes = 5\n", encoding="utf-8")
