@@ -42,14 +42,13 @@ class Account(msgspec.Struct, frozen=True):
 
 
 class _VenueSettings(msgspec.Struct, frozen=True):
-    """The fields of `Settings` that determine the account, and whether its holdings are kept aside."""
+    """The fields of `Settings` that determine the account."""
 
     gateway_protocol: str = "binance"
     venue_address: str = ""
     venue_keys: str = ""
     fix_sender: str = "GATEWAY"
     fix_logon: str = "signature"
-    existing_holdings: str = "trade"
 
 
 def account_of(settings: Settings | _VenueSettings, environment: Mapping[str, str]) -> Account | None:
@@ -67,12 +66,6 @@ def stored_account(session: Session, environment: Mapping[str, str]) -> Account 
     """Return the account in a session's settings file. Its venue is `UNKNOWN_VENUE` if the file cannot be read."""
     settings = _stored_settings(session)
     return Account(UNKNOWN_VENUE) if settings is None else account_of(settings, environment)
-
-
-def keeps_holdings(session: Session) -> bool:
-    """Return whether a session's settings file says `existing_holdings = "keep"`."""
-    settings = _stored_settings(session)
-    return settings is not None and settings.existing_holdings == "keep"
 
 
 def _stored_settings(session: Session) -> _VenueSettings | None:

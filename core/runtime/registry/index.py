@@ -19,7 +19,7 @@ import msgspec
 from core.market.symbols import plain_symbol
 from core.model.records import Severity
 from core.runtime.home import home_directory
-from core.runtime.registry.account import UNKNOWN_VENUE, Account, keeps_holdings, stored_account
+from core.runtime.registry.account import UNKNOWN_VENUE, Account, stored_account
 from core.runtime.session import JSON_BYTES_MAX, Session, SessionError
 from net.bounded import parse_json, read_bytes
 from net.storage.files import PRIVATE, replace_file
@@ -45,7 +45,6 @@ class Entry(msgspec.Struct, frozen=True):
     """Distinguishes the session from a later one in the same directory."""
     resumed_on: tuple[Account, ...] = ()
     """The accounts of later starts, the last one last. Any of their keys may have been wrong."""
-    keeps_holdings: bool = False
 
     @property
     def is_replaced(self) -> bool:
@@ -70,7 +69,6 @@ def describe(session: Session, environment: Mapping[str, str], started_ns: int, 
         started_ns=started_ns,
         supervisor_pid=supervisor_pid,
         roster_digest=roster_digest(session),
-        keeps_holdings=keeps_holdings(session),
     )
 
 

@@ -46,7 +46,6 @@ class KnownSwarm:
     processes: SwarmProcesses
     resumed_on: tuple[Account, ...] = ()
     """The accounts of the starts after the first, the last one last. Any of their keys may have been wrong."""
-    keeps_holdings: bool = False
 
     def may_be_on(self, account: Account) -> bool:
         """Return whether the session may have traded on `account`, with any of that account's known keys."""
@@ -113,7 +112,6 @@ def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
             has_folder=has_folder(session),
             processes=processes,
             resumed_on=entry.resumed_on,
-            keeps_holdings=entry.keeps_holdings,
         )
 
 

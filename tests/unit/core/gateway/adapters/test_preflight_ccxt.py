@@ -94,8 +94,9 @@ def test_doctor_tells_the_exchange_s_rules_and_orders_nothing(tmp_path: Path, ok
 
 
 @pytest.mark.slow
-def test_a_session_starts_with_what_the_account_holds(tmp_path: Path, okx: Okx) -> None:
+def test_a_session_can_start_with_all_that_the_account_holds(tmp_path: Path, okx: Okx) -> None:
     given = settings_at(tmp_path)
+    given = given.model_copy(update={"existing_holdings": "trade"})
     settings, traded = take_from_exchange(given, check_data(given), print)
     assert (settings.account, settings.starting_cash, settings.starting_holdings) == (
         "spot",
