@@ -22,7 +22,7 @@ def hold_back(gate: CancelFirst, _: object) -> bool:
 @pytest.mark.parametrize("stage", ["bft", "raft"], indirect=True)  # Only these plan while an order is open.
 def test_a_sale_that_the_stop_has_overtaken_is_not_bought_back(stage: Stage) -> None:
     async def play() -> None:
-        async with stage.situation(kept=0, exchange=("--account=margin",)) as swarm:
+        async with stage.situation(kept=0, exchange=("--account=margin",), existing_holdings="trade") as swarm:
             await swarm.enter()
             swarm.want(signals=0)
             # The sale stays in the gateway's queue until the next step is planned, as it would in a backlog.
