@@ -43,6 +43,8 @@ def start_new_swarm(
         for text in readiness.accept():
             say(text, style="yellow")
             session.add_event(Severity.WARNING, "session", text)
+        if settings.venue_address and settings.existing_holdings == "keep":
+            say("the swarm sells only what it has bought or starts with, and never short (--existing-holdings keep)")
         if settings.strategy and (settings.market or settings.venue_address):
             say("no stop order rests at this venue, so any stops need a running swarm")
         return start.start_swarm(settings, owned=owned, session=session, live=live)

@@ -5,7 +5,13 @@ from unittest import mock
 
 import pytest
 
-from core.runtime.settings import ConfigError
+from core.market.load import load_market
+from core.model.scale import MarketScale
+from core.runtime.settings import ConfigError, load_settings
+from core.venue.process import TRADER, Venue
+from core.venue.recorded import ReplayedPrices
+from core.venue.settings import VenueSettings
+from tests.support.processes.swarm import running_swarm
 from tests.support.virtual.account import virtual_account, write_prices
 from tests.support.waiting import until
 
@@ -36,15 +42,12 @@ def account_with_50_btc(folder, *arguments):
     return virtual_account(folder, prices, *balances, *arguments, market="binance:BTCUSDT,ETHUSDT")
 
 
-@pytest.mark.parametrize("protocol", ["binance", "fix"])
-def test_holdings_and_deposits_are_not_sold_even_short(tmp_path, protocol):
+def test_holdings_and_deposits_are_not_sold_even_short(tmp_path):
     async def trade():
         async with account_with_50_btc(tmp_path, "--account=margin") as account:
-            flags = {"strategy": strategy(tmp_path, "Targets([-1, 0], sizes=0.02)"), "reconcile_interval_s": 5}
-            if protocol == "fix":
-                address = f"tcp://127.0.0.1:{account.venue.fix_port}"
-                flags |= {"gateway_protocol": "fix", "venue_address": address, "starting_cash": 50_000}
-            swarm = await account.start(account="margin", **flags)
+            shorting = strategy(tmp_path, "Targets([-1, 0], sizes=0.02)")
+            swarm = await account.start(strategy=shorting, reconcile_interval_s=5)
+            assert "neither sells short nor borrows" in account.printed
             await account.trade_bars(swarm)
             account.venue.control.inject("deposit ETH 30")
             await until(lambda: any("ETHUSDT (lots)" in text for text in swarm.events()), what="the deposit")
@@ -52,6 +55,41 @@ def test_holdings_and_deposits_are_not_sold_even_short(tmp_path, protocol):
             assert (await account.balance("BTC"), await account.balance("ETH")) == (50, 30)
 
     asyncio.run(trade())
+
+
+def test_a_fix_venue_sells_the_swarms_purchases_but_no_holding_or_deposit(tmp_path):
+    data = load_market(load_settings().data)
+    scale = MarketScale.of(data.spec.symbols, data.spec.tick_size, data.spec.lot_size)
+    flipping = strategy(tmp_path, "Targets({market.symbols[0]: (-1) ** market.step}, sizes=0.001)")
+
+    async def trade():
+        venue = Venue(VenueSettings(tmp_path / "venue", tmp_path / "venue.json"), scale, ReplayedPrices(data))
+        await venue.start()
+        held = venue.exchange.accounts[TRADER].base
+        held[0] = 500
+        flags = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{venue.fix_port}", "pace": "1/s"}
+        flags |= {"venue_keys": str(tmp_path / "venue.json"), "reconcile_interval_s": 1, "toggles": "optimised"}
+        try:
+            async with running_swarm(tmp_path, strategy=flipping, **flags) as swarm:
+                await until(lambda: held[0] > 500, what="a purchase")
+                held[1] = 300
+                await swarm.told("the swarm's books stay as they are")
+                await until(lambda: held[0] > 500, what="another purchase")
+                await until(lambda: held[0] <= 500, what="its sale")
+                await swarm.cycles(2)
+                assert held[0] >= 500
+                assert held[1] == 300
+        finally:
+            await venue.stop()
+
+    asyncio.run(trade())
+
+
+def test_margin_at_a_fix_venue_needs_the_choice_to_trade_holdings():
+    flags = {"gateway_protocol": "fix", "venue_address": "tcp://127.0.0.1:9", "account": "margin"}
+    with pytest.raises(ConfigError, match='existing_holdings = "trade"'):
+        load_settings(**flags)
+    assert load_settings(existing_holdings="trade", **flags).account == "margin"
 
 
 def test_a_session_with_adopted_coins_and_unsorted_symbols_is_taken_over_without_a_trade(tmp_path):
