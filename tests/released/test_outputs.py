@@ -10,6 +10,8 @@ import pytest
 from tests.released.interface import read
 from tests.released.outputs import RECORDERS, SNAPSHOT, shape, shape_breaks
 
+ACCEPTED = ("[].exact_fault: removed",)
+"""Deliberate differences, by their endings. CHANGELOG.md lists each."""
 MARKS = {
     "program": pytest.mark.slow,
     "without a swarm": pytest.mark.slow,
@@ -28,7 +30,8 @@ def test_results_and_http_responses_keep_their_fields(part: str, tmp_path: Path,
     outputs = RECORDERS[part](tmp_path)
     released = read(SNAPSHOT)
     breaks = [found for name, output in outputs.items() for found in shape_breaks(released[name], shape(output), name)]
-    assert not breaks, "\n".join(breaks)
+    unexpected = [each for each in breaks if not each.endswith(ACCEPTED)]
+    assert not unexpected, "\n".join(unexpected)
 
 
 @pytest.mark.parametrize(
