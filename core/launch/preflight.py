@@ -43,5 +43,4 @@ def check_new_session(
     if describe is not None and result.copied and not result.refusals:
         describe(result.copied)
     traded = market.spec.traded if isinstance(market, MarketData) else market
-    checks = Readiness(result.refusals, result.warnings, result.remembered)
-    return traded, market_readiness(settings, traded, result.needs) + checks
+    return traded, market_readiness(settings, traded, result.needs) + Readiness.of_trial(result)

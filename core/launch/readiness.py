@@ -1,7 +1,8 @@
 """What speaks against starting a session. The start and `tradetui doctor` share these checks.
 
 A refusal prevents a start, with one exception: positions with stops are safer in a session that can do little else than
-in none. Their takeover therefore turns each refusal into a warning.
+in none. Their takeover therefore turns each refusal into a warning. Likewise, a strategy that fails the repeat check
+starts only if it takes over positions, and then only reduces them.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from core.gateway.adapters.preflight import ExchangeView
     from core.market.live.history_need import HistoryNeed
     from core.market.live.opening import OpenedMarket
+    from core.strategy.trial.check import TrialResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,23 +34,44 @@ class Readiness:
     warnings: tuple[str, ...] = ()
     remembered: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """`TrialResult.remembered`, for the takeover."""
+    unrepeatable: tuple[str, ...] = ()
+    """The findings of the repeat check that forbid the session to open positions."""
+
+    @staticmethod
+    def of_trial(result: TrialResult) -> Readiness:
+        return Readiness(
+            refusals=result.refusals,
+            warnings=result.warnings,
+            remembered=result.remembered,
+            unrepeatable=tuple(each.text for each in result.findings if each.bars_entries),
+        )
+
+    @property
+    def obstacles(self) -> tuple[str, ...]:
+        """Every reason to refuse a session that takes nothing over."""
+        failed = "the strategy fails the repeat check, so it cannot trade at an exchange"
+        return (*self.refusals, *(f"{failed}: {text}" for text in self.unrepeatable))
 
     def __add__(self, other: Readiness) -> Readiness:
         return Readiness(
             refusals=self.refusals + other.refusals,
             warnings=self.warnings + other.warnings,
             remembered=self.remembered | other.remembered,
+            unrepeatable=self.unrepeatable + other.unrepeatable,
         )
 
-    def accept(self, *, has_stops: bool = False) -> tuple[str, ...]:
+    def accept(self, *, has_stops: bool = False, has_positions: bool = False) -> tuple[str, ...]:
         """Return the warnings with which the session starts. Raises ConfigError if it must not start.
 
-        `has_stops` is whether the session takes over a position that has a stop.
+        `has_positions` is whether the session takes over a position, and `has_stops` whether one has a stop.
         """
-        if self.refusals and not has_stops:
-            raise ConfigError("\n".join(self.refusals))
+        if (self.refusals and not has_stops) or (self.unrepeatable and not has_positions):
+            raise ConfigError("\n".join(self.obstacles))
         waived = [f"starting only because open positions need their stops: {text}" for text in self.refusals]
-        return (*waived, *self.warnings)
+        reducing = [
+            f"this session only reduces the positions that it takes over, because {text}" for text in self.unrepeatable
+        ]
+        return (*waived, *reducing, *self.warnings)
 
 
 def market_readiness(settings: Settings, traded: Instruments | OpenedMarket, needs: Sequence[HistoryNeed]) -> Readiness:

@@ -32,6 +32,11 @@ class Dependence(StrEnum):
         """Whether it can make nodes differ from each other, and not only all of them from a backtest."""
         return self in (self.STATE, self.FILE, self.CLOCK, self.CHANCE, self.OUTSIDE)
 
+    @property
+    def is_definite(self) -> bool:
+        """Whether the check has proved this cause. It only suspects `FILE`, of a difference that it cannot explain."""
+        return self not in (self.FILE, self.OUTSIDE, self.UNKNOWN, self.UNCHECKED)
+
 
 @dataclass(frozen=True, slots=True)
 class Finding:
@@ -40,3 +45,5 @@ class Finding:
     """A clause that names the strategy and the cause."""
     text: str
     """The warning, with the first difference and the remedy."""
+    bars_entries: bool = False
+    """Whether the finding forbids its session to open positions: it is definite, and the session is at an exchange."""

@@ -28,7 +28,7 @@ def strategy_findings(settings: Settings, console: Console) -> list[Finding]:
             result = trial.finish(checked_market(settings))
     except ConfigError as error:
         return [("strategy", False, str(error))]
-    findings = readiness_findings("strategy", Readiness(result.refusals, result.warnings))
+    findings = readiness_findings("strategy", Readiness.of_trial(result))
     if result.refusals:
         return findings
     passed = "start() runs" if result.warnings else "start() and signals() run"

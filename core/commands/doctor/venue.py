@@ -56,7 +56,7 @@ def print_findings(title: str, findings: Sequence[Finding], console: Console) ->
 
 def readiness_findings(name: str, readiness: Readiness) -> list[Finding]:
     """Return the refusals and warnings of a start as findings. A warning does not fail the check."""
-    refusals = [(name, False, text) for text in readiness.refusals]
+    refusals = [(name, False, text) for text in readiness.obstacles]
     return refusals + [(name, True, f"warning: {text}") for text in readiness.warnings]
 
 

@@ -33,7 +33,7 @@ def start_new_swarm(
     say = partial(console.print, style="dim")
     patience = Patience(partial(say, soft_wrap=True), is_urgent=partial(_has_waiting_stops, settings))
     traded, readiness = check_new_session(settings, patience, describe=say, with_dates=True)
-    if readiness.refusals and not _swarms_at_venue(settings):
+    if readiness.obstacles and not _swarms_at_venue(settings):
         readiness.accept()  # Refuse before the user is asked to confirm anything.
     confirm_live(settings, live)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded

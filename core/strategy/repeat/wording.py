@@ -104,5 +104,5 @@ def _remember(names: tuple[str, ...]) -> str:
     return f"Declare {named(declarations)} in its class"
 
 
-def _finding(dependence: Dependence, *texts: str) -> Finding:
-    return Finding(dependence, *(mask_text(without_controls(text)) for text in texts))
+def _finding(dependence: Dependence, brief: str, text: str) -> Finding:
+    return Finding(dependence, mask_text(without_controls(brief)), mask_text(without_controls(text)))

@@ -43,7 +43,7 @@ from net.storage.log import DurableLog
 from net.storage.records import decode_record
 from tests.support.agreement.rig import STRATEGY
 from tests.support.sessions.stored import stored_account
-from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
+from tests.support.virtual.account import VirtualAccount, overlaps_allowed, virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until
 
@@ -471,8 +471,10 @@ def test_only_one_of_two_starts_takes_over_from_a_session_whose_key_is_not_on_re
             bought = await account.balance("AAA") - KEPT
             assert bought > 90
 
-            both = await asyncio.gather(account.start(), account.start())
-            assert sorted(taken(swarm.session) for swarm in both) == [0, about(bought)]
+            both = await asyncio.gather(account.start(), account.start(), return_exceptions=True)
+            swarm, refusal = sorted(both, key=lambda each: isinstance(each, SessionError))
+            assert taken(swarm.session) == about(bought)
+            assert "also trades AAAUSDT on this account" in str(refusal)
 
     asyncio.run(trade())
 
@@ -499,7 +501,8 @@ def test_the_first_to_stop_of_two_overlapping_sessions_is_named(tmp_path: Path) 
             flags = {"existing_holdings": "trade", "market": "binance:BBBUSDT"}
             first = await account.start(**flags)
             await account.trade_bars(first)
-            second = await account.start(**flags)
+            with overlaps_allowed():
+                second = await account.start(**flags)
             await account.stop(second)
             await account.trade_bars(first)
             await account.stop(first)

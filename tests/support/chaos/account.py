@@ -23,7 +23,8 @@ from tradetui import Strategy, Targets
 
 class InTurn(Strategy):
     def signals(self, market):
-        turns = (market.step + np.arange(len(market.symbols))) // {market.ROUND_STEPS}
+        bar = (market.time - np.datetime64(0, "s")) // np.median(np.diff(market.times[-4:]))
+        turns = (bar + np.arange(len(market.symbols))) // {market.ROUND_STEPS}
         sides = np.where(turns % 2, 1.0, -1.0)
         return Targets(sides, sizes=0.0095, limit_prices=market.closes[:, -1] * (1 + 0.045 * sides), rebalance=False)
 """

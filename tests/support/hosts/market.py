@@ -25,7 +25,8 @@ from tradetui import Strategy, Targets
 
 class InTurn(Strategy):
     def signals(self, market):
-        turns = (market.step + np.arange(len(market.symbols))) // {ROUND_STEPS}
+        bar = (market.time - np.datetime64(0, "s")) // np.median(np.diff(market.times[-4:]))
+        turns = (bar + np.arange(len(market.symbols))) // {ROUND_STEPS}
         return Targets(np.where(turns % 2, 1.0, -1.0), sizes=0.0095)
 """
 """Reverses three positions per step, each at 95 % of its limit, so a trade repeated under a new id breaks it."""

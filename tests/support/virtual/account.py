@@ -149,6 +149,11 @@ def trial_results(results: Iterable[TrialResult]) -> contextlib.AbstractContextM
     return mock.patch("core.launch.preflight.Trial", return_value=mock.Mock(finish=mock.Mock(side_effect=results)))
 
 
+def overlaps_allowed() -> contextlib.AbstractContextManager[object]:
+    """Within the block, a second swarm may start on a symbol, as in release 0.7, whose sessions are still stored."""
+    return mock.patch("core.commands.swarm.starting.refuse_shared_account")
+
+
 @contextlib.asynccontextmanager
 async def virtual_account(
     folder: Path, prices: Path, *exchange_arguments: str, step: str = "1h", **flags: object
