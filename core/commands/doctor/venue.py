@@ -82,7 +82,7 @@ def _account(view: ExchangeView, settings: Settings) -> Iterator[Finding]:
     held = [f"{view.holding(asset).normalize():f} {asset}" for asset in assets if view.holding(asset)]
     yield "balances", bool(held), ", ".join(held) or f"none of {', '.join(assets)}"
     yield from readiness_findings("account", account_readiness(view))
-    yield "stops", True, f"with within_bar=True, {stops_notice(view.symbols)}"
+    yield "stops", True, stops_notice(view.symbols)
     if reason := why_kept_here(settings):
         yield "prices", False, reason
 

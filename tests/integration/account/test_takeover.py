@@ -168,6 +168,7 @@ def test_a_stop_that_was_passed_while_no_swarm_ran_sells_at_the_start(tmp_path: 
     async def trade() -> None:
         async with account_with(tmp_path, (100, 100, 90, 100)) as account:
             options = f"stop_loss=float(__import__('pathlib').Path({str(model)!r}).read_text())"
+            options += ", within_bar=False"  # A resting order would sell without any swarm.
             first = await account.start(strategy=strategy(tmp_path, options))
             await account.trade_bars(first)
             assert await account.balance("AAA") > KEPT + 90
@@ -197,7 +198,7 @@ def test_the_start_names_the_last_stop_and_what_becomes_of_it(tmp_path: Path) ->
 
     async def trade() -> None:
         async with account_with(tmp_path, (100, 110, 120)) as account:
-            file = strategy(tmp_path, "trailing_stop=0.05 if market.closes[0, -1] > 105 else 0.5")
+            file = strategy(tmp_path, "trailing_stop=0.05 if market.closes[0, -1] > 105 else 0.5, within_bar=False")
             first = await account.start(strategy=file, toggles="optimised,m=raft")
             await account.trade_bars(first, 2)
             await account.crash(first)
