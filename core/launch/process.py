@@ -30,7 +30,7 @@ from core.runtime.hosts.service import STOP_SIGNAL
 from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import EXIT_STOPPED, collect_in_small_steps, end_at_once, tune_garbage_collection
-from core.runtime.project.origin import changed_links_notice, enter_origin
+from core.runtime.project.origin import enter_origin
 from core.runtime.registry.index import register_or_warn
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
@@ -71,9 +71,8 @@ def run_process(
     with in_use(session.directory), KNOWN_SIGNATURES.remembering():
         if name.startswith("gateway") and not owned:
             register_or_warn(session, name)
-        if name.startswith("node"):
-            for warning in filter(None, (changed_links_notice(session.directory), enter_origin(session.directory))):
-                session.add_event(Severity.WARNING, name, warning)
+        if name.startswith("node") and (warning := enter_origin(session.directory)):
+            session.add_event(Severity.WARNING, name, warning)
         uvloop.run(_run(name, session, owned, listen, recording_mb_max, health))
 
 
@@ -167,7 +166,9 @@ async def _member_name(name: str, session: Session, stopping: asyncio.Event) -> 
 
     for source in session.strategies() if name == "node" else ():
         if source.file is not None and not source.file.exists():  # If this node led, the swarm would trade nothing.
-            raise SessionError(f"{source.file} is missing; restore it: `tradetui invite | ssh HOST tradetui join -`")
+            raise SessionError(
+                f"{source.file} is missing; restore it: `tradetui invite | ssh HOST tradetui join - --project DIR`"
+            )
 
     def waiting(text: str) -> None:
         print(text, file=sys.stderr, flush=True)

@@ -271,7 +271,6 @@ def _existing_swarm(
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch import early_supervisor
     from core.launch.start import changed_strategy_notice, check_data, start_swarm
-    from core.runtime.project.origin import changed_links_notice
     from core.runtime.session.takeover import must_own_positions
     from tui.keys import own_keys
 
@@ -288,8 +287,6 @@ def _existing_swarm(
         must_own_positions(session)
         settings = session.settings(to_run=True)
         check_data(settings, session.instruments())
-        if changed := changed_links_notice(session.directory):
-            console.print(changed, style="yellow")
         confirm_live(settings, arguments.live)
         check_restart(session, settings, console)
         start_swarm(settings, owned=False, session=session, live=arguments.live)

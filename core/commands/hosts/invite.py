@@ -18,7 +18,7 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.common import add_joined_session_flag, say
 from core.commands.session_argument import running_session
-from core.runtime.settings import ConfigError
+from core.runtime.settings import URL_SETTINGS, ConfigError
 from net.storage.files import PRIVATE
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def add_invite_command(commands: Commands) -> None:
     invite = add_command(
         commands,
         "invite",
-        "write the invitation from which hosts join; it includes your strategy's files",
+        "write the invitation from which hosts join; it has the hashes of your strategy's files",
         example="tradetui invite --output desk.invitation",
     )
     invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
@@ -56,7 +56,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
     say(f"invitation fingerprint {fingerprint(seal.digest)} (swarm {invitation.swarm})")
     for text in _remarks(session, invitation):
         say(text)
-    with _opened(arguments.output, is_private=bool(invitation.user_files())) as output:
+    with _opened(arguments.output) as output:
         output.write(data)
         output.flush()
     return 0
@@ -64,25 +64,20 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 def _remarks(session: Session, invitation: Invitation) -> Iterator[str]:
     """Yield what the invitation reveals, and what each host needs besides it."""
-    from core.runtime.hosts.invitation import strategy_files
+    from core.runtime.hosts.strategy_files import FOLDER
+    from core.runtime.project.manifest import read_manifest
     from core.runtime.project.origin import read_origin
-    from core.runtime.project.secrets import holds_secret
 
-    origin = read_origin(session.directory)
-    if own := invitation.user_files():
-        files = ", ".join(invitation.files)
-        yield f"whoever has the invitation can read these files, so check that none holds a key: {files}"
-    if origin.unused:
-        yield (
-            f"the invitation includes data that the strategy did not use in its trial: {', '.join(origin.unused)}; to"
-            " leave a file out, move it out of the project and run `tradetui init` again"
-        )
-    for path in own:
-        if holds_secret(session.directory / path):
-            yield f"{path} appears to contain a password or key, and is in the invitation because every node needs it"
-    for file in strategy_files(session).secrets:
-        yield f"{file.relative_to(session.directory)} holds a secret and is left out; put it into each host's session"
-    for path in origin.in_place:
+    addresses = [name for name in URL_SETTINGS if "://" in str(invitation.settings.get(name, ""))]
+    settings = f"the settings (including {', '.join(addresses)})" if addresses else "the settings"
+    revealed = [settings, *(path for path in invitation.files if path.startswith("inputs/"))]
+    yield f"keep the invitation private: whoever has it can read {', '.join(revealed)}"
+    if invitation.strategy:
+        yield f"each node's host needs its own copy of the strategy's files: {', '.join(invitation.strategy)}"
+    manifest = read_manifest(session.directory / FOLDER)
+    for name in manifest.linked if manifest else ():
+        yield f"each node's host needs its own {FOLDER}/{name}; put it into the session after the last `join`"
+    for path in read_origin(session.directory).in_place:
         yield f"the strategy uses {path} in place; each node's host needs its own"
     for name, each in invitation.inputs.items():
         if not each.is_included:
@@ -90,12 +85,11 @@ def _remarks(session: Session, invitation: Invitation) -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def _opened(path: Path | None, *, is_private: bool) -> Iterator[BinaryIO]:
+def _opened(path: Path | None) -> Iterator[BinaryIO]:
     """Yield the file `path`, or else standard output. It is written in place, because it may be a pipe or a device."""
-    opener = functools.partial(os.open, mode=PRIVATE if is_private else 0o666)
+    opener = functools.partial(os.open, mode=PRIVATE)
     with contextlib.nullcontext(sys.stdout.buffer) if path is None else open(path, "wb", opener=opener) as output:
-        if is_private:
-            _restrict_to_owner(output)
+        _restrict_to_owner(output)
         yield output
 
 

@@ -31,6 +31,12 @@ def add_join_command(commands: Commands) -> None:
     add_new_session_flag(join, "the session's")
     join.add_argument("--config", type=Path, metavar="FILE", help="TOML file with this host's own settings and secrets")
     join.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one of this host's settings")
+    join.add_argument(
+        "--project",
+        type=Path,
+        metavar="DIR",
+        help="for a node: the folder with this host's copy of the strategy's files; default: the working folder",
+    )
     join.add_argument("--venue-keys", metavar="FILE", help="for a gateway: this host's file with the venue's keys")
     join.add_argument("--on-alert", metavar="COMMAND|URL", help="for a recorder: where this host sends alerts")
     join.set_defaults(run=_join)
@@ -57,7 +63,8 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     given |= {name: value for name in ("venue_keys", "on_alert") if (value := getattr(arguments, name)) is not None}
     session = Session((arguments.session or sessions_root() / invitation.swarm).resolve())
     check_address(role, address, arguments.listen, is_running=is_in_use(session.directory))
-    accept(session, invitation, seal, role, host_settings(invitation, arguments.config, given), say)
+    own = host_settings(invitation, arguments.config, given)
+    accept(session, invitation, seal, role, own, say, project=arguments.project or Path())
     if role:
         store_listen_address(session, role, arguments.listen)
         print(ask_to_join(session, role, address, seal, say, new_key=arguments.new_key), flush=True)

@@ -31,6 +31,7 @@ from core.runtime.hosts.invitation import (
 )
 from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
 from core.runtime.hosts.request import JoinRequest, encode_request, member_address
+from core.runtime.hosts.strategy_files import FOLDER, hashes_in, read_deployed, store_hashes, strategy_hashes
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError, machine
@@ -129,11 +130,19 @@ def _check_own_files(role: str, settings: Settings) -> None:
 
 
 def accept(
-    session: Session, invitation: Invitation, seal: Seal, role: str, own: Mapping[str, Any], say: Callable[[str], None]
+    session: Session,
+    invitation: Invitation,
+    seal: Seal,
+    role: str,
+    own: Mapping[str, Any],
+    say: Callable[[str], None],
+    *,
+    project: Path = Path(),
 ) -> None:
     """Create, update or repair this host's session directory. `role` is empty if the host requests no new role.
 
     A request names its invitation, so with a `role` the directory afterwards holds exactly what `invitation` does.
+    A node's host takes the strategy's files that it lacks from the folder `project`.
     Raises SessionError, ConfigError or OSError, after removing the directory if this call created it.
     """
     gateways = invitation.chain().keys_ever("gateway").values()
@@ -153,11 +162,11 @@ def accept(
             f"founded, remove {session.directory} and join again"
         )
     if session.settings_file.exists():
-        _update(session, invitation, role, own, say)
+        _update(session, invitation, role, own, say, project=project)
         return
     session.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     try:
-        _create(session, invitation, role, own, say)
+        _create(session, invitation, role, own, say, project=project)
     except BaseException:
         if is_new:
             shutil.rmtree(session.directory, ignore_errors=True)
@@ -179,11 +188,17 @@ def _has_outside_venue(invitation: Invitation) -> bool:
 
 
 def _update(
-    session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
+    session: Session,
+    invitation: Invitation,
+    role: str,
+    own: Mapping[str, Any],
+    say: Callable[[str], None],
+    *,
+    project: Path,
 ) -> None:
     for name in invitation.files if session.is_joined else ():
         if not (session.directory / name).exists():
-            _store_file(session, invitation, name)
+            _store_file(session, name, invitation.files[name])
             say(f"restored {name}, which was missing")
     before = session.settings(to_run=True)
     chosen = _earlier_choices(session, invitation) | dict(own)
@@ -196,13 +211,26 @@ def _update(
                 "with `tradetui stop --local`, otherwise make them equal, or join in another folder with --session"
             )
         else:
-            _create(session, invitation, role, chosen, say)
+            _create(session, invitation, role, chosen, say, project=project)
             say(f"replaced what differed from this invitation: {differing}")
             return
+    elif session.is_joined:
+        store_hashes(session, invitation.strategy)
     settings = _checked(load_settings(**before.all_values() | dict(own)), invitation, role, say)
     if settings != before:
         write_settings(settings, session.settings_file)
     _store_members(session, invitation)
+    if session.is_joined and _runs_strategy(session, role):
+        copy = session.directory / FOLDER
+        lacking = {name: each for name, each in invitation.strategy.items() if not (copy / name).exists()}
+        for name, contents in read_deployed(project, lacking).items():
+            _store_file(session, name, contents)
+            say(f"restored {name}, which was missing")
+
+
+def _runs_strategy(session: Session, role: str) -> bool:
+    """Return whether this host is a node, or has asked or now asks to become one."""
+    return role == "node" or any("node" in file.stem.split("-") for file in _key_files(session))
 
 
 def _has_run(session: Session) -> bool:
@@ -239,6 +267,8 @@ def _differences(session: Session, invitation: Invitation, chosen: Mapping[str, 
     stored, invited = session.settings().all_values(), _settings(session, invitation, chosen).all_values()
     names = [name for name, value in invited.items() if name not in own and value != stored[name]]
     names += [name for name, data in invitation.files.items() if (session.directory / name).read_bytes() != data]
+    held = strategy_hashes(session) | hashes_in(session.directory / FOLDER, invitation.strategy)
+    names += [f"{FOLDER}/{name}" for name, each in invitation.strategy.items() if held.get(name, each) != each]
     names += _uninvited_files(session, invitation)
     return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if (more := len(names[_NAMES_SHOWN:])) else "")
 
@@ -246,16 +276,19 @@ def _differences(session: Session, invitation: Invitation, chosen: Mapping[str, 
 def _uninvited_files(session: Session, invitation: Invitation) -> list[str]:
     """Return the files that only an earlier invitation had. Once processes have run, any file may be theirs."""
     included = (f"inputs/{name}" for name, each in invitation.inputs.items() if each.is_included)
-    folders = () if _has_run(session) else (*SESSION_FILES, *included)
+    folders = () if _has_run(session) else (FOLDER, *SESSION_FILES, *included)
     files = (file for name in folders for file in sorted((session.directory / name).rglob("*")) if file.is_file())
     names = (file.relative_to(session.directory).as_posix() for file in files if file != session.pause_file)
-    return [name for name in names if name not in invitation.files]
+    invited = {*invitation.files, *(f"{FOLDER}/{name}" for name in invitation.strategy)}
+    return [name for name in names if name not in invited]
 
 
-def _store_file(session: Session, invitation: Invitation, name: str) -> None:
+def _store_file(session: Session, name: str, contents: bytes) -> None:
+    if name.startswith(f"{FOLDER}/"):
+        session.folder(FOLDER)  # Only its owner can enter it.
     file = session.directory / name
     file.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(file, invitation.files[name])
+    replace_file(file, contents)
 
 
 def _settings(session: Session, invitation: Invitation, own: Mapping[str, Any]) -> Settings:
@@ -270,14 +303,24 @@ def _settings(session: Session, invitation: Invitation, own: Mapping[str, Any]) 
 
 
 def _create(
-    session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
+    session: Session,
+    invitation: Invitation,
+    role: str,
+    own: Mapping[str, Any],
+    say: Callable[[str], None],
+    *,
+    project: Path,
 ) -> None:
+    held = hashes_in(session.directory / FOLDER, invitation.strategy)
+    lacking = {name: each for name, each in invitation.strategy.items() if held.get(name) != each}
+    deployed = read_deployed(project, lacking) if _runs_strategy(session, role) else {}
     if not session.is_joined:  # Mark it first, so that the command can be repeated after any interruption.
         session.mark_joined()
-    for name in _uninvited_files(session, invitation):
-        (session.directory / name).unlink()
-    for name in invitation.files:
-        _store_file(session, invitation, name)
+    for name in (*_uninvited_files(session, invitation), *(f"{FOLDER}/{name}" for name in lacking)):
+        (session.directory / name).unlink(missing_ok=True)
+    for name, contents in (invitation.files | deployed).items():
+        _store_file(session, name, contents)
+    store_hashes(session, invitation.strategy)
     settings = _checked(_settings(session, invitation, own), invitation, role, say)
     session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
     _store_members(session, invitation)

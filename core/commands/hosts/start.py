@@ -67,7 +67,6 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     from core.launch.start import changed_strategy_notice, start_swarm
     from core.runtime.hosts.admission import awaited
     from core.runtime.hosts.systemd import logout_kills_processes
-    from core.runtime.project.origin import changed_links_notice
     from core.runtime.session import stop_session
 
     session = newest_session(arguments.session, console)
@@ -80,8 +79,6 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
             return 0
         console.print(f"restarting this host's processes, to start its {' and '.join(absent)}")
     confirm_trust(session, getattr(arguments, "trust", False), console)
-    if notice := changed_links_notice(session.directory):
-        remarks(console).print(notice, style="yellow", soft_wrap=True)
     settings, processes = prepare(session, arguments)
     if any(name.startswith("gateway") for name in processes):
         check_restart(session, settings, console)

@@ -56,7 +56,7 @@ def prepare_imports(strategy: Path) -> str:
 
 def _enter_copy(top: Path, manifest: Manifest) -> list[Path]:
     """Create the empty folders of the copy in `top`, and return its import folders."""
-    for name in manifest.folders:  # An invitation carries no empty folders.
+    for name in manifest.folders:  # `join` copies no empty folders.
         (top / name).mkdir(parents=True, exist_ok=True)
     return [top / name for name in manifest.search_path]
 

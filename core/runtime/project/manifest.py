@@ -19,15 +19,16 @@ MANIFEST: Final = "tradetui-copy.json"
 _BYTES_MAX: Final = 16 * MIB
 
 
-class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+class Manifest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The contents of a copy. All paths but `origin` are relative to the copy's top folder."""
 
     origin: str
     """The folder that the copy mirrors, on the host that created the session."""
     strategies: tuple[str, ...]
     files: tuple[str, ...]
-    """Every copied file. Whatever else the copy holds is a link to a secret, or the strategy's output."""
-    secrets: tuple[str, ...]
+    """Every copied file. Whatever else the copy holds is `linked`, or the strategy's output."""
+    linked: tuple[str, ...] = msgspec.field(default=(), name="secrets")
+    """The files that releases 0.6 and 0.7 took for secrets, and linked to instead of copying them."""
     folders: tuple[str, ...]
     search_path: tuple[str, ...]
     """The folders to add to `sys.path`."""
@@ -43,7 +44,7 @@ def read_manifest(folder: Path) -> Manifest | None:
         manifest = msgspec.json.decode(read_bytes(file, _BYTES_MAX), type=Manifest)
     except (msgspec.MsgspecError, LimitError, UnicodeDecodeError) as error:
         raise damaged from error
-    names = (*manifest.strategies, *manifest.files, *manifest.secrets, *manifest.folders, *manifest.search_path)
+    names = (*manifest.strategies, *manifest.files, *manifest.linked, *manifest.folders, *manifest.search_path)
     # The user's consent to run a session covers only the files inside its copy.
     for name in names:
         if os.path.isabs(name) or ".." in name.split("/") or "\0" in name:

@@ -46,7 +46,7 @@ class FileWatch:
         if project.excess:
             problem = limit_error(self._strategies[0], project.excess[0]).strerror
             return [f"a swarm may refuse {self._strategies[0].name}: {problem}"]
-        if late := set(map(Path, usage.modules + usage.files)) - project.files - project.secrets:
+        if late := set(map(Path, usage.modules + usage.files)) - project.files:
             return [
                 f"a session would not copy {shortened(project.names(late))}, which the strategy first used after its"
                 " first step; load such files in start(), unless you open them by absolute paths"

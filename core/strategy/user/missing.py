@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import sys
@@ -11,7 +10,6 @@ from typing import Final
 
 from core.own_packages import NAMES
 from core.runtime.project.imports import package_root
-from core.runtime.project.manifest import enclosing_copy
 from core.runtime.project.ownership import is_session, own_search_path
 from net.extras import installer
 
@@ -39,7 +37,7 @@ def explain_missing(strategy: Path | None, error: BaseException, text: str) -> s
     if isinstance(error, (ImportError, AttributeError)) and (hidden := _hidden_module(strategy, text)):
         return f"your {hidden} cannot be imported, because tradetui has a package of that name; rename yours"
     if isinstance(error, ModuleNotFoundError) and error.name:
-        return _missing_secret(strategy, f"{error.name.rpartition('.')[2]}.py") or _missing_module(error.name)
+        return _missing_module(error.name)
     if isinstance(error, AttributeError) and (name := _class_of_script(text)):
         return (
             f"the class {name} was pickled by the script or notebook that defines it (`__main__`); move it to a module"
@@ -47,7 +45,7 @@ def explain_missing(strategy: Path | None, error: BaseException, text: str) -> s
         )
     if isinstance(error, FileNotFoundError) and strategy is not None and error.filename is not None:
         path = Path(str(error.filename))
-        return _missing_secret(strategy, path.name) or _missing_file(strategy, path)
+        return _missing_file(strategy, path)
     return ""
 
 
@@ -77,16 +75,6 @@ def _class_of_script(text: str) -> str:
     found = re.search(r"attribute '([\w.]+)'", text)
     is_about_main = "module '__main__'" in text or repr(sys.modules["__main__"]) in text
     return found[1] if found and is_about_main else ""
-
-
-def _missing_secret(strategy: Path | None, file_name: str) -> str:
-    with contextlib.suppress(OSError):
-        if strategy is not None and (copy := enclosing_copy(strategy)):
-            top, manifest = copy
-            for name in manifest.secrets:
-                if Path(name).name == file_name and not os.path.exists(top / name):
-                    return f"{file_name} holds a secret, so the session has no copy of it; put it at {top / name}"
-    return ""
 
 
 def _missing_file(strategy: Path, path: Path) -> str:

@@ -93,7 +93,7 @@ def test_strategy_and_data_reach_a_host_which_is_told_what_it_will_run(
     strategy.write_text(STRATEGY, encoding="utf-8")
     operator = init_swarm(load_settings(data=str(data), strategy=str(strategy)), tmp_path / "operator")
     host, told = Session(tmp_path / "host"), list[str]()
-    accept(host, *decode_invitation(invite(operator)[1]), "node", {}, told.append)
+    accept(host, *decode_invitation(invite(operator)[1]), "node", {}, told.append, project=tmp_path)
     assert told == [f"members of this swarm run the strategy file {host.directory}/strategy/in_turn.py"]
     assert host.strategies()[0].file.read_text() == STRATEGY
     copy = Path(host.settings().data)
@@ -110,6 +110,9 @@ def test_strategy_and_data_reach_a_host_which_is_told_what_it_will_run(
     [
         {"files": {"strategy/../../x": b""}},
         {"files": {"/tmp/x": b""}},
+        {"files": {"strategy/mine.py": b""}},
+        {"strategy": {"../x": ""}},
+        {"strategy": {"/tmp/x": ""}},
         {"files": {"keys/node-0.key": b""}},
         {"swarm": "../x"},
         {"settings": {"on_alert": "run this"}},

@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import shutil
 from pathlib import Path
 
 import pytest
 
+from core.commands.hosts.admitting import admit
 from core.commands.hosts.founding import init_swarm, invite
+from core.commands.hosts.joining import accept
 from core.runtime.hosts.invitation import decode_invitation
-from core.runtime.session import Session
+from core.runtime.session import Session, SessionError
 from core.runtime.settings import load_settings
-from tests.support.market.in_turn import STRATEGY, flat_market
-from tests.support.processes.joined_hosts import Run
+from tests.support.market.in_turn import flat_market
+from tests.support.processes.joined_hosts import FOUNDERS, Run, found_swarm, free_address, join, quiet
 
 pytestmark = pytest.mark.slow
 
-KEY = "Made0Up1" * 8
+KEY = "made up words"
 MODEL = """\
 from pathlib import Path
 import broker
@@ -30,29 +34,67 @@ class Model(Strategy):
 """
 
 
-def test_an_invitation_omits_keys_lists_its_files_and_names_unused_data(on: Run, tmp_path: Path) -> None:
+FILES = {
+    "model.py": f"{MODEL}# {KEY}\n",
+    "broker.py": f"LOGIN = '{KEY}'",
+    "data/size.txt": "0.1",
+    "data/diary.txt": KEY,
+}
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
     (tmp_path / "bot/data").mkdir(parents=True)
-    files = {"model.py": MODEL, "broker.py": f"LOGIN = ('{KEY}',)", "data/size.txt": "0.1", "data/diary.txt": ""}
-    for name, text in files.items():
+    for name, text in FILES.items():
         (tmp_path / "bot" / name).write_text(text, encoding="utf-8")
-    assert (
-        "not used in the trial: data/diary.txt" in on("desk", "init", "--strategy", str(tmp_path / "bot/model.py"))[2]
-    )
+    return tmp_path / "bot"
+
+
+def test_a_node_joins_only_with_its_own_equal_copy_of_the_strategy(
+    on: Run, project: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     file = tmp_path / "invitation"
+    on("desk", "init", "fund", "--strategy", str(project / "model.py"))
     told = on("desk", "invite", "--output", str(file))[2]
     assert KEY.encode() not in file.read_bytes()
-    invitation, _ = decode_invitation(file.read_bytes())
-    assert "strategy/data/size.txt" in invitation.files
-    assert f"holds a key: {', '.join(invitation.files)} " in told
-    assert "did not use in its trial: data/diary.txt;" in told
-    assert "strategy/broker.py holds a secret and is left out" in told
+    assert f"its own copy of the strategy's files: {', '.join(sorted(FILES))}" in told
+
+    monkeypatch.chdir(shutil.copytree(project, tmp_path / "deployed"))
+    Path("broker.py").unlink()
+    Path("data/size.txt").write_text("0.2", encoding="utf-8")
+    words = "join", str(file), "--role", "node", "--address", free_address()
+    code, request, refusal = on("host", *words)
+    assert (code, request) == (2, "")
+    assert "(missing: broker.py; different: data/size.txt)" in refusal
+    copy = tmp_path / "host/sessions/fund/strategy"
+    assert not copy.parent.exists()
+
+    assert on("host", *words, "--project", str(project))[0] == 0
+    assert {name: (copy / name).read_text(encoding="utf-8") for name in FILES} == FILES
+    assert copy.stat().st_mode & 0o777 == 0o700
+    assert on("host", "join", str(file), "--role", "recorder")[0] == 0, "a host keeps its files"
+
+
+def test_an_operator_without_the_strategy_invites_a_node(project: Path, tmp_path: Path) -> None:
+    operator = init_swarm(load_settings(strategy=str(project / "model.py")), tmp_path / "operator")
+    spare = Session(tmp_path / "spare")
+    asyncio.run(admit(operator, join(operator, spare, "operator"), "", 0, quiet))
+    asyncio.run(found_swarm(operator, FOUNDERS))
+    accept(spare, *decode_invitation(invite(operator)[1]), "", {}, quiet)
+    assert not list(spare.directory.rglob("*.py"))
+    assert invite(spare)[0].strategy == invite(operator)[0].strategy
+    with pytest.raises(SessionError, match=r"missing: broker\.py"):
+        accept(spare, *decode_invitation(invite(spare)[1]), "node", {}, quiet, project=tmp_path)
+
+
+def test_an_invitation_of_an_earlier_release_is_refused_with_the_remedy() -> None:
+    with pytest.raises(SessionError, match="install the same tradetui"):
+        decode_invitation(b"tradetui invitation 1\n")
 
 
 @pytest.mark.parametrize("output", ["new file", "existing file", "redirection"])
-def test_only_the_owner_can_read_an_invitation_with_a_strategy(on: Run, tmp_path: Path, output: str) -> None:
-    (tmp_path / "mine.py").write_text(f"{STRATEGY}\nLOGIN = '{KEY}'\n", encoding="utf-8")
-    session = init_swarm(load_settings(strategy=str(tmp_path / "mine.py")), tmp_path / "operator")
-    words = "invite", "--session", str(session.directory)
+def test_only_the_owner_can_read_an_invitation(on: Run, operator: Session, tmp_path: Path, output: str) -> None:
+    words = "invite", "--session", str(operator.directory)
     file = tmp_path / "invitation"
     if output != "new file":
         file.touch()
@@ -63,22 +105,13 @@ def test_only_the_owner_can_read_an_invitation_with_a_strategy(on: Run, tmp_path
     else:
         told = on("desk", *words, "--output", str(file))[2]
     assert file.stat().st_mode & 0o777 == 0o600
-    assert decode_invitation(file.read_bytes())[0].user_files() == ["strategy/mine.py"]
-    assert "strategy/mine.py appears to contain a password or key" in told
+    assert "keep the invitation private: whoever has it can read the settings" in told
 
 
-def test_an_invitation_without_the_users_files_keeps_its_mode(on: Run, operator: Session, tmp_path: Path) -> None:
-    file = tmp_path / "invitation"
-    file.touch()
-    file.chmod(0o644)
-    assert on("desk", "invite", "--session", str(operator.directory), "--output", str(file))[0] == 0
-    assert file.stat().st_mode & 0o777 == 0o644
-
-
-def test_a_script_with_a_key_beside_the_prices_stays_out(tmp_path: Path) -> None:
+def test_other_files_beside_the_prices_stay_out(tmp_path: Path) -> None:
     folder = tmp_path / "prices"
     folder.mkdir()
     prices = flat_market(folder)
     (folder / "download.py").write_text(f"Client('{KEY}')", encoding="utf-8")
     invitation, _, _ = invite(init_swarm(load_settings(data=str(folder)), tmp_path / "operator"))
-    assert invitation.user_files() == [f"inputs/data/prices/{prices.name}"]
+    assert [path for path in invitation.files if path.startswith("inputs/")] == [f"inputs/data/prices/{prices.name}"]

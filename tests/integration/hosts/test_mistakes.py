@@ -189,7 +189,7 @@ def test_join_restores_lost_files_and_keeps_the_key(tmp_path: Path) -> None:
     for name in ("strategy", "inputs", "session.toml"):
         path = host.directory / name
         shutil.rmtree(path) if path.is_dir() else path.unlink()
-        accept(host, *decode_invitation(invite(operator)[1]), "", {}, told.append)
+        accept(host, *decode_invitation(invite(operator)[1]), "", {}, told.append, project=tmp_path)
         assert (files(), told[-1].startswith(f"restored {name}")) == (whole, True)
 
     shutil.rmtree(host.directory / "strategy")

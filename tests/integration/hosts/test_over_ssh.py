@@ -64,6 +64,8 @@ class Desk:
     def rack(self, name: str) -> Host:
         host = self.hosts[name] = Host(self.network, name, self.logs)
         self.ssh.serve(host)
+        if ROLES.get(name[0]) == "node":
+            shutil.copy(self.hosts["laptop"].home / "in_turn.py", host.home)
         if name == "laptop" or ROLES[name[0]] == "gateway":
             self.exchange.connect(host)
             give_credentials(host, self.exchange)

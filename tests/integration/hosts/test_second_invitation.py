@@ -13,6 +13,7 @@ from core.commands.hosts.founding import init_swarm, invite, operator_of
 from core.commands.hosts.joining import accept, ask_to_join
 from core.runtime.hosts.invitation import Invitation, Seal, decode_invitation, encode_invitation
 from core.runtime.hosts.own_keys import own_identities
+from core.runtime.hosts.strategy_files import hashes_in
 from core.runtime.session import Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import load_settings
@@ -38,9 +39,13 @@ def signed(invitation: Invitation, author: Identity) -> tuple[Invitation, Seal]:
 def altered(operator: Session, **fields: object) -> tuple[Invitation, Seal]:
     """Return the operator's invitation with other code and settings, signed by an operator that it adds."""
     genuine, stranger = invite(operator)[0], Identity.load_or_create(operator.directory.with_name("other.key"), 450)
-    added = ("strategy/in_turn.py", "strategy/numpy.py", "strategy/__pycache__/in_turn.pyc")
+    other = operator.directory.with_name("other")
+    other.mkdir(exist_ok=True)
+    added = ("in_turn.py", "numpy.py")
+    for name in added:
+        (other / name).write_text("# altered", encoding="utf-8")
     changes = {
-        "files": genuine.files | dict.fromkeys(added, b"# altered"),
+        "strategy": hashes_in(other, added),
         "settings": genuine.settings | {"position_notional_max": 9e6, "recording_mb_max": 1},
         "first": (*genuine.first, RosterEntry(450, "operator-9", "operator", stranger.public_key)),
     }
@@ -49,7 +54,7 @@ def altered(operator: Session, **fields: object) -> tuple[Invitation, Seal]:
 
 def join_altered(operator: Session, host: Session, **fields: object) -> None:
     invitation, seal = altered(operator, **fields)
-    accept(host, invitation, seal, "node", {"on_alert": "true"}, quiet)
+    accept(host, invitation, seal, "node", {"on_alert": "true"}, quiet, project=operator.directory.with_name("other"))
     ask_to_join(host, "node", free_address(), seal, quiet)
 
 
@@ -60,7 +65,7 @@ def strategy_files(host: Session) -> dict[str, bytes]:
 def test_nothing_of_an_altered_invitation_remains_after_the_genuine_one(operator: Session, tmp_path: Path) -> None:
     host, told = Session(tmp_path / "host"), list[str]()
     join_altered(operator, host)
-    accept(host, *decode_invitation(invite(operator)[1]), "node", {}, told.append)
+    accept(host, *decode_invitation(invite(operator)[1]), "node", {}, told.append, project=tmp_path)
     assert strategy_files(host) == strategy_files(operator)
     assert host.settings().all_values() == operator.settings().all_values() | {"on_alert": "true"}
     assert told[-1].startswith("replaced what differed")

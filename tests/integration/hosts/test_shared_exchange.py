@@ -54,6 +54,7 @@ async def rehearse(logs: Path) -> list[judge.Order]:
     await run(f"exec > tunnels.log 2>&1; {documented('ssh -fN')}")
     await run(documented("umask 077"))
     await run(documented("tradetui init"))
+    await run(documented("cat > my_strategy.py"))
     for name, role in MEMBERS:
         line = documented(f"ssh n0 tradetui join - --role {role}").replace("n0", name)
         await run(f"{line.replace('/etc/venue.json', 'venue.json')} --role {role}")

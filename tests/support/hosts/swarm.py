@@ -94,6 +94,8 @@ class HostedSwarm:
         flags: list[object] = ["--role", role]
         if role != "recorder":
             flags += ["--address", f"{host.address}:{PORT}"]
+        if role == "node":
+            flags += ["--project", self.operator.home]
         if role == "gateway":
             flags += ["--venue-keys", give_credentials(host, self.exchange)]
         return await host.tradetui("join", "-", *flags, given=invitation)

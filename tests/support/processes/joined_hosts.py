@@ -52,7 +52,7 @@ def free_address() -> str:
 def join(operator: Session, host: Session, role: str, address: str = "", **own: str) -> JoinRequest:
     """Return the request of `host`, which joins with an invitation from `operator`."""
     invitation, seal = decode_invitation(invite(operator)[1])
-    accept(host, invitation, seal, role, own, quiet)
+    accept(host, invitation, seal, role, own, quiet, project=operator.directory / "strategy")
     address = address or (free_address() if role in ("node", "gateway") else "")
     return decode_request(ask_to_join(host, role, address, seal, quiet))
 

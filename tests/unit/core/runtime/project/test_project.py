@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import json
 import multiprocessing
 import os
-import pickle
 import shutil
 import sqlite3
 import sys
@@ -21,14 +21,13 @@ import pytest
 
 from core.runtime.home import home_directory
 from core.runtime.hosts.invitation import invitation_to
+from core.runtime.hosts.strategy_files import read_deployed
 from core.runtime.project import importing, named, recorder
 from core.runtime.project.imports import is_self_contained
 from core.runtime.project.manifest import MANIFEST
 from core.runtime.project.origin import enter_origin, read_origin
 from core.runtime.project.project import Project, changed_files, find_project, remember
 from core.runtime.project.recorder import FileRecorder, Usage
-from core.runtime.project.secrets import holds_secret
-from core.runtime.project.sharing import shared_files
 from core.runtime.project.watch import FileWatch
 from core.runtime.session import SessionError, create_session
 from core.runtime.settings import load_settings
@@ -55,7 +54,6 @@ SURROUNDINGS = {
     "env/lib/native.py": "from subprocess import check_output\ndef run(tool, file): return check_output([tool, file])",
 }
 SEVEN = "X = 7"
-KEY = "Made0Up1" * 8
 ABOVE = "sys.path.append(str(HERE.parent)); "
 LAYOUTS = {
     "relative import": ("from .values import X", "", {"app/__init__.py": "", "app/values.py": SEVEN}),
@@ -256,54 +254,16 @@ def test_an_unfinished_trial_keeps_only_the_files_near_the_code(home: Path) -> N
     assert find_project([file], usage_of(file)).settled().summary() == "copied with the strategy: paths.py, w"
 
 
-def test_a_secret_is_readable_on_this_host_but_is_neither_stored_nor_sent(home: Path) -> None:
-    file = write(home, "X = len((HERE / '.env').read_text())", "", {"app/.env": "A=12345"})
-    project = tried(file)
+def test_a_copy_of_release_0_7_still_reads_the_file_that_it_links_to(home: Path) -> None:
+    file = write(home, "X = len((HERE / '.env').read_text())", "", {"app/.env": "A=1"})
     folder = home.parent / "copy"
-    copy = project.copy_to(folder)[file]
+    copy = tried(file).copy_to(folder)[file]
+    manifest = json.loads((folder / MANIFEST).read_text()) | {"files": ["mine.py", "paths.py"], "secrets": [".env"]}
+    (folder / MANIFEST).write_text(json.dumps(manifest))
+    (folder / ".env").unlink()
+    (folder / ".env").symlink_to(home / "app/.env")
+    (home / "app/.env").write_text("A=12345")
     assert value(copy) == 7
-    assert "left out of the session as secret: .env" in project.warnings()[0]
-    assert [path.name for path in shared_files(folder, [copy]).sent] == [MANIFEST, "mine.py", "paths.py"]
-    (home / "app/.env").unlink()
-    with pytest.raises(StrategyError, match=r"\.env holds a secret, so the session has no copy of it; put it at"):
-        value(copy)
-
-
-@pytest.mark.parametrize(
-    ("name", "text", "is_secret"),
-    [
-        ("binance_key.txt", "", True),
-        ("config.json", '{"apiKey": "made-up-value"}', True),
-        ("config.yaml", "exchange:\n  key: a1b2c3d4e5f6a7b8c9", True),
-        ("config.py", "API_SECRET: str = 'made-up-value'", True),
-        ("config.ini", "url = postgres://me:made-up@localhost/prices", True),
-        ("config.py", "API_KEY_LIVE = 'a1b2c3d4e5f6a7b8c9'", True),
-        ("config.py", "HOOK = 'https://hooks.slack.com/services/made-up'", True),
-        ("keys.json", '[{"key": "Ema12MinusEma26Ratio", "vocabulary": {"secret":3595}}]', False),
-        ("deploy", "-----BEGIN PRIVATE KEY-----", True),
-        ("config.py", "api_key = os.environ['KEY']\nsecret = 'MY_SECRET'\nkey = 'momentum_20'", False),
-        ("binance.txt", f"{KEY}\n{KEY}\n", True),
-        ("broker.py", f"client = Client('{KEY[:18]}', '{KEY[:36]}')" + "\n" * 20_000, True),
-        ("notify.py", f"URL = 'https://example.org/bot1234567890:{'made-up' * 5}/send'", True),
-        ("accessKeys.csv", "", True),
-        ("user.csv", "AKIAMADEUPMADEUP0000,made/up", True),
-        ("token.pickle", "", True),
-        ("transfers.csv", f"{KEY},1.5\n" * 1_000, False),
-        ("model.txt", f"{'0a1b2c3d' * 8} RollingMean20DaysOverRollingMean50Days", False),
-        ("coins.py", f"COINS = ['0x{'aB1cD2eF3a' * 4}', '{'Made1Up2Xyz' * 4}']", False),
-        ("tokenizer.json", '{"secret": 123456, "pad_token": "<|endoftext|>", "token": "BTCUSDT"}', False),
-    ],
-    ids=lambda value: str(value)[:20],
-)
-def test_which_files_are_secret(tmp_path: Path, name: str, text: str, is_secret: bool) -> None:
-    (tmp_path / name).write_text(text, encoding="utf-8")
-    assert holds_secret(tmp_path / name) == is_secret
-
-
-@pytest.mark.parametrize(("content", "is_secret"), [({"refresh": KEY}, True), ({"weights": [0.5, 1.5]}, False)])
-def test_a_small_pickle_is_searched_for_keys(tmp_path: Path, content: object, is_secret: bool) -> None:
-    (tmp_path / "state.pkl").write_bytes(pickle.dumps(content))
-    assert holds_secret(tmp_path / "state.pkl") == is_secret
 
 
 def test_the_summary_names_every_copied_file_and_sets_the_unused_ones_apart(home: Path) -> None:
@@ -334,7 +294,8 @@ def test_invitation_consent_and_digest_cover_code_above_the_strategy(home: Path)
     remember(tried(file))
     session = create_session(load_settings(strategy=str(file)), home.parent / "session")
     folder = session.directory / "strategy"
-    for name, data in invitation_to(session, session.roster_chain()).files.items():
+    invitation = invitation_to(session, session.roster_chain())
+    for name, data in (invitation.files | read_deployed(home, invitation.strategy)).items():
         (home.parent / "host" / name).parent.mkdir(parents=True, exist_ok=True)
         (home.parent / "host" / name).write_bytes(data)
     remote = home.parent / "host/strategy/app/mine.py"
