@@ -255,6 +255,8 @@ class ExitObstacle(StrEnum):
     DUST = "dust"
     PRICE_BAND = "price band"
     RATE_LIMIT = "rate limit"
+    NO_VENUE = "no venue"
+    IN_DOUBT = "in doubt"
 
     @property
     def text(self) -> str:
@@ -270,17 +272,19 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.NOT_TRADED: "the venue takes no orders for it",
     ExitObstacle.WIDE_SPREAD: "the spread is too wide for price_band_bps; `tradetui flatten` closes at the quote",
     ExitObstacle.EMPTIED_BOOK: "the spread is extreme; to accept it, raise price_band_bps with `tradetui limits`",
-    ExitObstacle.LIMIT_PRICE: "the price has passed the order's limit; `tradetui flatten` closes at the quote",
+    ExitObstacle.LIMIT_PRICE: "the strategy's limit price is out of reach; `tradetui flatten` closes at the quote",
     ExitObstacle.LOCKED: "no more is free of your sales; if one is open, cancel that order at the exchange",
     ExitObstacle.DUST: "it is dust: the venue accepts no order this small",
     ExitObstacle.PRICE_BAND: "the venue's price band has not followed the price yet",
     ExitObstacle.RATE_LIMIT: "the venue's rate limit allows no order yet",
+    ExitObstacle.NO_VENUE: "the venue or the gateway is not connected",
+    ExitObstacle.IN_DOUBT: "one of its orders is in doubt",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class WaitingExit:
-    """A position on a live market that `flatten` or the strategy wants to close, and that is still open."""
+    """A position on a live market that `flatten` or the strategy wants to reduce, and that is still too large."""
 
     instrument: str
     obstacle: ExitObstacle

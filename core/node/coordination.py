@@ -301,6 +301,7 @@ class Coordinator:
             planned_index=None if self._plans is None else self._plans.planned_index,
             distances=self._trader.logged_distances(draft.proposals),
             last_report=self._trader.planned_report,
+            own_limits=self._trader.logged_own_limits(draft.proposals),
             remembered=self._trader.logged_remembered(draft.proposals),
         )
 

@@ -91,7 +91,8 @@ _PLANNED_TAG: Final = b"p"  # optional, after the extremes; a uint64 follows
 _DISTANCES_TAG: Final = b"d"  # optional, after the planned index; `_DISTANCES` follows for each proposal
 _DISTANCES: Final = struct.Struct("<3d?")
 _LAST_REPORT_TAG: Final = b"r"  # optional, after the distances; a uint64 follows
-_REMEMBERED_TAG: Final = b"v"  # optional, after the last report; the values fill the rest of the payload
+_OWN_LIMITS_TAG: Final = b"l"  # optional, after the last report; a uint16 count and that many uint16 follow
+_REMEMBERED_TAG: Final = b"v"  # optional, after the own limits; the values fill the rest of the payload
 _WITHDRAWAL: Final = struct.Struct("<BQQQ")  # kind, epoch, term, step; a uint16 per instrument follows
 
 
@@ -167,6 +168,9 @@ class DecisionBatch:
     """The exits of each row's position; empty if the strategy has changed none at this step."""
     last_report: int | None = None
     """The last execution report that the plan knew, if a stop could fire after it; otherwise None."""
+    own_limits: tuple[int, ...] | None = None
+    """The instruments for which the strategy has set a limit price, so that no exit of theirs follows the quote
+    (`core.state.exits`). None on a recorded market, and before log version 8."""
     remembered: bytes | None = None
     """The strategies' packed values after this step, if this batch carries them (`core.state.remembered`)."""
 
@@ -188,7 +192,14 @@ class DecisionBatch:
         """What opinions sign besides the proposals, the bars and the deadline."""
         if self.planned_index is None:
             return b""
-        return plan_terms(self.planned_index, self.missed, self.distances, self.last_report, digest_of(self.remembered))
+        return plan_terms(
+            self.planned_index,
+            missed=self.missed,
+            distances=self.distances,
+            last_report=self.last_report,
+            own_limits=self.own_limits,
+            remembered_digest=digest_of(self.remembered),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,15 +279,27 @@ Payload = (
 
 def plan_terms(
     planned_index: int,
+    *,
     missed: tuple[int, ...],
     distances: tuple[Distances, ...],
     last_report: int | None,
+    own_limits: tuple[int, ...] | None,
     remembered_digest: bytes | None,
 ) -> bytes:
-    head = struct.pack(f"<QI{len(missed)}Q", planned_index, len(missed), *missed)
-    return (
-        head + _encode_distances(distances) + _encode_last_report(last_report) + _encode_remembered(remembered_digest)
+    parts = (
+        struct.pack(f"<QI{len(missed)}Q", planned_index, len(missed), *missed),
+        _encode_distances(distances),
+        _encode_last_report(last_report),
+        _encode_own_limits(own_limits),
+        _encode_remembered(remembered_digest),
     )
+    return b"".join(parts)
+
+
+def _encode_own_limits(instruments: tuple[int, ...] | None) -> bytes:
+    if instruments is None:
+        return b""
+    return _OWN_LIMITS_TAG + struct.pack(f"<H{len(instruments)}H", len(instruments), *instruments)
 
 
 def _encode_remembered(data: bytes | None) -> bytes:
@@ -350,7 +373,9 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
         parts += [_PLANNED_TAG, struct.pack("<Q", batch.planned_index)]
     if batch.distances:
         parts += [_DISTANCES_TAG, _encode_distances(batch.distances)]
-    parts += [_encode_last_report(batch.last_report), _encode_remembered(batch.remembered)]
+    parts.append(_encode_last_report(batch.last_report))
+    parts.append(_encode_own_limits(batch.own_limits))
+    parts.append(_encode_remembered(batch.remembered))
     return b"".join(parts)
 
 
@@ -529,6 +554,11 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
     if payload.startswith(_LAST_REPORT_TAG, offset):
         (last_report,) = struct.unpack_from("<Q", payload, offset + 1)
         offset += 9
+    own_limits = None
+    if payload.startswith(_OWN_LIMITS_TAG, offset):
+        (count,) = struct.unpack_from("<H", payload, offset + 1)
+        own_limits = struct.unpack_from(f"<{count}H", payload, offset + 3)
+        offset += 3 + 2 * count
     remembered = None
     if payload.startswith(_REMEMBERED_TAG, offset):
         remembered = payload[offset + 1 :]
@@ -551,6 +581,7 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
         planned_index=planned_index,
         distances=distances,
         last_report=last_report,
+        own_limits=own_limits,
         remembered=remembered,
     )
 

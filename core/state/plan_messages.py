@@ -39,6 +39,8 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
     """See `DecisionBatch.last_report`."""
     is_held: bool = False
     """Whether the plan was made without the strategy's model, so that only stops and exits trade."""
+    own_limits: tuple[int, ...] | None = None
+    """`DecisionBatch.own_limits` for `rows`."""
     remembered: bytes | None = None
     """`DecisionBatch.remembered` for the batches that carry the values."""
 
@@ -74,6 +76,13 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
             return ()
         return tuple(self.distances[row] for row in self._rows_of(proposals).tolist())
 
+    def own_limits_of(self, proposals: NDArray[np.void]) -> tuple[int, ...] | None:
+        """Return `DecisionBatch.own_limits` for some of this plan's rows."""
+        if not self.own_limits:
+            return self.own_limits
+        limited = set(self.own_limits)
+        return tuple(at for at in proposals["instrument"].tolist() if at in limited)
+
     def remembered_of(self, proposals: NDArray[np.void]) -> bytes | None:
         """Return `DecisionBatch.remembered` for some of this plan's rows."""
         if self.remembered is None or not carries_values(proposals, len(self.bar_rows)):
@@ -83,6 +92,8 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
     def contains(self, proposals: NDArray[np.void], bars: NDArray[np.void], claim: Claim) -> bool:
         """Return whether a batch with these rows, one bar per row, and this claim is a part of this plan."""
         if claim.last_report != self.last_report or claim.remembered_digest != digest_of(self.remembered_of(proposals)):
+            return False
+        if claim.own_limits != self.own_limits_of(proposals):
             return False
         if proposals.tobytes() == self.rows and bars.tobytes() == self.bars:
             return claim.missed == self.missed and claim.distances == self.distances
@@ -108,11 +119,19 @@ class Claim(msgspec.Struct, frozen=True, array_like=True):
     """Left out once a quorum has it, because a step can take hundreds of requests."""
     distances: tuple[Distances, ...] = ()
     last_report: int | None = None
+    own_limits: tuple[int, ...] | None = None
     remembered_digest: bytes | None = None
 
     @property
     def terms(self) -> bytes:
-        return plan_terms(self.index, self.missed, self.distances, self.last_report, self.remembered_digest)
+        return plan_terms(
+            self.index,
+            missed=self.missed,
+            distances=self.distances,
+            last_report=self.last_report,
+            own_limits=self.own_limits,
+            remembered_digest=self.remembered_digest,
+        )
 
     def encode(self) -> bytes:
         return msgspec.msgpack.encode(_fields_to_send(self))

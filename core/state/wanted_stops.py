@@ -5,11 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from core.model.instrument_state import Cause
-from core.model.proposals import Reason
+from core.model.proposals import STOP_REASONS, Reason
 from core.state.machine import SwarmState
 from core.state.signed_changes import TradingState
 from core.state.stops import WantedStop
 
+_ENDS_POSITION: Final = STOP_REASONS | {Reason.FLATTEN}
+"""Any other exit may be partial, and the next decision may call it off, so its position's stop stays in force."""
 _KEEP_THEIR_STOP: Final = frozenset({Reason.FLATTEN, Reason.TAKE_PROFIT})
 """The exits of positions whose stop has not been reached."""
 
@@ -42,12 +44,12 @@ def wanted_stops(state: SwarmState) -> list[WantedStop]:
 
 
 def _closing_reasons(state: SwarmState) -> dict[int, int]:
-    """Return the `Reason`, by instrument, for each position that is being closed at any price."""
+    """Return the `Reason`, by instrument, for each position that one of its levels or `flatten` is closing."""
     if not state.exits_between_bars or state.trading is TradingState.HALTED:  # No exit is ever due then.
         return {at: reason for at, reason in enumerate(state.tracks.latest.stops) if reason}
     # `flatten` must not hide that a stop has already fired.
     exits = (*state.due_exits(), *state.exits.due((), state.portfolio))
-    return {each.instrument: each.reason for each in exits if not each.worst_ticks}
+    return {each.instrument: each.reason for each in exits if each.reason in _ENDS_POSITION}
 
 
 def untraded_instruments(state: SwarmState) -> list[int]:

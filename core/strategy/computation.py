@@ -70,6 +70,15 @@ class Computation:
             return pack(values)
         return UNCHANGED if self.said.remembered else None
 
+    def own_limits(self, proposals: NDArray[np.void]) -> tuple[int, ...] | None:
+        """Return `DecisionBatch.own_limits` for some of this step's proposals."""
+        if not self.inputs.basis.is_live:
+            return None
+        if self.said.limit_prices is None:
+            return ()
+        instruments = proposals["instrument"]
+        return tuple(instruments[~np.isnan(self.said.limit_prices[instruments])].tolist())
+
     def changed_distances(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
         """Return `DecisionBatch.distances` for some of this step's proposals."""
         books = self.inputs.books

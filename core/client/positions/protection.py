@@ -8,7 +8,7 @@ from typing import Final
 from core.client.swarm_facts import STALE_AFTER_S, instruments_out, market_of, waiting_exits
 from core.client.trading_verdict import Activity, trading_verdict
 from core.model.instrument_state import InstrumentState
-from core.model.node_status import PAUSED
+from core.model.node_status import PAUSED, ExitObstacle
 from core.model.protection import Cover, Protection, checked_protection
 from core.model.records import ExitCheck, PositionRow, StopState, SwarmSnapshot, VenueState
 from core.runtime.plain_text import plain
@@ -103,7 +103,9 @@ def _obstacles(snapshot: SwarmSnapshot) -> dict[str, str]:
             reason += "; `tradetui reduce` lets stops act"
         return {row.instrument: reason for row in positions}
 
-    known = {each.instrument: each.obstacle.text for each in waiting_exits(snapshot) if each.is_notable}
+    # The strategy's limit price does not bind a stop.
+    stuck = (each for each in waiting_exits(snapshot) if each.obstacle is not ExitObstacle.LIMIT_PRICE)
+    known = {each.instrument: each.obstacle.text for each in stuck if each.is_notable}
     known |= {each.symbol: f"the symbol is {each.state}" for each in instruments_out(snapshot)}
     found = {}
     for row in positions:

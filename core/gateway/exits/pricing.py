@@ -50,10 +50,6 @@ def price_exit(
     if offset < 0 and due.reason != Reason.FLATTEN:  # only an operator may trade outside the band
         return ExitObstacle.WIDE_SPREAD
     offset = max(offset, 0)
-    if due.worst_ticks:
-        offset = min(offset, due.side * (due.worst_ticks - best))
-        if offset < 0:
-            return ExitObstacle.LIMIT_PRICE
     limit = max(best + due.side * offset, 1)
     limit -= due.side * (due.side * limit % grid.price_ticks)
 

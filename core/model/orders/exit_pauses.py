@@ -11,13 +11,7 @@ PAUSE_MAX_S: Final = 30.0
 QUOTE_PAUSE_MAX_S: Final = 2.0
 """The longest pause while only a quote or the nodes' reports are missing. Such an attempt sends no order."""
 _PASSING: Final = frozenset(
-    {
-        ExitObstacle.UNCONFIRMED,
-        ExitObstacle.NO_QUOTE,
-        ExitObstacle.WIDE_SPREAD,
-        ExitObstacle.EMPTIED_BOOK,
-        ExitObstacle.LIMIT_PRICE,
-    }
+    {ExitObstacle.UNCONFIRMED, ExitObstacle.NO_QUOTE, ExitObstacle.WIDE_SPREAD, ExitObstacle.EMPTIED_BOOK}
 )
 _ENDING_UNANNOUNCED: Final = frozenset({ExitObstacle.PRICE_BAND, ExitObstacle.RATE_LIMIT, ExitObstacle.NOT_TRADED})
 """The venue's own obstacles. Only another attempt shows that one has ended, which a fired stop must not wait for."""

@@ -1,4 +1,4 @@
-"""The leader's part in the exits between two bars (`core.state.exits`): when to try, and what to tell monitors."""
+"""The leader's part in the exits between two bars (`core.state.exits`): when to try, and what each attempt has met."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 from typing import Final
 
-from core.model.node_status import ExitObstacle, WaitingExit
+from core.model.node_status import ExitObstacle
 from core.model.orders.exit_pauses import QUOTE_PAUSE_MAX_S, longest_pause_s
 from core.model.proposals import STOP_REASONS, Reason
 from core.node.execution import Fence
@@ -16,12 +16,10 @@ from core.state.exits import DueExit, without_open_orders
 from core.state.order_messages import ExitsPriced, PriceExits
 
 FIRST_PAUSE_S: Final = 0.25
-AFTER_CYCLE_S: Final = 1.0
-"""Delay before a cycle's exit is repeated. After an outage, a newer bar is decided first."""
+NEWER_BAR_S: Final = 1.0
+"""Delay before a cycle's exit is repeated if a newer bar has closed, as after an outage. That bar is decided first."""
 PRECEDENCE_S: Final = 1.0
 RESPONSE_TIMEOUT_S: Final = 3.0
-NOTABLE_S: Final = 5.0
-"""An exit that has made no progress for this long raises an alert."""
 
 
 @dataclass(slots=True)
@@ -48,6 +46,7 @@ class ExitSender:
         self._state = parts.state
         self._orders = parts.orders
         self._agreement = parts.agreement
+        self._prices = parts.prices
         self._in_flight = parts.settings.orders_in_flight
         self._attempts: dict[DueExit, _Attempts] = {}
         self._pressed_ns = 0
@@ -78,17 +77,15 @@ class ExitSender:
         return min((self._attempts[each].next_s for each in idle), default=math.inf) - time.monotonic()
 
     @property
-    def waiting(self) -> list[WaitingExit]:
-        """The exits that have met an obstacle and are still due."""
+    def obstacles(self) -> dict[int, ExitObstacle]:
+        """By instrument, what the latest attempt at a due exit has met."""
         if not self._attempts or self._pressed_ns != self._state.trading_pressed_ns:
-            return []
-        found = []
+            return {}
+        found = {}
         for due in self._state.due_exits():
             attempts = self._attempts.get(due)
             if attempts is not None and attempts.obstacle is not None:
-                is_old = time.monotonic() - attempts.since_s >= NOTABLE_S
-                is_notable = is_old and attempts.obstacle is not ExitObstacle.DUST
-                found.append(WaitingExit(self._state.spec.symbols[due.instrument], attempts.obstacle, is_notable))
+                found[due.instrument] = attempts.obstacle
         return found
 
     @property
@@ -145,12 +142,17 @@ class ExitSender:
         untried_at_s = {due.instrument: each.next_s for due, each in before.items() if each.obstacle is None}
         self._attempts = {}
         for due in self._state.due_exits():
-            delay_s = 0.0 if self._cannot_wait(due) else AFTER_CYCLE_S
             # With short bars, each cycle may change the exit's size. That must not restart the wait.
-            delay_s = min(delay_s, untried_at_s.get(due.instrument, math.inf) - now_s)
+            delay_s = min(self._first_delay_s(due), untried_at_s.get(due.instrument, math.inf) - now_s)
             if before:  # after a partial fill, the order book needs a moment to fill up again
                 delay_s = max(delay_s, FIRST_PAUSE_S)
             self._attempts[due] = before.get(due) or _Attempts(since_s=now_s, next_s=now_s + delay_s)
+
+    def _first_delay_s(self, due: DueExit) -> float:
+        if self._cannot_wait(due):
+            return 0.0
+        next_step = self._state.decided_step.item(due.instrument) + 1
+        return NEWER_BAR_S if self._prices.now_ms() >= self._prices.closing_ms(next_step) else FIRST_PAUSE_S
 
     def _request_prices(self, exits: list[DueExit]) -> None:
         if not exits:

@@ -106,6 +106,7 @@ class LeaderPlans:
             distances=computation.changed_distances(proposals),
             last_report=computation.inputs.basis.last_report,
             is_held=computation.is_held,
+            own_limits=computation.own_limits(proposals),
             remembered=computation.remembered,
         )
         self._opinions.offer(plan)

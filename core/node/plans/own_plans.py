@@ -70,6 +70,7 @@ class OwnPlan:
             distances=self.computation.changed_distances(self.rows),
             last_report=inputs.basis.last_report,
             is_held=self.computation.is_held,
+            own_limits=self.computation.own_limits(self.rows),
             remembered=self.computation.remembered,
         )
 
@@ -181,6 +182,8 @@ class OwnPlans:
         inputs = own.computation.inputs
         proposals = other.proposals
         if other.distances != own.computation.changed_distances(proposals):
+            return False
+        if other.own_limits != own.computation.own_limits(proposals):
             return False
         if own.rows.tobytes() == other.rows:
             return True

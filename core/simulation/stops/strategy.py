@@ -49,6 +49,7 @@ def plan_with_stops(world: World, appetite: Appetite, state: SwarmState, step: i
         planned_index=state.applied_index,
         distances=tuple(distances),
         last_report=state.last_report,
+        own_limits=(),
     )
 
 

@@ -7,12 +7,11 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from core.model.cuts import Cut
-from core.model.node_status import ExitObstacle, WaitingExit
+from core.model.node_status import ExitObstacle
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import ProposalRow, Veto
 from core.model.records import OrderState
 from core.state.entries import REPORT_STATES, Applied, DecisionBatch
-from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
 from core.strategy.step.books import Books
 from core.strategy.step.orders import Plan
@@ -43,6 +42,21 @@ def cut_to(plan: Plan, parts: dict[int, int]) -> Plan:
     return replace(plan, orders=orders, cut_instruments={**plan.cut_instruments, Cut.CLOSING_ONLY: cut})
 
 
+def withheld_exits(plan: Plan, state: SwarmState, grids: Sequence[OrderGrid]) -> dict[int, ExitObstacle]:
+    """Return, by instrument, why the plan has no order for a position that is larger than its target."""
+    found = dict.fromkeys(plan.cut_instruments.get(Cut.LIMIT_PRICE, ()), ExitObstacle.LIMIT_PRICE)
+    for at in plan.cut_instruments.get(Cut.VENUE_RULE, ()):
+        if grids and grids[at].is_stopped:
+            found[at] = ExitObstacle.NOT_TRADED
+
+    def is_withheld(at: int) -> bool:
+        held: int = state.portfolio.positions.item(at)
+        is_latest = plan.step >= state.decided_step.item(at)
+        return is_latest and not plan.sides[at] and held * (held - plan.targets[at]) > 0 and not state.is_flat(at)
+
+    return {at: obstacle for at, obstacle in found.items() if is_withheld(at)}
+
+
 class _Refusals(NamedTuple):
     times: int
     reason: str
@@ -71,17 +85,10 @@ class RefusedExits:
         return f"exits keep failing: {', '.join(stuck[:3])}{more}" if stuck else ""
 
     @property
-    def waiting(self) -> list[WaitingExit]:
-        """The refused exits that nothing repeats before the end of a long live bar."""
-        state = self._state
-        if not self.instruments or not state.spec.is_live or state.spec.step_ms < LONG_BAR_MS:
-            return []
-        repeated = {each.instrument for each in state.due_exits()}
-        return [
-            WaitingExit(state.spec.symbols[at], ExitObstacle.REFUSED)
-            for at, each in sorted(self.instruments.items())
-            if each.is_new and at not in repeated and state.portfolio.positions[at]
-        ]
+    def latest(self) -> list[int]:
+        """The positions whose exit was refused at their latest step."""
+        held = self._state.portfolio.positions
+        return [at for at, each in self.instruments.items() if each.is_new and held[at]]
 
     def applied(self, part: Applied) -> None:
         """Follow one applied payload."""

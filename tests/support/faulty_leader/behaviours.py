@@ -266,6 +266,7 @@ class RecallsFarStep(SwapsBatch):
                 far.missed,
                 distances=far.distances,
                 last_report=far.last_report,
+                own_limits=far.own_limits,
                 remembered_digest=digest_of(far.remembered),
             )
         request = opinions._open(OpinionKind.RECALL, far.step, far.proposals, far.bars, far.deadline_ms, 0, claim)

@@ -31,6 +31,7 @@ def sell(
     rows["reason"] = reason
     rows["target"] = 10 - lots
     bars = bar_rows(np.array([step]), np.array([0]), np.full((1, 5), 1_000))
+    fields.setdefault("own_limits", ())
     payload = encoded(replace(batch(rows, {0: veto}), bars=bars, **fields))
     assert not state.apply(committed(step + 1, payload), denied).problem
 
@@ -40,11 +41,11 @@ def sell(
     [
         ((10, 998, Reason.STOP_LOSS), [DueExit(0, -1, 10, Reason.STOP_LOSS)]),
         ((10, 998, Reason.STOP_LOSS, Veto.BAR_DIFFERS), []),
-        ((20, 998, Reason.OWN, Veto.EXPOSURE_LIMIT), [DueExit(0, -1, 10, Reason.OWN, 998)]),
-        ((10, 1_002, Reason.OWN), []),
-        ((3, 998, Reason.OWN), []),
+        ((20, 998, Reason.OWN, Veto.EXPOSURE_LIMIT), [DueExit(0, -1, 10, Reason.OWN)]),
+        ((10, 998, Reason.OWN, Veto.BAR_DIFFERS), []),
+        ((3, 998, Reason.LONG_WEIGHT), [DueExit(0, -1, 3, Reason.LONG_WEIGHT)]),
     ],
-    ids=["stop", "disputed stop", "denied reversal", "passive limit", "rebalancing"],
+    ids=["stop", "disputed stop", "denied reversal", "disputed exit", "rebalancing"],
 )
 def test_an_exit_is_due_also_after_a_snapshot_until_the_next_decision(order, due) -> None:
     state = holding()
@@ -53,8 +54,27 @@ def test_an_exit_is_due_also_after_a_snapshot_until_the_next_decision(order, due
     restore_snapshot(restored, take_snapshot(state))
     assert restored.due_exits() == due
     assert restored.state_hash() == state.state_hash()
+    for name in restored.open_decisions:
+        restored.portfolio.release(name)
     sell(restored, 0, 1_000, Reason.OWN)
     assert restored.due_exits() == []
+
+
+@pytest.mark.parametrize("own_limits", [(0,), None], ids=["own limit", "before log version 8"])
+def test_an_exit_with_a_binding_limit_is_remembered_but_never_due(own_limits) -> None:
+    state = holding()
+    sell(state, 10, 998, Reason.OWN, own_limits=own_limits)
+    assert state.exits.to_rows() == [(0, 0, -1, 10, Reason.OWN, 998)]
+    assert state.exits.limited() == [0]
+    assert state.due_exits() == []
+
+
+@pytest.mark.parametrize(("own_limits", "due_lots"), [((), [4]), ((0,), [])])
+def test_an_exit_outlasts_a_bar_that_counts_on_its_open_order_unless_a_limit_is_set(own_limits, due_lots) -> None:
+    state = holding()
+    sell(state, 4, 998, Reason.OWN)
+    sell(state, 0, 1_000, Reason.OWN, own_limits=own_limits)
+    assert [each.lots for each in state.due_exits()] == due_lots
 
 
 def test_a_stop_stays_due_if_a_bar_closes_while_its_order_is_open() -> None:

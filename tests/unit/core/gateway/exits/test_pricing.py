@@ -36,8 +36,6 @@ ANY = OrderGrid(1)
         (SALE, (10_000, 10_002), OrderGrid(1, value_min_quanta=200_000), None, (20, 10_000, 10_001)),
         (SALE, (10_000, 10_002), OrderGrid(1, value_min_quanta=200_001), None, ExitObstacle.DUST),
         (SALE, (10_000, 10_002), OrderGrid(1, is_stopped=True), None, ExitObstacle.NOT_TRADED),
-        (SALE._replace(worst_ticks=9_980), (10_000, 10_002), ANY, None, (20, 9_980, 10_001)),
-        (SALE._replace(worst_ticks=10_001), (10_000, 10_002), ANY, None, ExitObstacle.LIMIT_PRICE),
     ],
 )
 def test_an_exit_crosses_the_spread_within_the_band_and_the_venues_rules(due, quote, grid, free_lots, expected) -> None:

@@ -18,6 +18,8 @@ def test_cycles_that_each_fill_a_part_of_a_stop_do_not_postpone_its_exit(monkeyp
     monkeypatch.setattr(exits, "without_open_orders", lambda due, portfolio: list(due))
     parts = Mock()
     parts.state.stops.fired = {}
+    parts.state.decided_step.item.return_value = 0
+    parts.prices.now_ms.return_value = parts.prices.closing_ms.return_value = 0  # A newer bar has closed.
     sender = exits.ExitSender(parts)
 
     def has_requested(now_s: float, lots: int) -> bool:

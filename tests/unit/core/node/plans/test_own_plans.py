@@ -65,7 +65,7 @@ class Pair:
 def test_every_field_is_compared_with_one_call_of_the_strategy(tmp_path):
     pair = Pair(tmp_path, "ones", "ones", [[100, 50]])
     plan = pair.plan()
-    changes = [{"step": 1}, {"index": 1}, {"missed": (9, 9, 9, 9)}, {"holds_entries": True}]
+    changes = [{"step": 1}, {"index": 1}, {"missed": (9, 9, 9, 9)}, {"holds_entries": True}, {"own_limits": ()}]
     for field, table, dtype in (("rows", plan.proposals, PROPOSAL_DTYPE), ("bars", plan.bar_rows, BAR_DTYPE)):
         for name in dtype.names:
             changed = table.copy()
@@ -111,6 +111,14 @@ def test_the_distance_of_an_untouched_stop_is_compared(stop_loss, is_accepted, t
     plan = pair.plan()
     assert pair.accepts(plan) is is_accepted
     assert not pair.accepts(replace(plan, distances=(Distances(0.5),)))
+
+
+def test_a_batch_must_name_the_strategys_own_limits_and_signs_them(tmp_path):
+    plan = replace(Pair(tmp_path, "ones", "ones", [[100, 50]]).plan(), own_limits=(1,))
+    claims = [Claim(kind=0, index=0, missed=(), own_limits=each) for each in (None, (), (1,))]
+    assert [plan.contains(plan.proposals[:1], plan.bar_rows[:1], each) for each in claims] == [False, True, False]
+    assert [plan.contains(plan.proposals, plan.bar_rows, each) for each in claims] == [False, False, True]
+    assert len({each.terms for each in claims}) == 3
 
 
 def test_a_batch_must_carry_its_plans_distances_and_signs_them(tmp_path):
@@ -183,5 +191,5 @@ def test_a_batch_with_an_order_must_carry_its_plans_values_and_signs_them(tmp_pa
 def test_a_claim_without_remembered_values_has_no_field_for_them(tmp_path):
     claim = Claim(kind=0, index=0, missed=(), plan=Pair(tmp_path, "ones", "ones", [100]).plan())
     fields = msgspec.msgpack.decode(claim.encode())
-    assert (len(fields), len(fields[3])) == (6, 11)  # as in release 0.6
+    assert (len(fields), len(fields[3])) == (7, 12)
     assert msgspec.msgpack.decode(claim.encode(), type=Claim) == claim
