@@ -16,8 +16,10 @@ from core.state.exits import DueExit, without_open_orders
 from core.state.order_messages import ExitsPriced, PriceExits
 
 FIRST_PAUSE_S: Final = 0.25
-NEWER_BAR_S: Final = 1.0
-"""Delay before a cycle's exit is repeated if a newer bar has closed, as after an outage. That bar is decided first."""
+OUTDATED_MS: Final = 5_000
+"""A cycle's exit is outdated once a newer bar has been closed for this long, as after an outage."""
+OUTDATED_PAUSE_S: Final = 1.0
+"""Delay before an outdated exit is repeated, so that the newer bar is decided first."""
 PRECEDENCE_S: Final = 1.0
 RESPONSE_TIMEOUT_S: Final = 3.0
 
@@ -95,10 +97,15 @@ class ExitSender:
 
     @property
     def precedes_cycle(self) -> bool:
-        """Whether a cycle should wait, because a stop has just fired and the gateway has not priced its exit yet."""
-        if not self._state.stops.fired:
+        """Whether a cycle should wait, because the gateway has not priced a new exit yet.
+
+        Cycles that last a whole bar would otherwise leave no time for it, and each would order at an old close.
+        """
+        if not self._state.exits:
             return False
-        for due in without_open_orders(filter(self._has_fired, self._state.due_exits()), self._state.portfolio):
+        for due in without_open_orders(self._state.due_exits(), self._state.portfolio):
+            if not self._has_fired(due) and self._is_outdated(due):
+                continue
             attempts = self._attempts.get(due)
             if attempts is None:
                 return True
@@ -151,8 +158,11 @@ class ExitSender:
     def _first_delay_s(self, due: DueExit) -> float:
         if self._cannot_wait(due):
             return 0.0
+        return OUTDATED_PAUSE_S if self._is_outdated(due) else FIRST_PAUSE_S
+
+    def _is_outdated(self, due: DueExit) -> bool:
         next_step = self._state.decided_step.item(due.instrument) + 1
-        return NEWER_BAR_S if self._prices.now_ms() >= self._prices.closing_ms(next_step) else FIRST_PAUSE_S
+        return self._prices.now_ms() - self._prices.closing_ms(next_step) >= OUTDATED_MS
 
     def _request_prices(self, exits: list[DueExit]) -> None:
         if not exits:

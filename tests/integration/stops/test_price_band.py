@@ -90,7 +90,7 @@ def test_a_far_stop_that_covers_only_a_part_gives_way_only_to_a_sale_that_needs_
             await swarm.enter()
             await swarm.trade()
             with swarm.requests.refusing("LIMIT"):
-                await sell_down_to(swarm, 30)
+                await sell_down_to(swarm, 30, limit_prices=129.5)  # The strategy's own limit is sent only once.
                 await asyncio.sleep(10)
                 await swarm.expect(BOUGHT, "stop 30 at 95: rests")
             await sell_down_to(swarm, 79.5)

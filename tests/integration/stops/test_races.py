@@ -24,8 +24,10 @@ LISTED = "a stop order for 100 at 95 rests"
 async def a_sale_waits_for_the_cancel_and_the_rest_gets_a_new_stop(swarm: Situation) -> None:
     await swarm.enter()
     slow_responses = mock.patch.object(swarm.account.venue.server._faults, "injection", Injection(latency_ms=200))
+    swarm.want(limit_prices=99.8)  # Otherwise the unfilled part would be sold too.
     with slow_responses, swarm.exchange.thin_book(25 * 100):
         await swarm.resize(60)
+    swarm.want(limit_prices=float("nan"))
     await swarm.expect(BOUGHT, CANCELLED, "sell 40: filled 25", "stop 75 at 95: rests")
     stop, sale, _ = swarm.exchange.position().orders[-3:]
     assert sale.placed_s - stop.ended_s >= 0.2, "the sale left before the response to the cancel"

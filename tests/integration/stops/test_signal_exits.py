@@ -138,7 +138,7 @@ def test_an_exit_from_a_halted_symbol_raises_an_alert(stage: Stage) -> None:
     asyncio.run(play())
 
 
-@pytest.mark.ci_cases("raft")
+@pytest.mark.full
 def test_an_exit_that_waits_for_the_venue_raises_an_alert(stage: Stage) -> None:
     async def play() -> None:
         async with stage.situation() as swarm:

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.model.proposals import STOP_REASONS
+from core.model.proposals import STOP_REASONS, Reason
 from core.node.leadership import exits
 from core.state.exits import DueExit
 
@@ -19,7 +19,8 @@ def test_cycles_that_each_fill_a_part_of_a_stop_do_not_postpone_its_exit(monkeyp
     parts = Mock()
     parts.state.stops.fired = {}
     parts.state.decided_step.item.return_value = 0
-    parts.prices.now_ms.return_value = parts.prices.closing_ms.return_value = 0  # A newer bar has closed.
+    parts.prices.closing_ms.return_value = 0
+    parts.prices.now_ms.return_value = exits.OUTDATED_MS
     sender = exits.ExitSender(parts)
 
     def has_requested(now_s: float, lots: int) -> bool:
@@ -32,3 +33,15 @@ def test_cycles_that_each_fill_a_part_of_a_stop_do_not_postpone_its_exit(monkeyp
     assert not has_requested(0.9, lots=100)
     assert not has_requested(1.0, lots=99)
     assert has_requested(1.5, lots=99)
+
+
+@pytest.mark.parametrize(("late_ms", "precedes"), [(500, True), (exits.OUTDATED_MS, False)])
+def test_an_unfilled_exit_goes_before_a_waiting_bar_except_after_an_outage(late_ms: int, precedes: bool) -> None:
+    parts = Mock()
+    parts.state.due_exits.return_value = [DueExit(0, -1, 10, Reason.OWN)]
+    parts.state.portfolio.reserved_buy.item.return_value = 0
+    parts.state.portfolio.reserved_sell.item.return_value = 0
+    parts.state.decided_step.item.return_value = 0
+    parts.prices.closing_ms.return_value = 0
+    parts.prices.now_ms.return_value = late_ms
+    assert exits.ExitSender(parts).precedes_cycle is precedes
