@@ -89,7 +89,7 @@ def test_other_settings_are_written_and_the_withheld_ones_stay(on_page):
 def test_errors_quote_no_withheld_value(on_page):
     async def conflicting(app, pilot):
         message = await edit(app, pilot, "capital", "enter", "9", "enter")
-        assert "need an exchange's account" in message
+        assert "needs an exchange's account" in message
         assert SECRET not in message
 
     async def invalid_file(app, pilot):
