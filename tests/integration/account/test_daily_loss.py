@@ -25,6 +25,7 @@ HOLDS_ONLY_AAA = "Targets(np.array([1.0, 0.0]), sizes=0.02 * 2**market.step)"
 FIRST_COMMISSIONS = 2 * 0.02 * CASH * 0.001
 """What `BUYS_MORE` pays for two symbols after bar 0."""
 FLAGS = {"reconcile_interval_s": 1, "daily_loss_fraction_max": 0.001}
+BOOKS_DEPOSITS = {**FLAGS, "existing_holdings": "trade"}
 TWO_STEADY = {"AAA": steady, "BBB": steady}
 COINS_AND_CASH = ("withdraw AAA 90", "deposit AAA 300", "withdraw USDT 80000")
 
@@ -95,7 +96,7 @@ def test_a_takeover_keeps_the_lost_fraction_after_a_transfer(tmp_path, monkeypat
     closes = {"AAA": lambda bar: steady(bar) if bar < 2 else 96}
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, closes, STOP_AT_CLOSE, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, closes, STOP_AT_CLOSE, **BOOKS_DEPOSITS) as rig:
             await rig.trade_bars()
             await until(lambda: rig.swarm.snapshot().equity < CASH - 300, 5, "the loss")
             kept = rig.swarm.snapshot().equity / CASH
@@ -268,7 +269,7 @@ def test_deposited_coins_share_in_no_earlier_move_of_their_bar(tmp_path, monkeyp
     returns = "Targets(ones * (market.step > 1), sizes=0.1, rebalance=False, stop_loss=0.05)"
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, closes, returns, step=step, **FLAGS) as rig:
+        async with trading(tmp_path, monkeypatch, closes, returns, step=step, **BOOKS_DEPOSITS) as rig:
             rig.swarm.skip_to_close(before_s=20)
             rig.account.venue.control.inject(f"price AAAUSDT {price}")
             await transfer(rig, "deposit AAA 60")

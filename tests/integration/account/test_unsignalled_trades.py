@@ -16,9 +16,10 @@ def test_neither_a_commission_nor_dust_is_bought_again(tmp_path, monkeypatch):
     returns = f"Targets(ones * ({enters_and_holds}), sizes=0.1, rebalance=False)"
     closes = {"AAA": lambda bar: steady(bar) if bar < 2 else 94 if bar == 2 else 97}
     exchange = ("--fees-in", "received", "--inject", "min-value AAAUSDT 500")
+    flags = {"reconcile_interval_s": 1, "existing_holdings": "trade"}  # The dust is bought by hand.
 
     async def trade():
-        async with trading(tmp_path, monkeypatch, closes, returns, exchange=exchange, reconcile_interval_s=1) as rig:
+        async with trading(tmp_path, monkeypatch, closes, returns, exchange=exchange, **flags) as rig:
             assert len(rig.orders()) == 1
             await rig.trade_bars()
             assert len(rig.orders()) == 2

@@ -41,9 +41,8 @@ def test_only_an_open_position_is_reported(
     async def main() -> None:
         exchange = ("--inject", "min-value AAAUSDT 500")
         closes = {"AAA": falling}
-        async with trading(
-            tmp_path, monkeypatch, closes, LONG_ABOVE_98, exchange=exchange, reconcile_interval_s=1
-        ) as rig:
+        flags = {"reconcile_interval_s": 1, "existing_holdings": "trade"}  # The dust is bought by hand.
+        async with trading(tmp_path, monkeypatch, closes, LONG_ABOVE_98, exchange=exchange, **flags) as rig:
             expected = [f"still open, with no stop order at the venue: {await rig.held():g} AAAUSDT"]
             if position != "open":
                 await rig.trade_bars()
