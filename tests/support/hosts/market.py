@@ -83,6 +83,7 @@ class Exchange:
             "lot_sizes": "1",
             "pace": f"{STEPS_S}/s",
             "venue_address": f"ws://127.0.0.1:{PORT}",
+            "existing_holdings": "trade",  # The strategy sells short.
             "order_notional_max": ORDER_MAX,
             "position_notional_max": POSITION_MAX,
             "gross_exposure_max": GROSS_MAX,
