@@ -123,7 +123,8 @@ def test_a_batch_must_name_the_strategys_own_limits_and_signs_them(tmp_path):
 
 def test_a_batch_must_carry_its_plans_distances_and_signs_them(tmp_path):
     plan = Pair(tmp_path, HOLD.format(0.1, [0.05, 0.07]), "ones", [[100, 50]]).plan()
-    claim = Claim(kind=0, index=0, missed=(), distances=(Distances(0.07),))
+    distances = (Distances(0.07, within_bar=True),)
+    claim = Claim(kind=0, index=0, missed=(), distances=distances)
     without = replace(claim, distances=())
     assert plan.contains(plan.proposals[1:], plan.bar_rows[1:], claim)
     assert not plan.contains(plan.proposals[1:], plan.bar_rows[1:], without)
