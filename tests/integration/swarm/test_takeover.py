@@ -142,6 +142,7 @@ async def kill_and_check(folder: Path, count: int, **settings: object) -> None:
     async with exchange_process(folder / "exchange", "--data", str(data), *EXCHANGE_FLAGS.split()) as exchange:
         settings |= {"data": str(data), "strategy": str(folder / "in_turn.py"), "lot_sizes": "1", "gateways": 2}
         settings |= {"venue_address": exchange.address, "venue_keys": str(exchange.keys_file)}
+        settings["existing_holdings"] = "trade"  # The strategy sells short.
         async with running_swarm(folder, toggles="optimised", pace=sized("5/s", full="25/s"), **settings) as swarm:
             watching = asyncio.create_task(kills.watch(swarm))
             try:

@@ -105,6 +105,7 @@ async def trading_site(folder: Path) -> AsyncIterator[tuple[Processes, ExchangeP
     async with exchange_process(folder / "exchange", "--data", str(data), *EXCHANGE_FLAGS.split()) as exchange:
         pace = sized("4/s", full="10/s")
         settings = {"data": str(data), "strategy": str(folder / "in_turn.py"), "lot_sizes": "1", "pace": pace}
+        settings["existing_holdings"] = "trade"  # The strategy sells short.
         try:
             yield processes, exchange, settings | {"venue_address": exchange.address}
         finally:
