@@ -57,7 +57,7 @@ async def check_sale(rig: Rig, timeout_s: float = PATIENCE_S) -> None:
     await until(lambda: rig.is_settled(rig.first_step + HEALTHY_BARS), what="the end of all orders")
     (sale,) = rig.orders()
     assert await rig.held() == 0, rig.summary()
-    assert sale.time_s - rig.close_s(HEALTHY_BARS) < PATIENCE_S
+    assert sale.time_s - rig.close_s(HEALTHY_BARS) < timeout_s
 
 
 @IN_EACH_MODE
@@ -70,7 +70,10 @@ def test_the_successor_sells_in_the_same_bar(fault, toggles, tmp_path, monkeypat
         async with trading(tmp_path, monkeypatch, {"AAA": falling}, LONG_ABOVE_98, toggles) as rig:
             fault(rig.begin_fault())
             await rig.close_bar()
-            await check_sale(rig)
+            timeout_s = PATIENCE_S
+            if fault is strategy_hangs and toggles != BYZANTINE:  # Nobody else watches a trusted leader.
+                timeout_s += rig.swarm.session.settings().strategy_time_max_ms / 1e3
+            await check_sale(rig, timeout_s)
             assert rig.leader != rig.first_leader
 
     asyncio.run(trade())
