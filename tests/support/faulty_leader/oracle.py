@@ -142,6 +142,8 @@ class Oracle:
                 terms += b"".join(struct.pack("<3d?", *distances) for distances in batch.distances)
                 if batch.last_report is not None:
                     terms += b"r" + struct.pack("<Q", batch.last_report)
+                if batch.own_limits is not None:
+                    terms += b"l" + struct.pack(f"<H{len(batch.own_limits)}H", len(batch.own_limits), *batch.own_limits)
                 if batch.remembered is not None:
                     terms += b"v" + sha256(batch.remembered).digest()
                 covered = sha256(b"tradetui plan of %d rows" % batch.proposals.size + covered + terms).digest()
