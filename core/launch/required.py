@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from core.gateway.adapters.live_venue import needs_leave
+from core.runtime.session.creation import refuse_retired_settings
 from core.runtime.settings import ConfigError, Settings
 
 REQUIRED_SETTINGS: Final = {
@@ -18,7 +19,11 @@ REQUIRED_SETTINGS: Final = {
 
 
 def check_required(settings: Settings) -> None:
-    """Raise ConfigError with every line that the settings of a new session lack. No connection is made."""
+    """Raise ConfigError with every line that the settings of a new session lack, or for a retired setting.
+
+    No connection is made.
+    """
+    refuse_retired_settings(settings)
     is_remote = needs_leave(settings)
     required = set()
     if is_remote:
