@@ -35,6 +35,7 @@ from core.runtime.registry.index import register_or_warn
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
+from core.runtime.settings.upgrade_mark import mark_upgraded
 from core.strategy.user.process_exit import has_run_user_code, limited_exit
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.identity import IdentityError
@@ -71,8 +72,10 @@ def run_process(
     with in_use(session.directory), KNOWN_SIGNATURES.remembering():
         if name.startswith("gateway") and not owned:
             register_or_warn(session, name)
-        if name.startswith("node") and (warning := enter_origin(session.directory)):
-            session.add_event(Severity.WARNING, name, warning)
+        if name.startswith("node"):
+            mark_upgraded(session.settings_file, session.settings().rules)
+            if warning := enter_origin(session.directory):
+                session.add_event(Severity.WARNING, name, warning)
         uvloop.run(_run(name, session, owned, listen, recording_mb_max, health))
 
 

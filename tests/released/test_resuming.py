@@ -12,6 +12,7 @@ from core.accounting.verify import verify
 from core.client.client import running_epoch
 from core.model.rules import NEWEST_RULES
 from core.runtime.session import Session
+from core.runtime.settings import read_toml
 from tests.released.write_resumable import SESSIONS
 from tests.support.sessions.stored import go_back_to, resumed, stored_account, unpack
 from tests.support.virtual.account import VirtualAccount
@@ -29,6 +30,7 @@ def trade_on(session: Session) -> None:
     """Resume a session on recorded prices until it has filled new orders, and compare its books with the venue's."""
     before = replay_node(session, 0).state
     assert before.rules < NEWEST_RULES
+    settings = session.settings()
     orders_before = verify(session).counts["orders at the venue"]
     go_back_to(session)
 
@@ -45,6 +47,8 @@ def trade_on(session: Session) -> None:
     assert verdict.counts["orders in doubt"] == 0
     after = replay_node(session, 0).state
     assert after.rules == NEWEST_RULES
+    assert read_toml(session.settings_file)["rules"] == NEWEST_RULES, "an earlier release must refuse the session"
+    assert session.settings() == settings
     assert after.portfolio.positions.tolist() != before.portfolio.positions.tolist()
 
 

@@ -7,6 +7,8 @@ import argparse
 import pytest
 
 from core.commands.settings_flags import add_settings_flags, settings_of
+from core.launch.required import check_required
+from core.model.rules import NEWEST_RULES
 from core.runtime.session.creation import create_session
 from core.runtime.settings import ConfigError, load_settings, read_settings, write_settings
 
@@ -31,3 +33,15 @@ def test_a_settings_file_names_the_fast_path_only_if_the_session_began_with_it(w
     write_settings(load_settings(fast_path=was_on), path)
     assert ("fast_path" in path.read_text()) is was_on
     assert read_settings(path).fast_path is was_on
+
+
+def test_a_retired_setting_is_refused_before_anything_starts():
+    with pytest.raises(ConfigError, match="remove the setting `rules = 7`"):
+        check_required(load_settings(rules=7))
+
+
+def test_a_session_that_a_later_release_has_upgraded_is_refused(tmp_path):
+    path = tmp_path / "session.toml"
+    path.write_text(f"rules = {NEWEST_RULES + 1}\nfirst_rules = 7\n")
+    with pytest.raises(ConfigError, match="needs a newer release"):
+        read_settings(path, to_run=False)
