@@ -80,7 +80,7 @@ def test_a_lock_is_reported_and_commissions_in_bnb_do_not_hold_up_its_exit(
         async with virtual_account(tmp_path, prices, *exchange, **flags) as account:
             terms = {"side": "SELL", "type": "LIMIT", "timeInForce": "GTC", "quantity": "1", "price": "110"}
             order = await account.request("order.place", symbol="BNBUSDT", **terms)
-            swarm = await account.start(reconcile_interval_s=600)
+            swarm = await account.start(reconcile_interval_s=600, existing_holdings="trade")
             await account.trade_bars(swarm)
 
             def is_reported() -> bool:
