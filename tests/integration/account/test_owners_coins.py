@@ -53,6 +53,7 @@ def test_holdings_and_deposits_are_not_sold_even_short(tmp_path):
             await until(lambda: any("ETHUSDT (lots)" in text for text in swarm.events()), what="the deposit")
             await account.trade_bars(swarm, 2)
             assert (await account.balance("BTC"), await account.balance("ETH")) == (50, 30)
+            await account.stop(swarm)
 
     asyncio.run(trade())
 
@@ -112,5 +113,6 @@ def test_a_session_with_adopted_coins_and_unsorted_symbols_is_taken_over_without
             await account.trade_bars(successor, 2)
             assert await account.balance("BTC") == held
             assert await account.request("openOrders.status") == [stop]
+            await account.stop(successor)
 
     asyncio.run(trade())
