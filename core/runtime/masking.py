@@ -1,4 +1,4 @@
-"""Masks the arguments of a command, and a URL's user name, password, tokens in the path, query string and fragment."""
+"""Masks the arguments of a command, and a URL's user name, password, path, query string and fragment."""
 
 from __future__ import annotations
 
@@ -22,21 +22,22 @@ _SERVER_PAIR: Final = re.compile(r"https?://[\w.-]+(?::\d+)?/?,\s*wss?://[\w.-]+
 _URL_IN_TEXT: Final = re.compile(rf'{_SCHEME}[^\s"<>\\]+')
 _PUNCTUATION: Final = ".,;:)'`…"
 """Characters that end the sentence around a URL rather than the URL."""
-_WORD: Final = re.compile(r"[A-Za-z][a-z]{1,15}(?:[A-Z][a-z]{2,15}){0,2}\d{0,2}")
+_PUBLIC_PATH: Final = re.compile(r"(/PATH|/ws|/stream|/ws-api/v3|/api/v3(/[A-Za-z]+){0,2})?/?")
+"""Matches the placeholder of our own messages, and the routes of Binance's API."""
 _PYTHON: Final = re.compile(r"(.*/)?(python|pypy)[\d.]*t?", re.IGNORECASE)
 _PYTHON_OPTION: Final = re.compile(r"-[A-Za-z]*?(?P<letter>[cmWX])(?P<value>.*)|-[A-Za-z]+", re.DOTALL)
 """Matches a group of Python's short options. It ends with the first `letter` that takes a value, if there is one."""
-_SHORT_CHARACTERS_MAX: Final = 7
 _SECRETS_MAX: Final = 32
 _SECRET_CHARACTERS_MIN: Final = 4
 """Shorter secrets are masked inside their URL only: elsewhere they would match ordinary text."""
+_PART_CHARACTERS_MIN: Final = 8
+"""The same limit for one segment of a path or one value of a query, which are often words such as `feed` or `json`."""
 
 
-def mask_url(url: str, *, whole_path: bool = False) -> str:
+def mask_url(url: str) -> str:
     """Return `url` with its secrets replaced by `***`. Text that is not a URL, such as a file name, is unchanged.
 
-    A path segment counts as a token unless it consists of words and short numbers. `whole_path` masks every segment:
-    the path of a webhook is its password.
+    Any path can hold a token, so only the known public ones stay.
     """
     scheme = re.match(_SCHEME, url.lstrip())
     if scheme is None or _SERVER_PAIR.fullmatch(url):
@@ -45,9 +46,8 @@ def mask_url(url: str, *, whole_path: bool = False) -> str:
     if parts is None or _has_broken_password(parts):
         return scheme[0] + MASK
     path = parts["path"] or ""
-    if whole_path and path.strip("/"):
+    if not _PUBLIC_PATH.fullmatch(path):
         path = f"/{MASK}"
-    path = "/".join(MASK if _is_token(segment) else segment for segment in path.split("/"))
     user = f"{MASK}@" if parts["user"] else ""
     query = parts["query"][0] + MASK if parts["query"] else ""
     return f"{parts['scheme']}{user}{parts['host']}{path}{query}"
@@ -131,11 +131,6 @@ def _has_broken_password(parts: re.Match[str]) -> bool:
     )
 
 
-def _is_token(segment: str) -> bool:
-    runs = re.findall(r"[A-Za-z0-9]+", segment)
-    return "=" in segment or any(len(run) > _SHORT_CHARACTERS_MAX and not _WORD.fullmatch(run) for run in runs)
-
-
 def _secrets(url: str) -> list[str]:
     """Return the parts of `url` that `mask_url` hides, as written and as libraries quote them, longest first."""
     if mask_url(url) == url:
@@ -143,7 +138,12 @@ def _secrets(url: str) -> list[str]:
     rest = url.strip().partition("://")[2]
     user = rest.rpartition("@")[0]
     place, _, query = rest.replace("#", "?").partition("?")
-    found = {user, *re.split(r"[/?#@]", user.partition(":")[2]), query, *filter(_is_token, place.split("/")[1:])}
-    found |= {value for pair in query.split("&") if _is_token(value := pair.rpartition("=")[2])}
+    found = {user, *re.split(r"[/?#@]", user.partition(":")[2]), query}
+    path = place.partition("/")[2]
+    parts = [pair.rpartition("=")[2] for pair in query.split("&")]
+    if not _PUBLIC_PATH.fullmatch(f"/{path}"):
+        found.add(path)
+        parts += path.split("/")
+    found |= {part for part in parts if len(part) >= _PART_CHARACTERS_MIN}
     found |= {form for part in found for form in (unquote(part), repr(part)[1:-1])}
     return sorted((part for part in found if len(part) >= _SECRET_CHARACTERS_MIN), key=len, reverse=True)

@@ -67,9 +67,9 @@ def _code(session: Session, settings: Settings) -> Iterator[Action]:
             yield Action(f"run the strategy file {source.file}", _digest(source.file))
     yield from _files_of_strategies(session)
     if settings.heartbeat_url:
-        yield Action(f"send heartbeats to {mask_url(settings.heartbeat_url, whole_path=True)}", settings.heartbeat_url)
+        yield Action(f"send heartbeats to {mask_url(settings.heartbeat_url)}", settings.heartbeat_url)
     if settings.on_alert.startswith(("http:", "https:")):
-        yield Action(f"post alerts to {mask_url(settings.on_alert, whole_path=True)}", settings.on_alert)
+        yield Action(f"post alerts to {mask_url(settings.on_alert)}", settings.on_alert)
     elif settings.on_alert:
         # Not masked: the user must see the whole command to judge it.
         yield Action(f"run this command for each alert: {settings.on_alert}", settings.on_alert)

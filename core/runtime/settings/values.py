@@ -92,7 +92,7 @@ def shown_value(name: str, value: Any) -> Any:
     """Return the value of setting `name` with its secrets masked. An alert command is masked entirely."""
     if name in ("on_alert", "heartbeat_url") and value:
         is_url = isinstance(value, str) and re.match(r"https?://", value)
-        return mask_url(value, whole_path=True) if is_url else MASK
+        return mask_url(value) if is_url else MASK
     return mask_url(value) if isinstance(value, str) else value
 
 

@@ -67,7 +67,7 @@ def test_a_feed_gets_its_password_and_key_and_shows_neither(server):
     with contextlib.closing(RssHeadlines(server.url("feed"), ["KO"])) as feed:
         headline = first(lambda: feed.fetch(1) or feed.take_events())
     assert server.requests == [("/feed?key=letmein", BASIC, b"")]
-    assert headline.source == f"http://***@127.0.0.1:{server.server_port}/feed?***"
+    assert headline.source == f"http://***@127.0.0.1:{server.server_port}/***?***"
     assert feed.caption == f"headlines from {headline.source}"
 
 
@@ -111,7 +111,7 @@ def test_an_alert_mentions_nobody_and_links_nothing(server):
     _, authorization, body = server.requests[-1]
     assert authorization == BASIC
     assert json.loads(body)["text"].endswith("&lt;!channel&gt; @\u200beveryone [a]\u200b(b) http://h/?***")
-    assert failures == [f"on_alert: the webhook request failed: HTTP Error 404: of /missing?***: {FEED.decode()}"]
+    assert failures == [f"on_alert: the webhook request failed: HTTP Error 404: of /***?***: {FEED.decode()}"]
 
 
 def test_errors_and_logs_are_masked(monkeypatch):

@@ -21,7 +21,7 @@ from tests.support.paths import REPOSITORY
 from tests.support.recorded.sitting import load
 
 FEED = "http://me:letmein@127.0.0.1/feed?key=letmein"
-MASKED = "http://***@127.0.0.1/feed?***"
+MASKED = "http://***@127.0.0.1/***?***"
 
 
 @pytest.fixture(scope="module")

@@ -10,16 +10,16 @@ from core.runtime.masking import mask_command, mask_stored_command, mask_text, m
 @pytest.mark.parametrize(
     ("url", "masked"),
     [
-        ("https://news.example/feed?apikey=abc", "https://news.example/feed?***"),
-        ("https://me:pw@news.example:8443/rss.xml#x", "https://***@news.example:8443/rss.xml#***"),
+        ("https://news.example/feed?apikey=abc", "https://news.example/***?***"),
+        ("https://me:pw@news.example:8443/rss.xml#x", "https://***@news.example:8443/***#***"),
         ("https://token@[::1]:80/", "https://***@[::1]:80/"),
-        ("https://me:p@w@news.example/a", "https://***@news.example/a"),
+        ("https://me:p@w@news.example/a", "https://***@news.example/***"),
         ("https://me:p/w@news.example/a", "https://***"),
         ("https://me:12#w@news.example/a", "https://***"),
-        ("https://me:pw@news.example/a?mail=a@b.example&key=k", "https://***@news.example/a?***"),
-        ("https://news.example/private/9f8a7b6c5d4e/rss", "https://news.example/private/***/rss"),
+        ("https://me:pw@news.example/a?mail=a@b.example&key=k", "https://***@news.example/***?***"),
+        ("https://news.example/private/9f8a7b6c5d4e/rss", "https://news.example/***"),
         ("https://news.example/rss;key=abc", "https://news.example/***"),
-        (" HTTPS://news.example/a?k=a b", "HTTPS://news.example/a?***"),
+        (" HTTPS://news.example/a?k=a b", "HTTPS://news.example/***?***"),
     ],
 )
 def test_secrets_are_masked_and_masking_twice_changes_nothing(url, masked):
@@ -36,7 +36,6 @@ def test_secrets_are_masked_and_masking_twice_changes_nothing(url, masked):
         "okx:sandbox",
         "wss://ws-api.testnet.binance.vision/ws-api/v3",
         "http://127.0.0.1:9000/api/v3/exchangeInfo",
-        "https://social.example:8443/@markets.rss",
         "http://HOST:PORT",
     ],
 )
@@ -45,20 +44,20 @@ def test_text_without_secrets_is_unchanged(text):
     assert mask_text(f"({text}), and more", text) == f"({text}), and more"
 
 
-def test_the_whole_path_of_a_webhook_is_secret():
-    assert mask_url("https://push.example/my/topic", whole_path=True) == "https://push.example/***"
+def test_a_path_of_plain_words_can_be_secret_too():
+    assert mask_url("https://push.example/my/topic") == "https://push.example/***"
 
 
 def test_urls_are_found_inside_text_and_nested_values():
-    assert mask_text("news: 'http://a/b?k=1': failed, ws://u:p@c.") == "news: 'http://a/b?***': failed, ws://***@c."
+    assert mask_text("news: 'http://a/b?k=1': failed, ws://u:p@c.") == "news: 'http://a/***?***': failed, ws://***@c."
     assert mask_values({"http://a?k": [("http://a?k", 1)]}) == {"http://a?***": [("http://a?***", 1)]}
 
 
 def test_parts_of_a_known_url_are_masked_where_a_library_quotes_them():
     url = "http://me:hunter%32@host/feed?key=open sesame"
     assert mask_text("nonnumeric port: 'hunter2@host'", url) == "nonnumeric port: '***@host'"
-    assert mask_text("bad URL '/feed?key=open sesame'", url) == "bad URL '/feed?***'"
-    assert mask_text(f"{url} failed", url) == "http://***@host/feed?*** failed"
+    assert mask_text("bad URL '/feed?key=open sesame'", url) == "bad URL '/***?***'"
+    assert mask_text(f"{url} failed", url) == "http://***@host/***?*** failed"
 
 
 @pytest.mark.parametrize(

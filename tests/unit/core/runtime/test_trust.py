@@ -79,7 +79,7 @@ def test_nothing_starts_unless_the_answer_is_yes(user, received, strategy, tmp_p
     assert user.said.splitlines()[-3:] == [
         f"  - run the strategy file {session.directory}/strategy/trend.py",
         "  - run this command for each alert: notify --urgent",
-        "  - read headlines from http://127.0.0.1:9/feed?***",
+        "  - read headlines from http://127.0.0.1:9/***?***",
     ]
 
 

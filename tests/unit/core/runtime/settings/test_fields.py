@@ -119,7 +119,7 @@ def test_validation_errors_hold_no_secret(flags):
 def test_only_all_values_holds_secrets():
     settings = load_settings(headlines=FEED, on_alert=WEBHOOK, venue_address="ws://127.0.0.1:9/letmein0123456789")
     assert "letmein" not in f"{settings.model_dump()} {settings.model_dump_json()} {settings!r} {settings.captions()}"
-    assert settings.model_dump()["headlines"] == "http://***@127.0.0.1:9/feed?***"
+    assert settings.model_dump()["headlines"] == "http://***@127.0.0.1:9/***?***"
     assert settings.all_values()["headlines"] == FEED
 
 
