@@ -169,7 +169,8 @@ def test_the_zone_of_daily_bars_in_utc_comes_from_the_user_or_from_pandas(tmp_pa
     assert time_text(read(path, "timezone=Asia/Tokyo"), 0) == time_text(read(parquet), 0) == day(1)
 
 
-def test_only_new_sessions_keep_the_times_at_which_an_instrument_has_no_bar(tmp_path: Path) -> None:
+def test_only_new_sessions_keep_the_times_at_which_an_instrument_has_no_bar(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("core.runtime.session.creation.refuse_retired_settings", lambda settings: None)
     listed = set(range(10, 190)) - {50}
     path = write(tmp_path, "date,AAA,BBB", lambda row: f"{day(row)},10,{100 + row if row in listed else ''}")
     sessions = [create_session(load_settings(data=str(path), rules=rules), tmp_path / str(rules)) for rules in (3, 4)]
