@@ -22,8 +22,8 @@ _SERVER_PAIR: Final = re.compile(r"https?://[\w.-]+(?::\d+)?/?,\s*wss?://[\w.-]+
 _URL_IN_TEXT: Final = re.compile(rf'{_SCHEME}[^\s"<>\\]+')
 _PUNCTUATION: Final = ".,;:)'`…"
 """Characters that end the sentence around a URL rather than the URL."""
-_PUBLIC_PATH: Final = re.compile(r"(/PATH|/ws|/stream|/ws-api/v3|/api/v3(/[A-Za-z]+){0,2})?/?")
-"""Matches the placeholder of our own messages, and the routes of Binance's API."""
+_PUBLIC_PATH: Final = re.compile(r"(/PATH|/ws|/stream|/v1/traces|/v1/metrics|/ws-api/v3|/api/v3(/[A-Za-z]+){0,2})?/?")
+"""Matches the placeholder of our own messages, and the routes of OTLP and of Binance's API."""
 _PYTHON: Final = re.compile(r"(.*/)?(python|pypy)[\d.]*t?", re.IGNORECASE)
 _PYTHON_OPTION: Final = re.compile(r"-[A-Za-z]*?(?P<letter>[cmWX])(?P<value>.*)|-[A-Za-z]+", re.DOTALL)
 """Matches a group of Python's short options. It ends with the first `letter` that takes a value, if there is one."""

@@ -31,7 +31,7 @@ REAL_SWARMS = (
     "tests/integration/tui/test_lost_monitor.py::"
     "test_a_demonstration_is_slow_without_its_window_unless_it_was_left_on_purpose",
     # A browser enforces the rules of access.
-    "tests/integration/tui/test_serve_access.py::test_only_the_printed_url_controls_the_swarm",
+    "tests/integration/tui/test_serve_access.py::test_only_the_printed_url_shows_and_controls_the_swarm",
     # Reports need real durations, and the nodes' pages blocking HTTP.
     "tests/released/test_outputs.py::test_results_and_http_responses_keep_their_fields[session]",
     # The pages and the status of a live market have further fields.
