@@ -25,7 +25,6 @@ from typing import Any
 
 import numpy as np
 
-from core.launch.required import check_required
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.runtime.module_command import module_command
 from core.runtime.settings import ConfigError, Settings, load_settings, read_toml, shown_value
@@ -211,6 +210,9 @@ def read_spec(path: Path) -> SweepSpec:
             f"{path}: the sweep needs {shorten(f'{runs:,}')} runs; at most {RUNS_MAX:,} are allowed, so use fewer "
             "factors, values or replicates"
         )
+    # Imported late, because a backtest's grid uses this module and must not load the gateway.
+    from core.launch.required import check_required
+
     for cell in spec.cells():
         check_required(load_settings(**flags_of(spec, cell)))
     return spec
