@@ -21,6 +21,7 @@ from core.protocols.credentials import Credentials
 from core.protocols.fix import rules as fix_rules
 from core.protocols.fix.connection import FixConnection
 from core.protocols.fix.message import FixError, FixMessage, FixParser, encode, timestamp
+from core.protocols.fix.party import SENDER
 from core.protocols.fix.session import COMP_ID, FixSession, SessionIdentity
 from core.protocols.fix.store import MessageStore
 from tests.fuzz.doubles import ORDER, SCALE, Gateway, Transport, assert_storable, run, settle
@@ -92,7 +93,7 @@ def _parsed(reads: list[bytes]) -> list[FixMessage] | None:
 def _framed(line: bytes, sequence: int) -> bytes:
     """Complete a line to a message. Header fields that the line has itself take precedence."""
     kind, _, rest = line.partition(b"|")
-    header = {34: str(sequence), 49: COMP_ID, 56: fix.SENDER, 52: timestamp(time.time())}
+    header = {34: str(sequence), 49: COMP_ID, 56: SENDER, 52: timestamp(time.time())}
     added = [f"{tag}={value}".encode() for tag, value in header.items() if b"|%d=" % tag not in line]
     body = b"|".join(filter(None, [kind, *added, rest])).replace(b"|", b"\x01") + b"\x01"
     message = b"8=FIX.4.4\x019=%d\x01%b" % (len(body), body)
@@ -102,7 +103,7 @@ def _framed(line: bytes, sequence: int) -> bytes:
 async def _accept(lines: list[bytes]) -> bool:
     """The venue's side: every application message that is delivered keeps the field rules."""
     store, transport, delivered = MessageStore(None), Transport(), list[FixMessage]()
-    session = FixSession(SessionIdentity(fix.SENDER, COMP_ID, initiates=False), store, check=fix_rules.check)
+    session = FixSession(SessionIdentity(SENDER, COMP_ID, initiates=False), store, check=fix_rules.check)
 
     class Venue:
         def message(self, connection: FixConnection, message: FixMessage) -> None:

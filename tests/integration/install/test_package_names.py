@@ -66,8 +66,8 @@ def test_the_wheel_installs_only_under_its_own_name(wheel: Path) -> None:
     assert top_level == {"tradetui", "_tradetui", "zz_tradetui.pth"}
 
 
-def test_the_old_imports_work_where_the_names_are_free(python: Path, tmp_path: Path) -> None:
-    program = "import kernels, net.raft, tui, core.strategy.tradetui as old, tradetui; print(old is tradetui)"
+def test_our_packages_can_be_imported_where_their_names_are_free(python: Path, tmp_path: Path) -> None:
+    program = "import kernels, net, tui; from core.strategy.agents import momentum_signal as f; print(callable(f))"
     assert run([python, "-c", program], **outside(tmp_path)) == "True\n"
 
 

@@ -45,6 +45,7 @@ class Resize(Strategy):
     def signals(self, market):
         return Targets(np.ones(len(market)), sizes=0.01 + 0.01 * (market.step % 2))
 """
+BUYS_EACH_BAR = RESIZES_EACH_BAR.replace("0.01 * (market.step % 2)", "0.005 * market.step")
 
 
 def trade(folder: Path, cycles: int = CYCLES, **flags: object) -> tuple[list[CycleRecord], NodeBook]:
@@ -115,19 +116,19 @@ def test_three_nodes_return_to_one_round_after_their_leader_is_lost(tmp_path: Pa
     assert {each.proposer for each in batches if not each.opinions} == {first, (first + 1) % 4}
 
 
-def resizing_strategy(folder: Path) -> str:
+def resizing_strategy(folder: Path, text: str = RESIZES_EACH_BAR) -> str:
     path = folder / "resize.py"
-    path.write_text(RESIZES_EACH_BAR, encoding="utf-8")
+    path.write_text(text, encoding="utf-8")
     return str(path)
 
 
 @asynccontextmanager
 async def live_swarm(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, link: str
+    folder: Path, monkeypatch: pytest.MonkeyPatch, link: str, strategy: str = RESIZES_EACH_BAR
 ) -> AsyncIterator[tuple[Venue, VirtualSwarm]]:
     monkeypatch.setenv("TRADETUI_HOME", str(folder / "home"))
     data = str(flat_market(folder))
-    flags = {"strategy": resizing_strategy(folder), "toggles": ONE_ROUND, "link": link, "step": "1s"}
+    flags = {"strategy": resizing_strategy(folder, strategy), "toggles": ONE_ROUND, "link": link, "step": "1s"}
     async with (
         running_exchange(folder / "exchange", "--bar", "1s", "--data", data) as (venue, address),
         virtual_swarm(folder, market="binance:S00,S01", market_address=f"http://{address}", **flags) as swarm,
@@ -214,7 +215,8 @@ def test_a_halt_and_its_end_during_the_analysis_keep_the_leader(
 
 def test_a_leader_that_proposes_as_the_next_bar_closes_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> set[int]:
-        async with live_swarm(tmp_path, monkeypatch, "delay=60ms") as (_, swarm):
+        # A sale that comes this late is denied, and its repetition would take the next step's time.
+        async with live_swarm(tmp_path, monkeypatch, "delay=60ms", BUYS_EACH_BAR) as (_, swarm):
             await swarm.cycles(3)
             delay_method(monkeypatch, CycleRunner, "_propose", lambda cycle, step: cycle._prices.left_s(step) - 0.01)
             await swarm.cycles(4, timeout_s=10)

@@ -17,8 +17,8 @@ what checking them takes, are 440 MB."""
 LIMITED: Final = f"""
 import resource
 from pathlib import Path
-from core import mining, mining_tasks
-from core.market import partition
+from core.market.files import partition
+from core.strategy.mining import clustering, partitions
 from kernels.warm import KERNELS
 for kernel in KERNELS:
     if kernel.name in ("dtw_batch", "dtw_topk", "dtw_topk_short"):

@@ -52,7 +52,10 @@ def free_address() -> str:
 def join(operator: Session, host: Session, role: str, address: str = "", **own: str) -> JoinRequest:
     """Return the request of `host`, which joins with an invitation from `operator`."""
     invitation, seal = decode_invitation(invite(operator)[1])
-    accept(host, invitation, seal, role, own, quiet, project=operator.directory / "strategy")
+    # An operator that has joined has no copy of the strategy. `trading_site` writes the original beside the hosts.
+    copy = operator.directory / "strategy"
+    project = copy if copy.is_dir() else operator.directory.parent
+    accept(host, invitation, seal, role, own, quiet, project=project)
     address = address or (free_address() if role in ("node", "gateway") else "")
     return decode_request(ask_to_join(host, role, address, seal, quiet))
 

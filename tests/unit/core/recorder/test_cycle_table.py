@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+from dataclasses import replace
 
 import duckdb
 import pytest
@@ -31,7 +32,7 @@ def test_a_program_whose_tree_grows_is_replayed_and_exported_as_it_ran(tmp_path)
     written = recording.export_parquet(tmp_path / "out")
     recording.close()
 
-    assert replayed.program == program.status
+    assert replayed.program == replace(program.status, command="freqtrade ***")
     assert span_summary(replayed.cycles) == span_summary(program.cycles)
     assert span_summary(replayed.cycles)[HOSTILE]["count"] == 30
     assert f"'{HOSTILE}" in [row[0] for row in csv.reader((tmp_path / "spans.csv").read_text().splitlines())]

@@ -253,13 +253,13 @@ def saved(path, own_ms, **facts):
 
 
 @pytest.mark.slow
-def test_another_load_or_condition_and_worse_fills_are_named_without_changing_the_exit_code(tmp_path, run):
+def test_another_load_or_condition_and_worse_fills_are_named(tmp_path, run):
     own_ms = recorded_own_ms()[:60]
     before = saved(tmp_path / "a", own_ms, waiting_share=0.1, orders=((20.0, 2, 0, 0, 0),) * 60)
     late = ((8_020.0, 2, 0, 1, 0),) * 60
     after = saved(tmp_path / "b", own_ms, waiting_share=0.4, orders=late, condition=Condition.REGION)
     code, text = run(before, after)
-    assert code == 0
+    assert code == 3, "the load could hide a slowdown"
     assert "not the same machine load: cycles waited 10 %, then 40 %" in text
     assert "not the same injected condition: none, then one region" in text
     assert "but fills come 401.00× later and 60 of 120 orders expired" in text

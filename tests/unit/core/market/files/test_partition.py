@@ -160,8 +160,8 @@ def test_a_panel_larger_than_memory_is_mined_within_it(tmp_path: Path) -> None:
     mined = run(
         f"""
 from core.strategy.mining.workers import LocalProcesses
-settings = mining.MiningSettings({str(path)!r}, window=16, patterns=20, stride=100, iterations=1)
-library = mining.mine(settings, LocalProcesses(1), Path({str(tmp_path / "work")!r}), lambda *_: None)
+settings = clustering.MiningSettings({str(path)!r}, window=16, patterns=20, stride=100, iterations=1)
+library = clustering.mine(settings, LocalProcesses(1), Path({str(tmp_path / "work")!r}), lambda *_: None)
 print(int(library.members.sum()), flush=True)
 """
     )
