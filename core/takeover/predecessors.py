@@ -33,6 +33,7 @@ from core.takeover.books import FinalBooks, Restriction, day_of, read_books
 from core.takeover.inheritance import Legacy, figure, merged
 from core.takeover.settling import OrderLookup
 from core.takeover.stop_books import EndedStop, amounts_of
+from core.takeover.symbol_order import strategy_by_rows
 
 ENDING_S_MAX: Final = 60.0
 """How long to wait for a swarm that is shutting down."""
@@ -378,6 +379,7 @@ class Predecessors:
             dates_daily_bars=earlier.session.settings().beginning.dates_daily_bars,
             remembered=books.remembered,
             remembered_ms=books.remembered_ms,
+            strategy_by_rows=strategy_by_rows(earlier.session),
             strategies=len(strategy_sources(earlier.session.settings().strategy)),
             symbols=books.symbols,
         )

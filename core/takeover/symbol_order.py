@@ -1,4 +1,4 @@
-"""Refuses a takeover that would put a strategy's rows in another order without the user's knowledge. No I/O.
+"""Refuses a takeover that would put a strategy's rows in another order without the user's knowledge.
 
 A new market's symbols are sorted, but a stored session may have them as they were typed. A strategy that counts rows
 would then sell one coin and buy another.
@@ -12,9 +12,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import numpy as np
 
+from core.launch.start import changed_strategy_notice
 from core.market.live.live_market import parse_market
 from core.market.symbols import sorted_symbols
+from core.model.findings import Dependence
 from core.runtime.plain_text import without_controls
+from core.runtime.session import Session
+from core.runtime.session.findings import read_findings
 from core.runtime.settings import ConfigError, Settings
 from core.strategy.remembered.codec import RememberedError, decode_values
 from core.takeover.inheritance import Legacy
@@ -33,6 +37,8 @@ def check_symbol_order(settings: Settings, legacies: Sequence[Legacy], declared:
         if not legacy.strategies or legacy.symbols == sorted_symbols(legacy.symbols):
             continue
         remedies = []
+        if legacy.strategy_by_rows == settings.strategy:
+            remedies.append("edit the strategy, whose repeat check found that it depends on the order")
         names = dict.fromkeys(_values_by_row(legacy))
         if carried := [name for name in names if not declared or any(name in each for each in declared.values())]:
             listed = without_controls(", ".join(f"`{name}`" for name in carried))
@@ -46,6 +52,12 @@ def check_symbol_order(settings: Settings, legacies: Sequence[Legacy], declared:
                 f"the strategy names its symbols or expects them sorted, and {', and '.join(remedies)}. "
                 f"`tradetui start {legacy.name}` continues in the old order instead"
             )
+
+
+def strategy_by_rows(session: Session) -> str:
+    """Return `Legacy.strategy_by_rows` for a stored session."""
+    counts_rows = any(each.dependence is Dependence.SYMBOL_ORDER for each in read_findings(session.directory))
+    return session.settings().strategy if counts_rows and not changed_strategy_notice(session) else ""
 
 
 def _values_by_row(legacy: Legacy) -> Iterator[str]:

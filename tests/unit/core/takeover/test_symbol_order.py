@@ -1,13 +1,16 @@
 """A takeover from a session that had its symbols as they were typed."""
 
+import json
+
 import numpy as np
 import pytest
 
+from core.runtime.session import create_session
 from core.runtime.settings import ConfigError, load_settings
 from core.state.remembered import RememberedValues
 from core.strategy.remembered.codec import encode_values
 from core.takeover.inheritance import Legacy
-from core.takeover.symbol_order import check_symbol_order
+from core.takeover.symbol_order import check_symbol_order, strategy_by_rows
 
 UNSORTED = ("ETHUSDT", "BTCUSDT")
 
@@ -39,3 +42,22 @@ def test_values_by_row_do_not_carry_over_to_other_rows(value):
 
 def test_values_by_name_carry_over():
     check("binance:BTCUSDT,ETHUSDT", values={"peaks": {"ETHUSDT": 1.0, "BTCUSDT": 2.0}, "count": 2})
+
+
+def test_a_strategy_that_is_known_to_count_rows_is_refused_until_it_is_edited(tmp_path):
+    file = tmp_path / "rows.py"
+    file.write_text("ROW = 0\n")
+    session = create_session(load_settings(strategy=str(file)), tmp_path / "monday")
+    finding = {"dependence": "symbol order", "brief": "", "text": ""}
+    (session.directory / "strategy-check.json").write_text(json.dumps([finding]))
+    settings = load_settings(market="binance:BTCUSDT,ETHUSDT", strategy=str(file))
+
+    def take_over():
+        found = strategy_by_rows(session)
+        legacy = Legacy(name="monday", positions={}, strategies=1, symbols=UNSORTED, strategy_by_rows=found)
+        check_symbol_order(settings, [legacy], {})
+
+    with pytest.raises(ConfigError, match="edit the strategy"):
+        take_over()
+    file.write_text("ROW = 1\n")
+    take_over()
