@@ -64,6 +64,7 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
 def _start(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
+    from core.gateway.adapters.live_venue import holdings_notice
     from core.launch.start import changed_strategy_notice, start_swarm
     from core.runtime.hosts.admission import awaited
     from core.runtime.hosts.systemd import logout_kills_processes
@@ -92,6 +93,8 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     if any(name.startswith("node") for name in processes):
         checks = asyncio.run(_describe_checks(session, settings))
         remarks(console).print(checks, soft_wrap=True)
+    if settings.venue_address and settings.existing_holdings == "trade":
+        remarks(console).print(f"{holdings_notice(settings)}, and later deposits", style="yellow", soft_wrap=True)
     if changed := changed_strategy_notice(session):
         remarks(console).print(changed, style="yellow", soft_wrap=True)
     if logout_kills_processes():
