@@ -74,7 +74,10 @@ def named_session(directory: Path) -> Session:
 
 
 def running_session(directory: Path | None) -> Session:
-    """Return the swarm's session in `directory`, or else the newest running one. Raises SessionError if none exists."""
+    """Return the swarm's session in `directory`, or else the newest running one.
+
+    Raises SessionError if none exists, or if the choice could miss a swarm at an exchange.
+    """
     from core.runtime.session import active_sessions, find_session
 
     if directory is not None:
@@ -86,11 +89,25 @@ def running_session(directory: Path | None) -> Session:
     except SessionError as error:
         _note_unlisted_swarms(error)
         raise
+    _refuse_beside_exchange_swarm(session)
     if (count := len(active_sessions())) > 1:
         PlainConsole(stderr=True).print(
             f"using session {session.directory.name}, the newest of {count} sessions that are running"
         )
     return session
+
+
+def _refuse_beside_exchange_swarm(default: Session) -> None:
+    """Raise SessionError if another swarm trades at an exchange. A command that missed it would seem to succeed."""
+    from core.runtime.registry.swarms import swarms_at_exchanges
+
+    directory = default.directory.resolve()
+    others = [each.name for each in swarms_at_exchanges() if each.session.directory.resolve() != directory]
+    if others:
+        raise SessionError(
+            f"nothing was done, because {default.directory.name} is the newest swarm, but an exchange is traded by "
+            f"{' and '.join(others)}; add --session NAME"
+        )
 
 
 def _note_unlisted_swarms(error: SessionError) -> None:

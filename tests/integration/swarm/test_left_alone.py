@@ -120,6 +120,8 @@ def test_a_bare_kill_halts_every_swarm_at_an_exchange_even_if_one_fails(tmp_path
 
                 assert "not affected: swarm session at the embedded venue" in await tradetui("kill")
                 await reaches(second, TradingState.HALTED)
+                for command in ("reduce", "resume", "stop"):
+                    assert "add --session NAME" in await tradetui(command, code=2)
                 assert newest.snapshot().trading == TradingState.ACTIVE
 
     asyncio.run(trade())
