@@ -23,7 +23,8 @@ CCXT_INTERVALS_S: Final = (30.0, 900.0)
 """Like `BINANCE_INTERVALS_S`, but longer: ccxt can only download all markets, which takes seconds of processor time."""
 CHECK_S: Final = 0.1
 QUIET_SHARE: Final = 1 / 6
-"""Fraction of the routine interval. If a book is unchanged for that long, the listings are read that often."""
+"""Fraction of the routine interval. The listings are read that often during a halt, or once a book has been unchanged
+for that long."""
 
 DOUBT_FACTOR: Final = 4
 """Back-off factor between the early readings that one persistent symptom triggers; there are three such readings."""
@@ -145,6 +146,9 @@ class ListingWatch:
         self.listings, self._outdated = list(map(found.get, self._symbols)), set(self._outdated_since_request)
         for instrument, listing in enumerate(self.listings):
             self._set(instrument, DELISTED if listing is None else listing.obstacle)
+        if any(listing is not None and listing.obstacle for listing in self.listings):
+            # The first bar after a halt prompts a reading too, but too late for its own step.
+            self._due_s = min(self._due_s, self._read_s + QUIET_SHARE * self._routine_s)
         return self.listings
 
     async def run(self) -> NoReturn:

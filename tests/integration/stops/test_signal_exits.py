@@ -15,6 +15,8 @@ pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 
 MISSED = "sell 100: filled 0"
 ALERT_S = 12
+HALT_END_S = 12
+"""The end of a halt is noticed within 10 s. The routine reading would take up to a minute."""
 
 
 def exit_alerts(swarm: Situation) -> list[str]:
@@ -134,6 +136,27 @@ def test_an_exit_from_a_halted_symbol_raises_an_alert(stage: Stage) -> None:
             assert exit_alerts(swarm) == []
             swarm.want(signals=0)
             await is_alerted_once(swarm, "the venue takes no orders")
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize("stage", ["bft"], indirect=True)
+def test_after_a_halt_the_first_close_sells(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation({"AAA": at_100, "BBB": at_100}) as swarm:
+            await swarm.buy(stop_loss=math.nan)
+            swarm.exchange.inject("halt AAAUSDT")
+            for node in swarm.rig.nodes.values():  # Waiting for their routine reading would be costly.
+                node._leader._cycle._prices.listings.doubt(0)
+            await asyncio.sleep(3)
+            await swarm.trade(signals=0)
+            await swarm.alerted("AAAUSDT is halted", within_s=10)
+            await asyncio.sleep(3)  # A reading that the close has prompted must not find the halt's end.
+            await swarm.expect(BOUGHT)
+            swarm.exchange.inject("resume AAAUSDT")
+            await asyncio.sleep(HALT_END_S)
+            await swarm.trade()
+            await swarm.expect(BOUGHT, SOLD)
 
     asyncio.run(play())
 
