@@ -198,3 +198,22 @@ def test_a_change_of_the_rules_is_one_alert_with_the_rejections_that_it_caused()
     assert alerts_of_a_refusal((change,)) == [change.kind]
     assert alerts_of_a_refusal((replace(change, instrument="PG"),)) == [change.kind, "refused orders"]
     assert alerts_of_a_refusal(()) == ["refused orders"]
+
+
+@pytest.mark.parametrize(
+    ("side", "quantity", "state", "is_alerted"),
+    [
+        ("sell", 49, OrderState.DENIED, False),
+        ("sell", 49, OrderState.REJECTED, True),
+        ("sell", 98, OrderState.DENIED, True),
+        ("buy", 49, OrderState.DENIED, True),
+    ],
+)
+def test_a_denied_exit_that_its_repetition_has_filled_is_no_alert(side, quantity, state, is_alerted):
+    live = with_nodes(market=MarketStatus(1_000, 5.0, 0, 0, 0))
+    position = replace(HEALTHY.positions[0], instrument="KO", quantity=49)
+    order = replace(HEALTHY.orders[0], instrument="KO", side=side, quantity=quantity, state=state, reason="too far")
+    watch = AlertWatch()
+    watch.look(replace(live, positions=(position,)), (), live.taken_ns)
+    found = watch.look(replace(live, positions=(replace(position, quantity=0),)), [order], live.taken_ns)
+    assert ("refused orders" in [each.kind for each in found]) == is_alerted
