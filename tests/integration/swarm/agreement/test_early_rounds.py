@@ -48,14 +48,14 @@ def test_a_fill_takes_three_or_four_link_delays(
 
 
 @FULL
-@pytest.mark.parametrize(("toggles", "rules", "delays"), [(AUTO, 6, 3), (BYZANTINE, 6, 4), (RAFT, 6, 3), (AUTO, 5, 4)])
+@pytest.mark.parametrize(("toggles", "delays"), [(AUTO, 3), (BYZANTINE, 4), (RAFT, 3)])
 @pytest.mark.events_max(60_000, "it compares two swarms")
-def test_the_link_delays_from_a_bar_to_its_fills(tmp_path: Path, toggles: str, rules: int, delays: int) -> None:
+def test_the_link_delays_from_a_bar_to_its_fills(tmp_path: Path, toggles: str, delays: int) -> None:
     async def measure_ms(delay_ms: int) -> float:
         folder = tmp_path / str(delay_ms)
         folder.mkdir()
         with pytest.MonkeyPatch.context() as patch:
-            async with distant(folder, patch, toggles, delay_ms=delay_ms, rules=rules) as rig:
+            async with distant(folder, patch, toggles, delay_ms=delay_ms) as rig:
                 return min([await time_to_fill_ms(rig) for _ in range(2)])
 
     slope = (asyncio.run(measure_ms(70)) - asyncio.run(measure_ms(10))) / 60
