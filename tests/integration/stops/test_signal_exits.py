@@ -8,7 +8,7 @@ import math
 import pytest
 
 from tests.support.status import read_status
-from tests.support.stops.situation import BOUGHT, KEPT, SOLD, Situation, Stage, at_100
+from tests.support.stops.situation import BOUGHT, KEPT, MODES, SOLD, Situation, Stage, at_100
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
@@ -40,10 +40,7 @@ async def is_alerted_once(swarm: Situation, cause: str) -> None:
     await until(lambda: exit_alerts(swarm), ALERT_S, swarm.rig.summary, every_s=0.5)
     (alert,) = exit_alerts(swarm)
     assert cause in alert
-    # `status` gives the latest attempt's cause. On short bars through ccxt, some attempts lack a fresh quote instead.
-    async with asyncio.timeout(ALERT_S):
-        while (await read_status(swarm.rig.swarm.session))["waiting_exits"] != [alert]:
-            await asyncio.sleep(0.5)
+    assert (await read_status(swarm.rig.swarm.session))["waiting_exits"] == [alert]
 
 
 @pytest.mark.ci_cases("bft")
@@ -117,17 +114,27 @@ def test_an_exit_outlasts_a_crash_of_the_swarm(stage: Stage) -> None:
 
 
 @pytest.mark.ci_cases("bft-1d-101", "raft-1s-101", "raft-1d-150")
-@pytest.mark.parametrize(("step", "limit"), [("1d", 101), ("1s", 101), ("1d", 150)])
+@pytest.mark.parametrize(
+    ("stage", "step", "limit"),
+    [
+        (mode, step, limit)
+        for mode in MODES
+        for step, limit in (("1d", 101), ("1s", 101), ("1d", 150))
+        # Through ccxt, a motionless market has no fresh quote at most short bars, which raises alerts of its own.
+        if (mode, step) != ("ccxt", "1s")
+    ],
+    indirect=["stage"],
+)
 def test_the_strategys_own_limit_binds_and_raises_one_alert(stage: Stage, step: str, limit: float) -> None:
     async def play() -> None:
         async with stage.situation(step=step) as swarm:
             await swarm.buy(within_bar=False)
-            await holds(swarm, 100, within_s=5)
+            await holds(swarm, 100)
             swarm.want(signals=0, limit_prices=limit)
             await swarm.rig.close_bar()
             await asyncio.sleep(ALERT_S)
             await is_alerted_once(swarm, "limit price")
-            assert alerts_since_entry(swarm) == exit_alerts(swarm), "the stop can still act"
+            assert swarm.alerts() == exit_alerts(swarm), "the stop can still act"
             assert swarm.exchange.owned() == 100
 
     asyncio.run(play())
