@@ -19,7 +19,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from core.state.entries import Applied
+from core.model.proposals import unpack_proposals
+from core.state.entries import Applied, DecisionBatch
 from core.state.machine import SwarmState
 from net.storage.compressed import SUFFIX, DamagedFileError, read_compressed, write_compressed
 
@@ -27,14 +28,27 @@ HISTORY_FOLDER: Final = "history"
 FILE_BYTES: Final = 1_000_000
 """Uncompressed size of the buffered rows at which they are written to a file, in the background."""
 
-DecisionRow = tuple[str, int, int, int, int, int, int]
-"""Client order id, instrument, side, lots, limit or trigger in ticks, market step, gateway generation."""
 ReportRow = tuple[int, int, int, int, int, bytes, int]
 """A row of `core.state.entries.REPORT_DTYPE`."""
 
-_decision_row: Final = attrgetter(
+_order_fields: Final = attrgetter(
     "client_order_id", "instrument", "side", "quantity", "limit_price", "step", "generation"
 )
+
+
+class DecisionRow(NamedTuple):
+    """An accepted decision to send an order."""
+
+    client_order_id: str
+    instrument: int
+    side: int
+    lots: int
+    price_ticks: int
+    """The limit, or the trigger of a stop order."""
+    step: int
+    generation: int
+    reason: int | None = None
+    """A `Reason`. Releases before 1.0 stored it only for stop orders."""
 
 
 class EntryOrders(NamedTuple):
@@ -46,11 +60,19 @@ class EntryOrders(NamedTuple):
     decisions: list[DecisionRow]
     reports: list[ReportRow]
     stop_reasons: tuple[tuple[str, int], ...] = ()
-    """The client order id and the `Reason` of each stop order among the decisions."""
+    """Where releases before 1.0 stored the reasons of stop orders. `HistoryFile.read` moves them to `decisions`."""
 
-    def to_row(self) -> tuple[object, ...]:
-        """Return the values to encode. Earlier releases refuse a row with `stop_reasons`, even if it is empty."""
-        return self if self.stop_reasons else self[:-1]
+    def without_reasons(self) -> EntryOrders:
+        """Return what all copies of an entry have in common, whichever releases wrote them."""
+        return self._replace(decisions=[row._replace(reason=None) for row in self.decisions])
+
+
+def _in_current_form(stored: EntryOrders) -> EntryOrders:
+    if not stored.stop_reasons:
+        return stored
+    reasons = dict(stored.stop_reasons)
+    decisions = [row._replace(reason=reasons.get(row.client_order_id)) for row in stored.decisions]
+    return stored._replace(decisions=decisions, stop_reasons=())
 
 
 class HistoryFile(NamedTuple):
@@ -63,9 +85,10 @@ class HistoryFile(NamedTuple):
     def read(self) -> list[EntryOrders]:
         """Return the file's rows. Raises DamagedFileError or OSError."""
         try:
-            return msgspec.msgpack.decode(read_compressed(self.path), type=list[EntryOrders])
+            stored = msgspec.msgpack.decode(read_compressed(self.path), type=list[EntryOrders])
         except msgspec.DecodeError as error:
             raise DamagedFileError(f"{self.path} is damaged ({error})") from None
+        return list(map(_in_current_form, stored))
 
 
 def entry_orders(state: SwarmState, applied: Applied, generation_before: int) -> EntryOrders | None:
@@ -73,10 +96,13 @@ def entry_orders(state: SwarmState, applied: Applied, generation_before: int) ->
     generation = state.generations.current.number
     if not applied.accepted and not applied.reports and generation == generation_before:
         return None
-    decisions = list(map(_decision_row, applied.accepted))
-    stops = state.stops.orders
-    reasons = tuple((row[0], stops[row[0]].reason) for row in decisions if row[0] in stops) if stops else ()
-    return EntryOrders(state.applied_index, generation, state.last_report, decisions, list(applied.reports), reasons)
+    decisions: list[DecisionRow] = []
+    for _, part in applied.parts:
+        if part.accepted:
+            assert isinstance(part.payload, DecisionBatch)
+            reasons = unpack_proposals(part.payload.proposals).reasons
+            decisions += [DecisionRow._make((*_order_fields(each), reasons[each.position])) for each in part.accepted]
+    return EntryOrders(state.applied_index, generation, state.last_report, decisions, list(applied.reports))
 
 
 def history_files(folder: Path) -> list[HistoryFile]:
@@ -120,7 +146,7 @@ class OrderHistoryWriter:
             return
         self._last = index
         if found is not None:
-            row = msgspec.msgpack.encode(found.to_row())
+            row = msgspec.msgpack.encode(found)
             self._rows.append(msgspec.Raw(row))
             self._bytes += len(row)
         if self._bytes >= self._file_bytes and not (self._writing is not None and self._writing.is_alive()):

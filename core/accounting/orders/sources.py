@@ -210,14 +210,17 @@ class OrderSources:
             if before is None or entry.entry > before.entry:
                 before = entry
                 yield entry
-            elif entry != before:
+            elif entry != before and entry.without_reasons() != before.without_reasons():
                 self._note(self.conflicts, f"entry {entry.entry}", "the nodes' copies of its orders differ")
 
     def stop_reasons(self) -> Iterator[tuple[str, int]]:
-        """Yield the client order id and the `Reason` of each stop order whose reason is on record."""
+        return ((name, reason) for name, reason in self.reasons() if name.startswith(STOP_PREFIX))
+
+    def reasons(self) -> Iterator[tuple[str, int]]:
+        """Yield the client order id and the `Reason` of each order whose reason is on record."""
         yield from ((name, each.reason) for name, each in self.adopted.items())
         for entry in self.entries():
-            yield from entry.stop_reasons
+            yield from ((row.client_order_id, row.reason) for row in entry.decisions if row.reason is not None)
         yield from ((each.name, each.reason) for each in self.settled if each.name.startswith(STOP_PREFIX))
 
     def _read(self, files: list[HistoryFile]) -> Iterator[EntryOrders]:

@@ -45,8 +45,8 @@ class Excerpt(NamedTuple):
     last: int
     entries: list[EntryOrders]
 
-    def rows(self) -> list[tuple[object, ...]]:
-        return [entry.to_row() for entry in self.entries]
+    def without_reasons(self) -> Excerpt:
+        return Excerpt(self.after, self.last, [each.without_reasons() for each in self.entries])
 
     def until(self, last: int) -> Excerpt:
         return Excerpt(self.after, last, [each for each in self.entries if each.entry <= last])
@@ -85,10 +85,15 @@ def agreed_excerpt(excerpts: Collection[Excerpt], after: int, needed: int) -> Ex
     """Return the longest excerpt starting at `after` on which at least `needed` of `excerpts` agree, or None."""
     for last in sorted({each.last for each in excerpts}, reverse=True):
         parts = [each.until(last) for each in excerpts if each.after == after and each.last >= last]
-        for part in parts:
-            if parts.count(part) >= needed:
-                return part
+        # Nodes that were upgraded at different entries do not all have the reasons.
+        agreed = _repeated(parts, needed) or _repeated([part.without_reasons() for part in parts], needed)
+        if agreed is not None:
+            return agreed
     return None
+
+
+def _repeated(excerpts: list[Excerpt], needed: int) -> Excerpt | None:
+    return next((each for each in excerpts if excerpts.count(each) >= needed), None)
 
 
 class HistoryBackfill:
@@ -143,7 +148,7 @@ class HistoryBackfill:
     def _response(self, request: bytes) -> bytes:
         after, last = msgspec.msgpack.decode(request, type=tuple[int, int])
         excerpt = read_excerpt(self._history.folder, after, last)
-        return zlib.compress(msgspec.msgpack.encode((*excerpt[:-1], excerpt.rows())), 1)
+        return zlib.compress(msgspec.msgpack.encode(excerpt), 1)
 
     async def fetch_forever(self) -> None:
         """Fill each gap when it appears. While one remains, try again at growing intervals."""
@@ -171,7 +176,7 @@ class HistoryBackfill:
             excerpts = await self._ask(after, last, needed)
             if (agreed := agreed_excerpt(excerpts, after, needed)) is not None:
                 path = history_path(self._history.folder, after, agreed.last)
-                await asyncio.to_thread(write_compressed, path, msgspec.msgpack.encode(agreed.rows()))
+                await asyncio.to_thread(write_compressed, path, msgspec.msgpack.encode(agreed.entries))
                 self._history.filled(after, agreed.last)
                 after = agreed.last
                 continue

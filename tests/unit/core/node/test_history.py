@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
-from core.node.history import EntryOrders, OrderHistoryWriter, history_files
+from core.model.proposals import Reason
+from core.node.history import DecisionRow, EntryOrders, OrderHistoryWriter, history_files, history_path
+from net.storage.compressed import write_compressed
 from tests.support.state.machine import make_state
 
 
 def entry(index: int) -> EntryOrders:
-    return EntryOrders(index, 1, index, [(f"tt-{index}", 0, 1, 5, 100, index, 1)], [(index, 7, 5, 100, 1, b"tt-0", 3)])
+    decision = DecisionRow(f"tt-{index}", 0, 1, 5, 100, index, 1, Reason.OWN.value)
+    return EntryOrders(index, 1, index, [decision], [(index, 7, 5, 100, 1, b"tt-0", 3)])
 
 
 def stored(folder: Path) -> list[EntryOrders]:
@@ -51,3 +55,10 @@ def test_rows_that_cannot_be_written_stop_the_checkpoint_and_are_kept(tmp_path: 
     folder.parent.mkdir()
     writer.sync()
     assert stored(folder) == [entry(1)]
+
+
+def test_a_file_of_an_earlier_release_has_reasons_only_for_stop_orders(tmp_path: Path) -> None:
+    decisions = [("tt-1", 0, 1, 5, 100, 1, 1), ("ts-1", 0, -1, 5, 90, 1, 1)]
+    rows = [(1, 1, 0, decisions[:1], []), (2, 1, 0, decisions, [], [("ts-1", Reason.STOP_LOSS.value)])]
+    write_compressed(history_path(tmp_path, 0, 2), msgspec.msgpack.encode(rows))
+    assert [row.reason for each in stored(tmp_path) for row in each.decisions] == [None, None, Reason.STOP_LOSS]

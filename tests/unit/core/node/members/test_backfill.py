@@ -13,7 +13,7 @@ import pytest
 from core.client.remote.contacts import Contact
 from core.client.remote.status import member_status
 from core.model.messages import Control, node_report
-from core.node.history import EntryOrders, OrderHistoryWriter, history_files
+from core.node.history import DecisionRow, EntryOrders, OrderHistoryWriter, history_files
 from core.node.members import backfill
 from core.node.members.backfill import Excerpt, HistoryBackfill, agreed_excerpt, read_excerpt
 from core.runtime.session import Session, create_session
@@ -35,7 +35,7 @@ PATIENCE_S = 30
 def entries(after: int, last: int, lots: int = 5) -> list[EntryOrders]:
     """Return the rows of a range in which every third entry has an order."""
     return [
-        EntryOrders(n, 1, n, [(f"tt-{n}", 0, 1, lots, 100, n, 1)], [(n, 7, lots, 100, 1, b"tt-0", 3)])
+        EntryOrders(n, 1, n, [DecisionRow(f"tt-{n}", 0, 1, lots, 100, n, 1, 64)], [(n, 7, lots, 100, 1, b"tt-0", 3)])
         for n in range(after + 1, last + 1)
         if n % 3 == 0
     ]
@@ -198,3 +198,10 @@ def test_status_shows_the_problem_in_the_line_of_the_node() -> None:
     contact = Contact(None, RosterEntry(2, "node-2", "node", bytes(32)))
     line = member_status(contact, replace(SESSION.snapshot(), nodes=(status,)))
     assert line.detail == f"{status.activity}; incomplete"
+
+
+def test_copies_that_differ_only_in_their_reasons_agree_on_the_rest() -> None:
+    new = Excerpt(0, 9, entries(0, 9))
+    old = new.without_reasons()
+    assert agreed_excerpt([new, old], after=0, needed=2) == old
+    assert agreed_excerpt([old, new, new], after=0, needed=2) == new
