@@ -73,6 +73,15 @@ def add_new_session_flag(parser: argparse.ArgumentParser, whose: str = "the new 
     parser.add_argument("--session", type=Path, metavar="DIR", help=f"store {whose} files in this directory")
 
 
+def add_fresh_flag(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--fresh",
+        action="store_true",
+        help="on a live market, start with a new paper account or a new ledger instead of continuing the bot; at an "
+        "exchange, its positions must be closed",
+    )
+
+
 def add_live_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--live", action="store_true", help="allow orders to a venue on another machine; asks you to type its address"

@@ -50,11 +50,22 @@ LET_GO_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
+class EarlierTotals:
+    """What a session had done before this start, and what a run therefore does not count."""
+
+    cycles: int = 0
+    orders_filled: int = 0
+    orders_unfilled: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class StartedSwarm:
     """A session whose supervisor was just started."""
 
     session: Session
     supervisor: subprocess.Popen[bytes]
+    earlier: EarlierTotals | None = None
+    """None for a new session."""
 
     async def stop(self) -> None:
         """Stop the swarm and wait for its supervisor to exit. Raises SessionError like `stop_session`."""
@@ -103,7 +114,7 @@ def _warn_of_no_takeover(session: Session, settings: Settings, console: Console 
 
 def prune_old_sessions(settings: Settings, console: Console | None) -> list[str]:
     """Remove the stored sessions beyond `kept_sessions`. Print and return the messages that name them."""
-    sentences = prune_sessions(settings.kept_sessions, live_prices=bool(settings.market))
+    sentences = prune_sessions(settings.kept_sessions)
     for sentence in sentences:
         remarks(console or PlainConsole(stderr=True)).print(sentence, markup=False, soft_wrap=True)
     return sentences
@@ -160,7 +171,7 @@ def changed_strategy_notice(session: Session) -> str:
     more = f" and {len(changed) - 1:,} more of the strategy's files" if len(changed) > 1 else ""
     return (
         f"{changed[0]}{more} changed after this session was created, and the session runs its stored copy; to run the "
-        "edited strategy, stop this session and start a new one"
+        "edited strategy, stop this session and repeat the command that created it"
     )
 
 

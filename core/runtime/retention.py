@@ -1,8 +1,8 @@
 """Lists the sessions below the home directory, and removes old ones.
 
-Automatic removal never touches a session that is in use. It also keeps a session that traded at an outside venue, whose
-journal is the only local record of real orders, and a session whose settings cannot be read. A start removes only
-sessions of its own kind, so demonstrations and profiles never displace a record of live prices.
+Automatic removal never touches a session that is in use. It also keeps a session that traded at an outside venue or on
+live prices, which cannot be repeated, and a session whose settings cannot be read. A start removes only sessions of its
+own kind, so demonstrations and profiles never displace each other.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class StoredSession:
 
     @property
     def is_disposable(self) -> bool:
-        """Whether the session may be removed automatically."""
+        """Whether the session may be removed without `--force`."""
         # A joined host's folder holds the only copy of its key.
         return not self.is_active and self.venue in ("embedded", "none") and not Session(self.directory).is_joined
 
@@ -139,16 +139,16 @@ def remove_session(stored: StoredSession) -> None:
         raise SessionError(f"{directory} could not be removed completely: {error}") from None
 
 
-def prune_sessions(kept: int, *, programs: bool = False, live_prices: bool = False) -> list[str]:
+def prune_sessions(kept: int, *, programs: bool = False) -> list[str]:
     """Delete the disposable sessions of one kind except the newest `kept`, and return messages for the user.
 
-    The kinds are profiled `programs`, swarms on `live_prices`, and swarms on recorded prices. 0 deletes none.
+    The kinds are profiled `programs` and swarms on recorded prices. 0 deletes none.
     """
     if not kept or len(_directories()) <= kept:
         return []
     removed, sentences = [], []
     disposable = [each for each in stored_sessions() if each.is_disposable]
-    alike = [each for each in disposable if (each.venue == "none") == programs and each.has_live_prices == live_prices]
+    alike = [each for each in disposable if (each.venue == "none") == programs and not each.has_live_prices]
     for stored in alike[kept:]:
         try:
             remove_session(stored)

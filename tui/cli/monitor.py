@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.arguments import add_live_flag, add_trust_flag
+from core.commands.arguments import add_fresh_flag, add_live_flag, add_trust_flag
 from core.commands.session_argument import profiled_program, running_session, session_directory
 from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 from core.model.phase import RunState
@@ -68,6 +68,7 @@ def add_monitor_arguments(parser: argparse.ArgumentParser, default_session: str 
         metavar="SESSION",
         help=f"directory or name of a session; a new directory starts a swarm there; default: {default_session}",
     )
+    add_fresh_flag(parser)
     add_live_flag(parser)
     add_trust_flag(parser)
     parser.add_argument(
@@ -121,7 +122,8 @@ def open_monitor(arguments: argparse.Namespace, console: Console) -> int:
         return attach_to_program(program, getattr(arguments, "read_only", False), remarks(console))
     code = _open_monitor(arguments, remarks(console), watched)
     while watched is not None and watched.has_changed:
-        arguments.session = None  # `--session` names only the first session.
+        arguments.session = None  # `--session` and `--fresh` apply only to the first session.
+        arguments.fresh = False
         code = _open_monitor(arguments, remarks(console), watched)
     return code
 
@@ -203,14 +205,11 @@ def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
 
 def _open_monitor(arguments: argparse.Namespace, console: Console, watched: WatchedStrategy | None) -> int:
     console.print("opening the monitor", style="dim")  # Its libraries take seconds to load on a busy machine.
-    from core.runtime.session import active_sessions
-
     is_tour = arguments.command == "tour"
-    is_attaching = arguments.command == "attach" or (
-        arguments.session is not None and (arguments.session / "session.toml").exists()
-    )
-    wants_running = not (arguments.session or watched is not None or is_tour)
-    running = next(filter(_goes_on, active_sessions()), None) if wants_running else None
+    is_fresh = getattr(arguments, "fresh", False)
+    is_attaching = arguments.command == "attach" or (not is_fresh and _names_session_to_attach(arguments))
+    wants_running = not (arguments.session or watched is not None or is_tour or is_fresh)
+    running = _running_swarm(arguments) if wants_running else None
     if is_attaching or running is not None:
         session, opening = _existing_swarm(running, arguments, console)
     else:
@@ -222,6 +221,47 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         error.add_note(way_back(session))
         raise
     return 0
+
+
+def _names_session_to_attach(arguments: argparse.Namespace) -> bool:
+    """Return whether `--session` names a stored session, unless this command resumes it as its own."""
+    from core.runtime.session import Session
+
+    if arguments.session is None or not (arguments.session / "session.toml").exists():
+        return False
+    session = Session(arguments.session.resolve())
+    return arguments.command == "tour" or _goes_on_here(session) or not _is_unchanged(arguments, session)
+
+
+def _running_swarm(arguments: argparse.Namespace) -> Session | None:
+    """Return the session to show instead of starting one: that of the command's bot, or else the newest."""
+    from core.runtime.session import active_sessions
+
+    settings = _given_settings(arguments)
+    if settings is not None and settings.market:
+        from core.runtime.registry.bots import newest_of_bot
+
+        if (newest := newest_of_bot(settings)) is not None:
+            return newest.session if _goes_on_here(newest.session) else None
+    return next(filter(_goes_on, active_sessions()), None)
+
+
+def _given_settings(arguments: argparse.Namespace) -> Settings | None:
+    """Return the command's settings; None if it has none, or bad ones, which must not keep a monitor from opening."""
+    if arguments.command == "attach":
+        return None
+    try:
+        return settings_of(arguments)
+    except ConfigError:
+        return None
+
+
+def _is_unchanged(arguments: argparse.Namespace, session: Session) -> bool:
+    """Return whether the command repeats the one that created the session on a live market."""
+    from core.runtime.session.request import changes_since
+
+    settings = _given_settings(arguments)
+    return settings is not None and changes_since(session, settings) == []
 
 
 def _attend(session: Session, opening: _Opening, console: Console) -> None:
@@ -300,14 +340,21 @@ def _existing_swarm(
 
 
 def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
-    from core.commands.swarm.starting import start_new_swarm
+    from core.commands.swarm.starting import start_bot, start_new_swarm
     from core.model.records import Severity
     from tui.keys import own_keys, parse_keys
 
     settings = settings_of(arguments)
     _check_tour(arguments, settings)
     keymap = parse_keys(settings.keys) or own_keys()
-    started = start_new_swarm(settings, arguments.session, console, owned=False, live=arguments.live)
+    if arguments.command == "tour":
+        started = start_new_swarm(settings, arguments.session, console, owned=False, live=arguments.live)
+    else:
+        started = start_bot(
+            settings, arguments.session, console, owned=False, live=arguments.live, fresh=arguments.fresh
+        )
+    if started.earlier is not None:
+        return started.session, _Opening(keymap, owns_swarm=True)
     events, _ = started.session.read_events()
     warnings = tuple(each.text for each in events if each.source == "takeover" and each.severity == Severity.WARNING)
     return started.session, _Opening(keymap, owns_swarm=True, is_new=True, takeover_warnings=warnings)
@@ -349,10 +396,15 @@ def _goes_on(session: Session) -> bool:
     return session.is_remote() or (state is not None and state.run_state is not RunState.STOPPING)
 
 
+def _goes_on_here(session: Session) -> bool:
+    """Return whether a session that may be stopped has a swarm that will keep running."""
+    return session.is_remote() or (session.running() is not None and _goes_on(session))
+
+
 def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
     """Return a warning that names the settings flags which an existing session ignores; empty if there are none."""
     given = [name for name in ("config", *SETTINGS_FLAGS) if getattr(arguments, name, None) is not None]
-    if not given:
+    if not given or _is_unchanged(arguments, session):
         return ""
     flags = ", ".join(f"--{name.replace('_', '-')}" for name in given)
     return (

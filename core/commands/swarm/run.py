@@ -7,7 +7,7 @@ import asyncio
 
 from rich.console import Console
 
-from core.commands.arguments import Commands, add_command, add_live_flag, add_new_session_flag
+from core.commands.arguments import Commands, add_command, add_fresh_flag, add_live_flag, add_new_session_flag
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag
@@ -26,18 +26,23 @@ def add_run_command(commands: Commands) -> None:
     )
     add_json_flag(run)
     add_new_session_flag(run)
+    add_fresh_flag(run)
     add_live_flag(run)
     add_settings_flags(run)
     run.set_defaults(run=_run)
 
 
 def _run(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.swarm.starting import start_new_swarm
+    from core.commands.swarm.starting import start_bot
     from core.launch.run import follow_run
 
     if arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
     settings = settings_of(arguments).model_copy(update={"cycles": arguments.cycles})
-    started = start_new_swarm(settings, arguments.session, remarks(console), owned=True, live=arguments.live)
-    work = follow_run(started, started.session.settings(), json_file=arguments.json, console=console)
+    started = start_bot(
+        settings, arguments.session, remarks(console), owned=True, live=arguments.live, fresh=arguments.fresh
+    )
+    # A resumed session's own limit includes its earlier cycles.
+    settings = started.session.settings().model_copy(update={"cycles": arguments.cycles})
+    work = follow_run(started, settings, json_file=arguments.json, console=console)
     return 0 if asyncio.run(work) else 1

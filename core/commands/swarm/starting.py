@@ -1,34 +1,116 @@
-"""Starts a new swarm for `tradetui` and `tradetui run`."""
+"""Starts the swarm of `tradetui` and `tradetui run`.
+
+On a live market the command continues its bot: it resumes the newest session if nothing has changed, and otherwise
+creates a session that takes over from it.
+"""
 
 from __future__ import annotations
 
 import os
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from rich.console import Console
 
 from core.commands.other_swarms import refuse_shared_account
+from core.commands.swarm.resuming import must_be_stopped, resume_session
 from core.gateway.adapters.live_venue import confirm_live
 from core.launch import start
 from core.launch.preflight import check_new_session
 from core.market.live.live_market import parse_market
 from core.market.spec import Instruments
 from core.model.records import Severity
+from core.runtime.plain_text import plain
 from core.runtime.registry.account import account_of
+from core.runtime.registry.bots import newest_of_bot
 from core.runtime.registry.stranded import refuse_occupied_folder
-from core.runtime.registry.swarms import KnownSwarm, known_swarms
+from core.runtime.registry.swarms import KnownSwarm, known_swarms, swarm_of
+from core.runtime.session import Session, SessionError
+from core.runtime.session.request import changes_since, read_request, request_of, write_request
+from core.runtime.session.takeover import read_handed_over
 from core.runtime.settings import Settings
 from core.strategy.trial.patience import Patience
 
 
+@dataclass(frozen=True, slots=True)
+class Succession:
+    """What a new session on a live market continues."""
+
+    predecessor: KnownSwarm | None = None
+    """The bot's newest session, which is stopped."""
+    is_fresh: bool = False
+    """Whether the user wants to continue nothing."""
+
+
+def start_bot(
+    settings: Settings, directory: Path | None, console: Console, *, owned: bool, live: bool, fresh: bool = False
+) -> start.StartedSwarm:
+    """Resume the bot's newest session, or else call `start_new_swarm`. Raises ConfigError or SessionError.
+
+    A `directory` must be new, or hold the session that this command created.
+    """
+    if not settings.market:
+        return start_new_swarm(settings, directory, console, owned=owned, live=live)
+    if directory is not None and (directory / "session.toml").exists():
+        named = _named_swarm(directory, settings, fresh=fresh)
+        return resume_session(named, settings, console, owned=owned, live=live)
+    newest = None if fresh else _find_newest(settings)
+    if newest is not None and newest.session.is_spread():
+        newest = None  # No single host can resume it or take over from it.
+    if newest is not None:
+        changes = changes_since(newest.session, settings)
+        if changes == [] and directory is None and not read_handed_over(newest.session).claims:
+            return resume_session(newest, settings, console, owned=owned, live=live)
+        if not settings.venue_address:  # At a venue, `refuse_shared_account` names every swarm that is in the way.
+            must_be_stopped(newest, console)
+        if changes:
+            console.print(plain(f"changed since session {newest.name}: {', '.join(changes)}"), soft_wrap=True)
+    succession = Succession(newest, is_fresh=fresh)
+    return start_new_swarm(settings, directory, console, owned=owned, live=live, succession=succession)
+
+
+def _named_swarm(directory: Path, settings: Settings, *, fresh: bool) -> KnownSwarm:
+    """Return the swarm in `directory`. Raises SessionError unless this command may resume it."""
+    session = Session(directory.resolve())
+    changes = changes_since(session, settings)
+    if fresh or changes is None:
+        raise SessionError(f"{directory} already holds a session; choose another --session or attach to it")
+    if changes:
+        raise SessionError(
+            f"{directory} holds a session that differs in {', '.join(changes)}; leave out --session, or choose a new "
+            "directory, for a session that takes over from it"
+        )
+    return swarm_of(session)
+
+
+def _find_newest(settings: Settings) -> KnownSwarm | None:
+    """Return the bot's newest session. The exchange is asked only if that may have used another API key."""
+    if (newest := newest_of_bot(settings)) is not None or not start.reads_account(settings):
+        return newest
+    request = request_of(settings)
+    alike = next((each for each in _swarms_at_venue(settings) if read_request(each.session) == request), None)
+    if alike is None or (instruments := alike.session.instruments()) is None:
+        return None
+    from core.takeover.recognition import recognise_account
+
+    recognise_account(settings, instruments)
+    return newest_of_bot(settings)
+
+
 def start_new_swarm(
-    settings: Settings, directory: Path | None, console: Console, *, owned: bool, live: bool
+    settings: Settings,
+    directory: Path | None,
+    console: Console,
+    *,
+    owned: bool,
+    live: bool,
+    succession: Succession | None = None,
 ) -> start.StartedSwarm:
     """Check the strategy, the market and the venue, create a session, and start its swarm.
 
-    At an exchange, the session takes over what earlier sessions left open. For `owned` and `live`, see `start_swarm`.
-    Raises ConfigError or SessionError.
+    At an exchange, the session takes over what earlier sessions left open. Without a `succession`, no command resumes
+    it. For `owned` and `live`, see `start_swarm`. Raises ConfigError or SessionError.
     """
     say = partial(console.print, style="dim")
     patience = Patience(partial(say, soft_wrap=True), is_urgent=partial(_has_waiting_stops, settings))
@@ -47,6 +129,8 @@ def start_new_swarm(
             say("the swarm sells only what it has bought or starts with, and never short (--existing-holdings keep)")
         if settings.strategy and (settings.market or settings.venue_address):
             say("no stop order rests at this venue, so any stops need a running swarm")
+        if succession is not None:
+            write_request(session, settings)
         return start.start_swarm(settings, owned=owned, session=session, live=live)
     # Imported late, because it loads the code of the nodes and the gateway.
     from core.commands.swarm.successor import create_successor
@@ -59,6 +143,8 @@ def start_new_swarm(
         recognise_account(settings, instruments)
         refuse_shared_account(settings, instruments.symbols, console)
         session = create_successor(settings, traded, directory=directory, console=console, readiness=readiness)
+        if succession is not None:
+            write_request(session, settings)
         return start.start_swarm(session.settings(), owned=owned, session=session, live=live)
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
+from core.model.phase import RunState
 from core.runtime.home import sessions_root, trusted_directories
 from core.runtime.registry.account import Account
 from core.runtime.registry.account_keys import same_account
@@ -56,6 +57,14 @@ class KnownSwarm:
         return self.account.may_be_same(account) or any(same_account(each, account) for each in self.resumed_on)
 
     @property
+    def is_ending(self) -> bool:
+        """Whether the swarm is shutting down."""
+        if not self.processes.supervisors:
+            return bool(self.processes.members)  # Members stop when their supervisor dies.
+        status = self.session.read_swarm()
+        return status is not None and status.run_state in (RunState.STOPPING, RunState.STOPPED)
+
+    @property
     def is_in_home(self) -> bool:
         return self.session.directory.parent == sessions_root()
 
@@ -81,10 +90,15 @@ def swarms_at_exchanges() -> list[KnownSwarm]:
     return [swarm for swarm in active_swarms() if swarm.account is not None]
 
 
-def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
+def swarm_of(session: Session) -> KnownSwarm:
+    """Return the swarm of a stored session, even if no index lists its folder, as after a move."""
+    return next(each for each in _find(with_stopped=True, also=[session.directory]) if each.session == session)
+
+
+def _find(*, with_stopped: bool, also: Iterable[Path] = ()) -> Iterator[KnownSwarm]:
     entries = {Path(entry.directory): entry for entry in read_entries()}
     scanned = scan_processes()
-    directories = {*entries, *scanned}
+    directories = {*entries, *scanned, *also}
     with contextlib.suppress(OSError):
         directories.update(file.parent.resolve() for file in sessions_root().glob("*/session.toml"))
     if with_stopped:  # Earlier releases kept no index.

@@ -17,9 +17,9 @@ from unittest import mock
 from rich.console import Console
 
 from core.client.client import SwarmClient
-from core.commands.swarm.starting import start_new_swarm
+from core.commands.swarm.starting import start_bot
 from core.gateway.adapters.preflight import ExchangeLook
-from core.launch.start import start_swarm
+from core.launch.start import StartedSwarm, start_swarm
 from core.runtime.session import Session, stop_session
 from core.runtime.settings import Settings, load_settings
 from core.strategy.trial.check import TrialResult
@@ -62,28 +62,39 @@ class VirtualAccount:
 
     async def start(self, **flags: object) -> VirtualSwarm:
         """Start a new session, named `session-N`, and wait until it can trade. `flags` override the account's."""
-        return await self._attach(await self._new_session(flags))
+        return await self.attach(await self._new_session(flags))
 
     async def create(self, **flags: object) -> Session:
         """Create a session as `start` does, but let its swarm never come up."""
         with mock.patch("core.launch.start.start_swarm"):
             return await self._new_session(flags)
 
+    async def repeat(self, *, fresh: bool = False, **flags: object) -> VirtualSwarm:
+        """Start as a command without `--session` does, which resumes the bot's session if nothing has changed."""
+        return await self.attach((await self.command(flags, fresh=fresh)).session)
+
     async def _new_session(self, flags: Mapping[str, object]) -> Session:
         directory = self._folder / f"session-{next(self._numbers)}"
+        await self.command(flags, directory)
+        return Session(directory.resolve())
+
+    async def command(
+        self, flags: Mapping[str, object], directory: Path | None = None, *, fresh: bool = False
+    ) -> StartedSwarm:
+        """Start a swarm as `tradetui run` does, without waiting for it."""
         output = io.StringIO()
         console = Console(file=output, width=1_000)
+        settings = self.settings(**flags)
         try:
-            await asyncio.to_thread(start_new_swarm, self.settings(**flags), directory, console, owned=True, live=False)
+            return await asyncio.to_thread(start_bot, settings, directory, console, owned=True, live=False, fresh=fresh)
         finally:
             self.printed = output.getvalue()
-        return Session(directory.resolve())
 
     async def resume(self, session: Session) -> VirtualSwarm:
         start_swarm(session.settings(), owned=True, session=session)
-        return await self._attach(session)
+        return await self.attach(session)
 
-    async def _attach(self, session: Session) -> VirtualSwarm:
+    async def attach(self, session: Session) -> VirtualSwarm:
         swarm = VirtualSwarm(session, SwarmClient(session, owns_swarm=True, keep_cycles=20_000), self.machine)
         self._running.append(swarm)
         await swarm.client.connect()

@@ -117,7 +117,9 @@ def test_the_monitor_repeats_the_warnings_of_a_takeover(
 ) -> None:
     session.add_event(Severity.INFO, "takeover", "taking over 5 AAA")
     session.add_event(Severity.WARNING, "takeover", "cannot manage 7 CCC")
-    monkeypatch.setattr("core.commands.swarm.starting.start_new_swarm", Mock(return_value=Mock(session=session)))
+    monkeypatch.setattr(
+        "core.commands.swarm.starting.start_bot", Mock(return_value=Mock(session=session, earlier=None))
+    )
     shown.command()
     assert shown.monitor["takeover_warnings"] == ("cannot manage 7 CCC",)
 

@@ -180,10 +180,8 @@ def test_profiled_programs_and_swarms_do_not_displace_each_other():
     assert "python new.py" in command()[1]
 
 
-def test_demonstrations_and_sessions_on_live_prices_do_not_displace_each_other():
+def test_the_record_of_a_paper_account_is_never_pruned():
     paper = [stored(f"paper-{days}", days, market="binance:BTCUSDT") for days in (8, 9)]
     demonstrations = [stored(f"demo-{days}", days) for days in (1, 2)]
-    start(kept_sessions=1)
-    assert [each.exists() for each in (*paper, *demonstrations)] == [True, True, True, False]
     prune_old_sessions(load_settings(market="binance:BTCUSDT", kept_sessions=1), Console(quiet=True))
-    assert [each.exists() for each in (*paper, *demonstrations)] == [True, False, True, False]
+    assert [each.exists() for each in (*paper, *demonstrations)] == [True, True, True, False]

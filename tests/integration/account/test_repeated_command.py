@@ -1,0 +1,120 @@
+"""A command on a live market continues its bot: it resumes the newest session, unless something has changed."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import json
+from pathlib import Path
+
+import pytest
+from rich.console import Console
+
+from core.launch.run import follow_run
+from core.runtime.session import SessionError
+from core.state.signed_changes import TradingState
+from tests.support.virtual.account import virtual_account, write_prices
+from tests.support.virtual.swarm import VirtualSwarm
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.virtual, pytest.mark.slow]
+
+PAPER = {"venue_address": "", "venue_keys": "", "starting_cash": 10_000}
+HOLD = """
+from tradetui import Strategy, Targets
+
+class Hold(Strategy):
+    def signals(self, market):
+        return Targets([1.0] * len(market), sizes=0.1, rebalance=False)
+"""
+
+
+@pytest.fixture(autouse=True)
+def own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+
+
+def account_in(folder: Path, **flags: object):
+    strategy = folder / "hold.py"
+    strategy.write_text(HOLD, encoding="utf-8")
+    prices = write_prices(folder / "prices.csv", dict.fromkeys(("AAAUSDT", "BBBUSDT"), lambda bar: 100 + bar % 3 / 100))
+    common = {"market": "binance:AAAUSDT", "strategy": str(strategy), "recording_mb_max": 0}
+    return virtual_account(folder, prices, "--balance", "USDT=10000", **common | flags)
+
+
+def held(swarm: VirtualSwarm) -> dict[str, float]:
+    return {row.instrument: row.quantity for row in swarm.snapshot().positions if row.quantity}
+
+
+@pytest.mark.parametrize("venue", [{}, PAPER], ids=["exchange", "paper"])
+def test_the_same_command_resumes_after_a_crash_with_its_position_and_its_halt(tmp_path: Path, venue: dict) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path, **venue) as account:
+            first = await account.repeat()
+            await account.trade_bars(first)
+            positions = held(first)
+            assert positions
+            with pytest.raises(SessionError, match="this bot is still running; `tradetui attach"):
+                await account.repeat()
+            await first.client.change_trading(TradingState.HALTED, "wrong orders")
+            await account.crash(first)
+
+            second = await account.repeat()
+            assert second.session == first.session
+            assert account.printed.endswith(
+                f"resuming session {first.session.directory.name}, because nothing has changed\n"
+            )
+            await until(lambda: held(second) == positions, what="the position")
+            assert (second.snapshot().trading, second.snapshot().trading_reason) == ("halted", "wrong orders")
+
+    asyncio.run(trade())
+
+
+def test_cycles_and_orders_count_from_each_start(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path, step="1s", **PAPER) as account:
+            results = []
+            for cycles in (3, 2):
+                started = await account.command({"cycles": cycles})
+                file = tmp_path / "result.json"
+                console = Console(file=io.StringIO())
+                await follow_run(started, account.settings(cycles=cycles), json_file=file, console=console)
+                result = json.loads(file.read_text(encoding="utf-8"))
+                results.append((result["cycles"], result["orders"]["filled"], started.session.settings().cycles))
+            assert results == [(3, 1, 3), (2, 0, 5)]
+            endless = await account.repeat()
+            await until(lambda: endless.last_cycle > 5, what="a cycle beyond the earlier limit")
+
+    asyncio.run(trade())
+
+
+def test_the_same_command_resumes_although_the_exchange_has_removed_a_symbol(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path, market="binance:AAAUSDT,BBBUSDT") as account:
+            first = await account.repeat()
+            await account.stop(first)
+            account.venue.control.inject("remove BBBUSDT")
+            second = await account.repeat()
+            await account.trade_bars(second)
+            assert second.session == first.session
+            assert list(held(second)) == ["AAAUSDT"]
+
+    asyncio.run(trade())
+
+
+def test_the_same_command_resumes_while_the_exchange_is_unreachable(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path) as account:
+            first = await account.repeat()
+            await account.stop(first)
+            silent_ports = account.machine.network.silent_ports
+            silent_ports.add(account.venue.rest_port)
+            started = await account.command({})
+            assert started.session == first.session
+            await asyncio.sleep(15)
+            silent_ports.clear()
+            second = await account.attach(started.session)
+            await account.trade_bars(second)
+            assert held(second)
+
+    asyncio.run(trade())
