@@ -126,7 +126,7 @@ class LookAheadCheck:
         if is_lenient and name == "limit_prices":
             relative = _PRICE_TOLERANCE
         elif is_lenient:
-            # Between two listings, a signal may stay near 0 throughout.
+            # Between two fits, a signal may stay near 0 throughout.
             floor = _SIGNAL_SCALE_MIN if name in ("signals", "weights") else 0.0
             absolute += _FADING_TOLERANCE * np.maximum(self._results.largest(name), floor)
         return np.asarray(np.isclose(whole, cut, rtol=relative, atol=absolute, equal_nan=True))

@@ -8,7 +8,7 @@ from typing import Final
 
 import numpy as np
 
-from core.market.events import MarketData
+from core.market.events import MarketData, steps_per_year
 from core.market.layout import Layout
 from core.model.market_time import is_date, market_time
 from core.runtime.settings import ConfigError
@@ -34,7 +34,10 @@ class Period:
     def of(self, data: MarketData) -> MarketData:
         """Return `data` limited to this period, so that step 0 is the period's first bar. Earlier bars are history."""
         history_rows = min(self.first, data.layout.history_rows)
-        return replace(data, layout=Layout(self.stop, self.first - history_rows, history_rows))
+        layout = Layout(self.stop, self.first - history_rows, history_rows)
+        times_ns = data.ts_ns[min(self.first, self.stop - BARS_MIN) : self.stop]
+        spec = replace(data.spec, annualisation=data.stated_steps_per_year or steps_per_year(times_ns))
+        return replace(data, spec=spec, layout=layout)
 
 
 def parse_time(flag: str, text: str, *, end_of_day: bool = False) -> int:

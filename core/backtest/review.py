@@ -12,7 +12,7 @@ from core.backtest.period import time_text
 from core.backtest.positions import Positions
 from core.formats import format_amount
 from core.market.files.calendars import named
-from core.model.instrument_state import Cause
+from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.stops import level_ticks
 from core.state.portfolio import Portfolio
@@ -29,7 +29,12 @@ def reviewed(outcome: BacktestOutcome, start: Portfolio, remarks: list[str]) -> 
             for at in range(start.instruments)
         ]
         outcome = replace(outcome, passed=Passed(*np.sum(counts, axis=0).tolist()))
-    found = *_open_positions(outcome), *_passed_levels(outcome.passed), *_wide_spread(outcome)
+    found = (
+        *_delisted_positions(outcome),
+        *_open_positions(outcome),
+        *_passed_levels(outcome.passed),
+        *_wide_spread(outcome),
+    )
     return replace(outcome, warnings=(*outcome.warnings, *found, *remarks), credit=_credit_used(outcome))
 
 
@@ -92,6 +97,16 @@ def _passed_levels(passed: Passed) -> Iterator[str]:
         )
 
 
+def _delisted_positions(outcome: BacktestOutcome) -> Iterator[str]:
+    orders = outcome.orders
+    is_closing = (orders["reason"] == Reason.DELISTED.value) & (orders["filled_lots"] > 0)
+    if symbols := [outcome.data.spec.symbols[at] for at in np.unique(orders["instrument"][is_closing])]:
+        yield (
+            f"positions in delisted instruments were closed at their last prices: {named(symbols)}; if one became"
+            " worthless instead, add that price to the data"
+        )
+
+
 def _open_positions(outcome: BacktestOutcome) -> Iterator[str]:
     data, stop = outcome.data, outcome.period.stop
     if data.causes is None:
@@ -100,9 +115,8 @@ def _open_positions(outcome: BacktestOutcome) -> Iterator[str]:
         if lots := int(Positions(outcome, at).lots[-1]):
             value = lots * int(data.events.closes(stop - 1, stop)[0, at]) * data.spec.quantum
             last = stop - 1 - int((data.causes[:stop, at] == 0)[::-1].argmax())
-            state = "was delisted" if data.causes[stop - 1, at] == Cause.DELISTED else "has no price"
             yield (
-                f"{data.spec.symbols[at]} {state} after {time_text(data, last)}, so its position could not be closed;"
+                f"{data.spec.symbols[at]} has no price after {time_text(data, last)}, so its position stayed open;"
                 f" the final equity includes it at its last price, with a value of {format_amount(value)}"
             )
 

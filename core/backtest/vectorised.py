@@ -42,8 +42,7 @@ class _Prices(Market):
 class SignalTable:
     """The results of a vectorised strategy at all bars. Raises StrategyError if a swarm would get other results.
 
-    A listing changes what the strategy sees of earlier bars too, so each one begins a new part of the table. So
-    does each fit.
+    Each fit begins a new part of the table.
     """
 
     def __init__(self, signals: Signals, length: int) -> None:
@@ -52,11 +51,11 @@ class SignalTable:
         length = max(length, signals.simple.history)
         first = signals.data.layout.first_trading_row
         stop = signals.data.layout.steps_total
-        listings = {row for row in signals.data.listing_rows().tolist() if first < row < stop}
+        refit_rows = {row for each in signals.fits for row in each.refit_rows}
         parts = []
         shifted = 0
         rounding = MODEL_ROUNDING if signals.fits else 0.0
-        for start, end in pairwise([first, *sorted(listings.union(*(each.refit_rows for each in signals.fits))), stop]):
+        for start, end in pairwise([first, *sorted(refit_rows), stop]):
             signals.fit_for(start)
             parts.append(_Part(signals, range(start, end), length))
             samples = max(_PART_SAMPLES_MIN, math.ceil(SAMPLES * (end - start) / (stop - first)))
@@ -87,7 +86,7 @@ class SignalTable:
 
 
 class _Part:
-    """The results of one call of `all_signals`, for `rows` with one model and no further listing."""
+    """The results of one call of `all_signals`, for `rows` with one model."""
 
     def __init__(self, signals: Signals, rows: range, length: int) -> None:
         assert signals.simple is not None
@@ -98,17 +97,15 @@ class _Part:
         self.rows = rows
         self.origin = max(0, rows.start - FADING_FACTOR * length)
         """The first row that the strategy is given."""
-        is_first = rows.start == signals.data.layout.first_trading_row
-        if is_first:
+        if rows.start == signals.data.layout.first_trading_row:
             self.origin = 0
-        if is_first or signals.fits:
-            # Whatever the strategy caches or fits at its first call must come from the past, as in a swarm.
-            with suppress(StrategyError):
-                self.answer(rows.start, length)
+        # Whatever the strategy caches or fits at its first call must come from the past, as in a swarm.
+        with suppress(StrategyError):
+            self.answer(rows.start, length)
         market = self._market(rows[-1], rows.stop - self.origin)
         listings = self._strategy.listings
         try:
-            result = listings.call(self._all_signals, market) if listings else self._all_signals(market)
+            result = listings.call_for_table(self._all_signals, market) if listings else self._all_signals(market)
         except (Exception, SystemExit) as error:
             raise signals.stopped(rows.start, error) from error
         self._kind: type[Targets | Weights] = type(result)

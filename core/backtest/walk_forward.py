@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-import numpy as np
-
 from core.backtest.period import time_text
 from core.market.events import MarketData
-from core.market.files.calendars import named
 from core.strategy.fits.schedule import FitSchedule, bar_length_ns
-from core.strategy.fits.window import UNLISTED_PRICE, fit_bars
+from core.strategy.fits.window import fit_bars
 from core.strategy.load import StrategyError
 from core.strategy.runner import StrategyRunner
 
@@ -29,7 +26,6 @@ class WalkForward:
         self.next_row = data.layout.first_trading_row
         """The first row that the current model does not serve."""
         self.durations_s: list[float] = []
-        self._has_read_known = False
 
     def reach(self, row: int) -> None:
         """Fit the model that serves `row`, unless it is the current one. Raises StrategyError."""
@@ -44,7 +40,6 @@ class WalkForward:
                 f"the backtest stopped in the fit for {time_text(self._data, row)}: {self._runner.described(error)}"
             ) from error
         self.durations_s.append(self._runner.start_s)
-        self._has_read_known |= bars.was_known_read
         every = self._schedule.terms.every
         self.next_row = window.stop + every if every else self._data.layout.steps_total
 
@@ -56,11 +51,4 @@ class WalkForward:
             yield (
                 f"a fit of {name} took {longest_s:,.2f} s, but a bar lasts {bar_s:g} s. On a live market, positions are"
                 " held until the fit is ready, so the trades would differ; make the fit faster, or use longer bars"
-            )
-        listed = data.listed(self._schedule.at_step(0).stop - 1)
-        if listed is not None and not self._has_read_known:
-            late = named([data.spec.symbols[at] for at in np.flatnonzero(~listed)])
-            yield (
-                f"{name} was fitted before the listing of {late}, where start() sees a constant price of"
-                f" {UNLISTED_PRICE:g}; fit only on the bars where market.known is True"
             )

@@ -53,6 +53,8 @@ class Reason(IntEnum):
     """The recording's last step closes every position, because playback then restarts at unrelated prices."""
     FLATTEN = 9
     """An operator asked to close the position."""
+    DELISTED = 10
+    """The instrument's recorded prices have ended, so its position is closed at the last price."""
 
 
 class Veto(IntEnum):

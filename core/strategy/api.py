@@ -257,8 +257,8 @@ class Market:
 
     @property
     def known(self) -> NDArray[np.bool_]:
-        """Whether each bar is known, bool[n, t]. An unknown bar repeats the last known close, with volume 0. An
-        instrument [has no prices until its listing](strategies.md#late-listings); then earlier bars repeat its first.
+        """Whether each bar is known, bool[n, t]. An unknown bar repeats the last known close, with volume 0. A
+        recording's bars [before an instrument's listing](strategies.md#late-listings) are NaN.
         """
         if self._past is None:
             return np.broadcast_to(np.True_, self.closes.shape)

@@ -4,20 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import NOTHING_WANTED, Wanted
 from core.market.errors import MarketDataError
-from core.market.events import Events, MarketData, QuoteAgreement
+from core.market.events import Events, MarketData, QuoteAgreement, steps_per_year
 from core.market.files.limits import check_instruments
 from core.market.layout import STEPS_LEAST, layout_of
 from core.market.spec import Instrument, Instruments, MarketSpec, tick_size_of_parts
 from core.market.units import PriceRange, tick_sizes_for, units_for, with_fine_ticks
-
-_NS_PER_YEAR: Final = 365.25 * 86_400e9
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +86,7 @@ def finish(
         raise MarketDataError(recording.source, problem, "Give a longer recording", row=None)
     check_instruments(recording.source, len(symbols))
     count = f"{len(symbols)} instrument{'' if len(symbols) == 1 else 's'}"
+    layout = layout_of(steps, steps_min)
     spec = MarketSpec(
         name=recording.name,
         title=f"{recording.name}: {count}, {step_text} per step",
@@ -99,9 +97,9 @@ def finish(
         step_label=step_label,
         has_depth=bool(events.depth),
         source=recording.source,
-        annualisation=recording.annualisation or (steps - 1) * _NS_PER_YEAR / float(ts_ns[-1] - ts_ns[0]),
+        annualisation=recording.annualisation or steps_per_year(ts_ns[min(layout.first_trading_row, steps - 2) :]),
         tick_sizes=each.tick_sizes,
         lot_sizes=each.lot_sizes,
         order_lots=each.order_lots,
     )
-    return MarketData(spec, layout_of(steps, steps_min), ts_ns, events, agreement)
+    return MarketData(spec, layout, ts_ns, events, agreement, stated_steps_per_year=recording.annualisation)

@@ -36,6 +36,7 @@ class Exit(Enum):
     TRAILING_STOP = "the trailing stop was reached"
     END_OF_LAP = "the recorded prices end here, so every position is closed"
     FLATTEN = "an operator asked to close the position"
+    DELISTED = "the instrument's recorded prices have ended, so its position is closed at the last price"
 
 
 class End(StrEnum):

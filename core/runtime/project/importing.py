@@ -129,6 +129,11 @@ def _holds_libraries(folder: str) -> bool:
     return any(Path(folder).glob("*.dist-info"))
 
 
+def is_project_spec(spec: machinery.ModuleSpec) -> bool:
+    """Return whether a module that is about to be imported belongs to a strategy's project."""
+    return isinstance(spec.loader, _SourceLoader)
+
+
 def is_project_module(file: str) -> bool:
     """Return whether `file` is a module that was imported from a strategy's project."""
     return any(file == path for path, _ in list(_loaded.values()))

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.events import MarketData
+from core.market.events import INACTIVE, MarketData
 from core.strategy.api import Bars, Market
 from core.strategy.fits.schedule import FitWindow
 from core.strategy.user.history import NO_LIVE_COLUMNS, BarHistory, HistoryError
-
-UNLISTED_PRICE: Final = 1.0
-"""The constant price of an instrument that is listed after the window. Its first price would come from the future, and
-most libraries refuse to fit on NaN."""
 
 
 @dataclass(slots=True, eq=False)
@@ -29,7 +25,6 @@ class FitBars:
     is_known: NDArray[np.bool_]
     own_columns: dict[str, NDArray[np.float64]] | None
     """None on a live market."""
-    was_known_read: bool = False
 
     def market(self, cash: float) -> Market:
         """Return the argument of `start`. Its step is always 0, because steps count from a session's start."""
@@ -50,7 +45,6 @@ class FitBars:
         return _last(self.end_times, count)
 
     def known(self, count: int) -> NDArray[np.bool_]:
-        self.was_known_read = True
         return _last(self.is_known, count)
 
     def columns(self, count: int) -> dict[str, NDArray[np.float64]]:
@@ -72,8 +66,8 @@ def fit_bars(data: MarketData, window: FitWindow) -> FitBars:
         raise ValueError(f"the fit needs {count:,} bars, but the data has only {max(0, window.stop):,} before it")
     past = BarHistory(data).at(window.stop - 1)
     table = np.array(past.bars(count))
-    if (listed := data.listed(window.stop - 1)) is not None:
-        table[:4, ~listed] = UNLISTED_PRICE
+    if data.causes is not None:
+        table[:, data.causes[window.first : window.stop].T == INACTIVE] = np.nan
     columns = None if data.spec.is_live else {name: each.copy() for name, each in past.columns(count).items()}
     return FitBars(
         symbols=tuple(data.spec.symbols),

@@ -38,10 +38,6 @@ class _Block:
         # One attribute, because the event loop and a strategy's thread both read and replace it.
         self._kept: tuple[int, NDArray[Any]] = (0, np.empty(0))
 
-    @property
-    def is_empty(self) -> bool:
-        return not self._kept[1].size
-
     def forget_from(self, row: int) -> None:
         first, values = self._kept
         self._kept = first, values[..., : max(0, row - first)]
@@ -73,11 +69,6 @@ class BarHistory:
         self._times = _Block(data, self._bar_times)
         columns = {name: _Block(data, partial(self._column, name)) for name in data.columns}
         self._columns = None if data.spec.is_live else columns
-
-    @property
-    def was_known_read(self) -> bool:
-        """Whether a strategy has read `Market.known` of this recording."""
-        return not self._known.is_empty
 
     def forget_from(self, row: int) -> None:
         """Drop the bars from `row` on, because a live market has corrected them."""

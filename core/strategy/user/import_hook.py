@@ -11,15 +11,16 @@ from types import ModuleType
 from typing import TypeAlias
 
 Around: TypeAlias = Callable[[], AbstractContextManager[object]]
+Exemption: TypeAlias = Callable[[ModuleSpec], bool]
 
 
 @contextmanager
-def around_imports(around: Around) -> Iterator[None]:
+def around_imports(around: Around, is_exempt: Exemption | None = None) -> Iterator[None]:
     """Within the block, execute each Python module that this thread imports inside the context `around()`.
 
-    The modules that such a module imports in turn share its context.
+    The modules that such a module imports in turn share its context. A module that `is_exempt` gets none.
     """
-    finder = _Finder(around)
+    finder = _Finder(around, is_exempt)
     sys.meta_path.insert(0, finder)
     try:
         yield
@@ -32,8 +33,9 @@ def around_imports(around: Around) -> Iterator[None]:
 class _Finder:
     """Lets the other finders find a module, and wraps the one call of its loader."""
 
-    def __init__(self, around: Around) -> None:
+    def __init__(self, around: Around, is_exempt: Exemption | None) -> None:
         self._around = around
+        self._is_exempt = is_exempt
         self._thread = threading.get_ident()
         self.is_watching = True
 
@@ -43,7 +45,9 @@ class _Finder:
         with self._paused():
             specs = (each.find_spec(name, path, target) for each in sys.meta_path if hasattr(each, "find_spec"))
             spec = next(filter(None, specs), None)
-        if spec is not None and isinstance(spec.loader, SourceFileLoader):  # other loaders may serve many modules
+        if spec is None or (self._is_exempt is not None and self._is_exempt(spec)):
+            return spec
+        if isinstance(spec.loader, SourceFileLoader):  # other loaders may serve many modules
             self._wrap(spec.loader)
         return spec
 

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from core.strategy.api import Market, Strategy
 from core.strategy.user.answers import LEVERAGE_MAX, Answer, checked_answer, unset
 from core.strategy.user.history import strict_window
-from core.strategy.user.listings.late_listings import LateListings
+from core.strategy.user.listings import LateListings
 from core.strategy.user.side_effects import signals_have_effects, silenced
 
 HISTORY_CHECK_STEPS: Final = frozenset(32 << doublings for doublings in range(7))

@@ -36,11 +36,6 @@ def signals_have_effects(strategy: Strategy) -> bool:
     return _has_effects(type(strategy), {"signals", "all_signals"}, vars(strategy))
 
 
-def start_has_effects(kind: type[Strategy]) -> bool:
-    """Return whether making and starting an instance visibly changes anything but that instance."""
-    return _has_effects(kind, {"__init__", "start"}, None)
-
-
 @contextmanager
 def silenced() -> Iterator[None]:
     """Discard what a strategy prints or logs during an extra call."""
@@ -57,12 +52,12 @@ def silenced() -> Iterator[None]:
         _SILENCING.release()
 
 
-def _has_effects(kind: type[Strategy], methods: set[str], instance: Mapping[str, object] | None) -> bool:
-    """Examine `methods` and the user's functions that they name. Without an `instance`, `self` may be changed."""
+def _has_effects(kind: type[Strategy], methods: set[str], instance: Mapping[str, object]) -> bool:
+    """Examine `methods` and the user's functions that they name."""
     # An editable installation has the base class twice, so it is recognised by its module's name.
     classes = [each for each in kind.__mro__[:-1] if not each.__module__.endswith("core.strategy.api")]
     members = [item for each in classes for item in vars(each).items()]
-    attributes = {name for name, value in members if _is_data(value)} | set(instance or ())
+    attributes = {name for name, value in members if _is_data(value)} | set(instance)
     pending = [value for name, value in members if name in methods]
     modules = {getattr(each, "__module__", None) for each in (*classes, *pending)}
     visited: set[FunctionType] = set()
@@ -74,7 +69,7 @@ def _has_effects(kind: type[Strategy], methods: set[str], instance: Mapping[str,
         visited.add(function)
         for code in _with_nested(function.__code__):
             variables = _shared_variables(function, code)
-            if not _OUTSIDE.isdisjoint(code.co_names) or _writes(code, variables, attributes, instance is None):
+            if not _OUTSIDE.isdisjoint(code.co_names) or _writes(code, variables, attributes):
                 return True
             pending += variables.values()
             pending += [value for name, value in members if name in code.co_names]
@@ -101,7 +96,7 @@ def _is_data(value: object) -> bool:
     return not (inspect.ismodule(value) or inspect.isroutine(value))
 
 
-def _writes(code: CodeType, variables: Mapping[str, object], attributes: set[str], may_change_self: bool) -> bool:
+def _writes(code: CodeType, variables: Mapping[str, object], attributes: set[str]) -> bool:
     """Return whether `code` assigns to one of the shared `variables` or `attributes`, or changes it in place."""
     # `seen`, `seen[at] = x` and `seen.append` all begin at the same position in the source.
     shared_starts: set[object] = set()
@@ -111,7 +106,7 @@ def _writes(code: CodeType, variables: Mapping[str, object], attributes: set[str
         start = tuple(instruction.positions or ())[::2]
         if operation == "STORE_GLOBAL" or (operation == "STORE_DEREF" and name in variables):
             return True
-        if operation == "STORE_ATTR" and not may_change_self and previous.argrepr.endswith("self"):
+        if operation == "STORE_ATTR" and previous.argrepr.endswith("self"):
             return True
         if operation in _ATTRIBUTE_READS:
             if name in _MUTATORS and start in shared_starts:

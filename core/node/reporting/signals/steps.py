@@ -154,7 +154,8 @@ class KeptSteps:
         if data.causes is None or is_last_of_lap:
             return [0] * batch.proposals.size
         causes: list[int] = data.causes[data.layout.row_of(batch.step), batch.proposals["instrument"]].tolist()
-        return causes
+        sides = batch.proposals["side"].tolist()  # An order without a bar closes a delisted position.
+        return [0 if side else cause for cause, side in zip(causes, sides, strict=True)]
 
     def _add_exits(self, batch: DecisionBatch, part: Applied) -> None:
         step = self._latest

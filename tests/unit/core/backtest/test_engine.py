@@ -160,6 +160,7 @@ def test_an_instrument_is_traded_only_while_it_has_bars(tmp_path: Path) -> None:
     assert orders_of(run(strategy_of(signals), file), "instrument", "market_time", "state") == [
         ("AA", day(HISTORY), "filled"),
         ("BB", day(81), "filled"),  # The order of day 80 is sent just before the next open.
+        ("BB", day(120), "filled"),
         ("AA", day(ROWS - 1), "filled"),
     ]
     assert [seen[row] for row in (79, 80, 81, 120)] == [("halted", 0), ("trading", 1), ("late", 0), ("delisted", 0)]

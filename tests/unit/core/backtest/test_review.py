@@ -11,7 +11,7 @@ import pytest
 
 from core.backtest import review
 from core.public.tradetui import backtest
-from core.strategy.api import Market, Targets, parameter
+from core.strategy.api import Market, Targets, Weights, parameter
 from tests.support.market.backtests import day, strategy_of, write_bars
 
 QUIET = [(100, 100.1, 99.9, 100)] * 35
@@ -94,14 +94,29 @@ def test_the_spread_charged_explains_the_loss_at_a_constant_price(tmp_path: Path
     assert [f"spread of {charged:.2f} bps, not 2" in text for text in result["warnings"]] == [True] * (depth < 1e6)
 
 
-def test_a_delisted_position_is_reported_with_its_value(tmp_path: Path) -> None:
+@pytest.mark.parametrize("fill", ["next-open", "close"])
+@pytest.mark.parametrize(
+    "answer", [Targets([0, 1], sizes=0.1, rebalance=False), Targets([0, 1], sizes=0.1), Weights([0, 0.1])]
+)
+def test_a_delisted_position_is_closed_at_its_last_price(tmp_path: Path, fill: str, answer: object) -> None:
     rows = (f"{day(row)},{100 + row % 3},{20 if row < 40 else 21 if row < 50 else ''}\n" for row in range(90))
     (tmp_path / "a.csv").write_text("date,A,GONE\n" + "".join(rows), encoding="utf-8")
-    result = result_of(lambda _: Targets([0, 1], sizes=0.1, rebalance=False), tmp_path / "a.csv")
-    position, remark = result["warnings"]
-    assert position.startswith(f"GONE was delisted after {day(49)}")
-    assert position.endswith("a value of 105,000.00")
-    assert ("GONE" in remark, result.final_equity, result.round_trip_rows) == (True, 1_005_000, [])
+    result = result_of(lambda _: answer, tmp_path / "a.csv", fill=fill)
+    assert result["warnings"][0].startswith("positions in delisted instruments were closed at their last prices: GONE")
+    (trip,) = result.round_trip_rows
+    assert (trip["exit_reason"], trip["exit_price"]) == ("delisted", pytest.approx(21, abs=0.01))
+    assert result.order_rows[-1]["market_time"] == day(50)
+
+
+def test_figures_do_not_depend_on_bars_outside_the_period(tmp_path: Path) -> None:
+    daily = [f"{day(row)},{100 + row % 7 + row / 10}," for row in range(120)]
+    monthly = [f"{day(30 * row)},100,{50 if row < -40 else ''}" for row in range(-60, 0)]
+    figures = []
+    for lines in (["date,A", *(line[:-1] for line in daily)], ["date,A,GONE", *monthly, *daily]):
+        (tmp_path / "a.csv").write_text("\n".join(lines), encoding="utf-8")
+        result = result_of(lambda _: Weights({"A": 0.1}), tmp_path / "a.csv", start=day(40))
+        figures.append([result[name] for name in ("sharpe", "bars_per_year", "buy_and_hold_return")])
+    assert figures[1] == pytest.approx(figures[0], rel=1e-3)
 
 
 def test_round_trips_add_up_to_the_result() -> None:

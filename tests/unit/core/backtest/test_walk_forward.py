@@ -38,7 +38,7 @@ def model(path: str, fits: list[Market], **members: Any) -> type[Strategy]:
         def start(self, market: Market) -> None:
             fits.append(market)
             self.levels = market.closes.mean(axis=1, keepdims=True) * (1.0 + self.noise)
-            self.size = 0.05 + float(market.closes.sum()) % 0.05
+            self.size = 0.05 + float(np.nansum(market.closes)) % 0.05
 
         def all_signals(self, market: Market) -> Any:
             return Targets(np.where(market.closes > self.levels, 1.0, -1.0), sizes=self.size)
@@ -78,7 +78,7 @@ def test_every_path_fits_once_per_period_and_trades_alike(tmp_path: Path) -> Non
         assert windows(fits) == [(day(row - 40), day(row - 1)) for row in FITS]
         assert outcome.to_dict()["fits"]["count"] == 4
         assert ("fits", "4") in summary_rows(outcome)
-        assert "was fitted before the listing of C" in " ".join(outcome.warnings)
+        assert all((np.isnan(each.closes[2]) == (each.times < np.datetime64(day(90)))).all() for each in fits)
         orders.append(list(outcome.order_rows()))
     assert orders[0] == orders[1] == orders[2] != []
 

@@ -11,7 +11,11 @@ from unittest.mock import patch
 import numpy as np
 import pytest
 
+from core.backtest.engine import Backtester
+from core.backtest.outcome import FillRule
+from core.runtime.settings import load_settings
 from core.strategy.fits.seeds import seeded
+from tests.support.market.backtests import write_walk
 
 TORCH = """\
 import random, types
@@ -47,3 +51,37 @@ def test_the_callers_generators_continue_after_a_failed_fit() -> None:
     with pytest.raises(KeyError), seeded():
         raise KeyError(random.random(), np.random.rand())
     assert (random.getstate(), repr(np.random.get_state()), sys.meta_path) == before
+
+
+DRAWING = """\
+import numpy as np
+from tradetui import Strategy, Targets
+
+
+class Drawing(Strategy):
+    history = 30
+
+    def start(self, market):
+        self.size = np.random.rand() / 10
+
+    def signals(self, market):
+        return Targets([np.random.rand()], sizes=self.size)
+"""
+
+
+@pytest.mark.slow
+def test_a_seed_acts_wherever_the_import_sets_it(tmp_path: Path) -> None:
+    def final_equities(first_line: str, helper: str = "") -> set[float]:
+        (tmp_path / "seed_helper.py").write_text(helper, encoding="utf-8")
+        (tmp_path / "drawing.py").write_text(f"{first_line}\n{DRAWING}", encoding="utf-8")
+        backtester = Backtester(load_settings(data=data, strategy=tmp_path / "drawing.py"), FillRule.CLOSE)
+        return {backtester.run(backtester.period()).curve.equity[-1] for _ in range(2)}
+
+    data = write_walk(tmp_path / "a.csv", rows=60)
+    before = repr(np.random.get_state())
+    own = final_equities("import numpy; numpy.random.seed(1)")
+    default = final_equities("")
+    assert len(own | default) == 2
+    assert final_equities("import seed_helper", "import numpy; numpy.random.seed(1)") == own
+    assert final_equities("# np.random.seed(42)") == default
+    assert repr(np.random.get_state()) == before

@@ -11,7 +11,6 @@ import pytest
 
 from core.strategy.api import Targets, Weights
 from core.strategy.user.answers import AnswerError, checked_answer
-from core.strategy.user.listings.views import View
 from core.strategy.user.tables import latest_bar
 from tests.support.state.own_strategy import run_strategy, write_strategy
 
@@ -95,12 +94,10 @@ COLUMN = np.array(VALUES)[:, None]
 
 
 def assert_read_as_values(column: object) -> None:
-    """Check `column` in each numeric field, directly and through the view of a market with late listings."""
-    view = View(SYMBOLS, np.ones(3, np.bool_), np.arange(3))
+    """Check `column` in each numeric field."""
     for result_of in (lambda x: x, lambda x: Targets(x, x, x, x, x, x), lambda x: Weights(x, False, x, x, x, x)):
         expected = repr(checked_answer(result_of(VALUES), SYMBOLS))
         assert repr(checked_answer(result_of(column), SYMBOLS)) == expected
-        assert repr(checked_answer(view.restored(result_of(column)), SYMBOLS)) == expected
 
 
 def assert_constant_over_bars(column: object) -> None:

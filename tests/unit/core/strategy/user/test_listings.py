@@ -8,15 +8,15 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.strategy.api import Market, Strategy, Targets
+from core.strategy.api import Market, Strategy, Targets, Weights
 from core.strategy.load import StrategyError
 from tests.support.market.backtests import HISTORY, ROWS, day, orders_of, run, strategy_of, vectorised, write_bars
 
 pytestmark = pytest.mark.slow
 
 LISTING_ROW = 100
-REVEALED = "saw the first price of AA too early"
-REPEATED = "these repeat the first price"
+TIMES = ("market_time", "instrument")
+IGNORED = "gave a signal for AA before the listing"
 
 
 @pytest.fixture
@@ -30,9 +30,8 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-def test_prices_are_nan_until_the_listing(file: Path) -> None:
+def test_bars_before_a_listing_stay_nan(file: Path) -> None:
     seen: dict[int, list[float]] = {}
-    note = seen.__setitem__  # hides the side effect, which would change what the strategy sees
 
     class Looking(Strategy):
         history = HISTORY
@@ -41,12 +40,22 @@ def test_prices_are_nan_until_the_listing(file: Path) -> None:
             assert np.isnan(market.closes[0]).all()
 
         def signals(self, market: Market) -> Any:
-            prices = [market.closes[0, 0], market.bars.open[0, -1], market.indicators.ema_fast[0]]
-            note(HISTORY + market.step, [*prices, market.inputs.close[0], market.equity])
+            assert (np.isnan([market.closes, *market.bars]) == ~market.known).all()
+            latest = [market.closes[0, -1], market.inputs.close[0], market.indicators.bollinger_middle[0]]
+            seen[HISTORY + market.step] = [*latest, market.equity]
             return [0, 0, 0]
 
-    assert ["sees NaN for AA" in text for text in run(Looking, file).warnings] == [True]
-    np.testing.assert_allclose([seen[LISTING_ROW - 1], seen[LISTING_ROW]], [[np.nan] * 4 + [1e6], [77] * 4 + [1e6]])
+    assert run(Looking, file).warnings == ()
+    mean = np.mean([77 + row % 7 for row in range(20)])
+    expected = [[np.nan, np.nan, np.nan, 1e6], [77, 77, np.nan, 1e6], [82, 82, mean, 1e6]]
+    np.testing.assert_allclose([seen[LISTING_ROW + bars] for bars in (-1, 0, 19)], expected)
+
+
+@pytest.mark.parametrize("start", ["", day(LISTING_ROW + 3)])
+def test_a_new_instrument_is_traded_once_its_window_is_full(file: Path, start: str) -> None:
+    strategy = strategy_of(lambda market: np.sign(market.closes[:, -10:].mean(axis=1)))
+    entries = [time for time, symbol in orders_of(run(strategy, file, start=start), *TIMES) if symbol == "AA"]
+    assert entries[0] == day(LISTING_ROW + 9)
 
 
 def test_a_row_number_keeps_its_instrument(file: Path) -> None:
@@ -58,72 +67,20 @@ def test_a_row_number_keeps_its_instrument(file: Path) -> None:
 @pytest.mark.parametrize(
     "strategy",
     [
-        strategy_of(lambda market: [0, np.sign(market.closes[1, -1] - market.closes[0, -1]), 0]),
         strategy_of(lambda market: np.eye(3)[market.closes[:, -1].argmax()]),
-        strategy_of(lambda _: [0, 1, 0], start=lambda self, market: setattr(self, "mean", market.closes.mean())),
-        strategy_of(lambda _: [0, 1, 0], start=lambda _, market: int(market.closes[0, 0])),
-        strategy_of(lambda market: np.ones(3) * (market.closes > market.closes.mean(axis=0))[:, -1]),
+        vectorised(lambda market: Weights(np.full(3, 0.1))),
     ],
-    ids=["pair", "ranking of fixed rows", "start fits NaN", "start raises", "mean of fixed rows"],
+    ids=["NaN wins a ranking", "constant weights"],
 )
-def test_a_strategy_that_cannot_handle_nan_trades_with_a_warning(file: Path, strategy: type[Strategy]) -> None:
+def test_a_signal_before_the_listing_is_reported(file: Path, strategy: type[Strategy]) -> None:
     outcome = run(strategy, file)
-    assert orders_of(outcome, "market_time")[0] == (day(HISTORY),)
-    assert [REVEALED in text for text in outcome.warnings if REPEATED not in text] == [True]
+    assert all(time >= day(LISTING_ROW) for time, symbol in orders_of(outcome, *TIMES) if symbol == "AA")
+    assert [IGNORED in text for text in outcome.warnings] == [True]
 
 
-def test_nan_does_not_get_into_a_strategys_state(file: Path) -> None:
-    class Smoothing(Strategy):
-        mean: Any = 0.0
-
-        def signals(self, market: Market) -> Any:
-            self.mean = (self.mean + market.closes[:, -1]) / 2
-            return np.sign(market.closes[:, -1] - self.mean)
-
-    outcome = run(Smoothing, file)
-    assert ("AA",) in orders_of(outcome, "instrument")
-    assert REVEALED in outcome.warnings[-1]
-
-
-@pytest.mark.parametrize("container", [np.array, np.float32, np.ndarray.tolist])
-def test_a_nan_that_start_fits_does_not_outlast_the_listing(file: Path, container: Any) -> None:
-    class Fitted(Strategy):
-        def start(self, market: Market) -> None:
-            self.model = {"means": container(market.closes.mean(axis=1))}
-
-        def signals(self, market: Market) -> Any:
-            return market.closes[:, -1] > self.model["means"]
-
-    outcome = run(Fitted, file)
-    assert ("AA",) in orders_of(outcome, "instrument")
-    assert REVEALED in outcome.warnings[-1]
-
-
-def test_a_strategy_with_side_effects_gets_no_extra_call(file: Path) -> None:
-    calls: list[object] = []
-
-    class Recording(Strategy):
-        history = HISTORY
-
-        def start(self, market: Market) -> None:
-            calls.append("start")
-            self.mean = market.closes.mean()
-
-        def signals(self, market: Market) -> Any:
-            calls.append(market.step)
-            return market.closes[:, -1] > 150
-
-    assert REVEALED in run(Recording, file).warnings[-1]
-    assert calls == ["start", *range(ROWS - HISTORY)]
-
-
-def test_what_a_strategy_sees_does_not_depend_on_the_period(file: Path) -> None:
-    def signals(market: Market) -> Any:
-        share = 1 / len(market) if market.time > np.datetime64(day(60)) else 0.5
-        return np.full(len(market), share)
-
-    for until in (day(50), day(90), ""):
-        assert "has no row for AA" in run(strategy_of(signals), file, until=until).warnings[-1]
+def test_nan_that_spreads_to_other_instruments_is_explained(file: Path) -> None:
+    with pytest.raises(StrategyError, match="nan for BB, perhaps because another instrument's bars are NaN"):
+        run(strategy_of(lambda market: np.sign(market.closes[:, -1] - market.closes[:, -1].mean())), file)
 
 
 @pytest.mark.parametrize(("result", "message"), [([0, np.nan, 0], "nan for BB"), ([0] * 4, r"must be \(3,\)")])
@@ -135,7 +92,7 @@ def test_mistakes_are_still_explained(file: Path, result: list[float], message: 
 def test_a_table_gives_the_orders_of_single_steps_across_a_listing(file: Path) -> None:
     def ranks(market: Market) -> Any:
         returns = market.closes / np.roll(market.closes, 5, axis=1)
-        return np.sign(returns - returns.mean(axis=0))
+        return np.sign(returns - np.nan_to_num(returns, nan=1.0).mean(axis=0))
 
     stepwise = run(strategy_of(lambda market: Targets(ranks(market)[:, -1], sizes=0.2 / len(market))), file)
     tabled = run(vectorised(lambda market: Targets(ranks(market), sizes=0.2 / len(market))), file)
@@ -150,28 +107,3 @@ def test_a_later_file_of_closes_leaves_the_opens_of_the_others(tmp_path: Path) -
     (tmp_path / "b.csv").write_text(f"date,close\n{day(58)},50\n{day(59)},50\n", encoding="utf-8")
     outcome = run(strategy_of(lambda _: Targets({"A": 1}, sizes=0.01)), tmp_path)
     assert orders_of(outcome, "average_price")[0] == (pytest.approx(99, abs=0.01),)
-
-
-@pytest.mark.parametrize("is_vectorised", [False, True])
-@pytest.mark.parametrize(
-    ("bars_listed", "reads_known", "warns"),
-    [(1, False, True), (1, True, False), (259, False, True), (260, False, False)],
-)
-def test_a_position_opened_on_repeated_bars_gets_a_warning(
-    tmp_path: Path, is_vectorised: bool, bars_listed: int, reads_known: bool, warns: bool
-) -> None:
-    listing_row = 280
-    lines = [f"{day(row)},{77 + row % 7 if row >= listing_row else ''},{50 + row % 5}" for row in range(560)]
-    path = tmp_path / "a.csv"
-    path.write_text("\n".join(["date,AA,BB", *lines]), encoding="utf-8")
-    entry = day(listing_row + bars_listed - 1)
-
-    def table(market: Market) -> Any:
-        return (market.known if reads_known else market.closes > 0) & (market.times >= np.datetime64(entry))
-
-    base = strategy_of(lambda market: Targets(table(market)[:, -1], sizes=0.05))
-    if is_vectorised:
-        base = vectorised(lambda market: Targets(table(market), sizes=0.05))
-    outcome = run(type("Entering", (base,), {"history": 260}), path)
-    found = [f"in AA on {entry} while" in text for text in outcome.warnings if REPEATED in text]
-    assert found == ([True] if warns else [])

@@ -1,1 +1,0 @@
-"""Keeps an instrument from influencing a user's strategy before its first price."""
