@@ -36,6 +36,8 @@ class Readiness:
     """`TrialResult.remembered`, for the takeover."""
     unrepeatable: tuple[str, ...] = ()
     """The findings of the repeat check that forbid the session to open positions."""
+    needs: Sequence[HistoryNeed] = ()
+    """`TrialResult.needs`, for a takeover, which moves the market's start."""
 
     @staticmethod
     def of_trial(result: TrialResult) -> Readiness:
@@ -44,6 +46,7 @@ class Readiness:
             warnings=result.warnings,
             remembered=result.remembered,
             unrepeatable=tuple(each.text for each in result.findings if each.bars_entries),
+            needs=result.needs,
         )
 
     @property
@@ -58,6 +61,7 @@ class Readiness:
             warnings=self.warnings + other.warnings,
             remembered=self.remembered | other.remembered,
             unrepeatable=self.unrepeatable + other.unrepeatable,
+            needs=(*self.needs, *other.needs),
         )
 
     def accept(self, *, has_stops: bool = False, has_positions: bool = False) -> tuple[str, ...]:

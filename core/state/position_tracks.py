@@ -82,7 +82,8 @@ class Tracks(NamedTuple):
                     sides, entry_steps = sides.copy(), entry_steps.copy()
                 if held[at]:
                     sides[at], highs[at], lows[at] = 1 if held[at] > 0 else -1, close, close
-                    entry_steps[at] = self.steps[at] if self.steps[at] >= 0 else steps[at]
+                    was_decided = self.steps[at] >= 0 or entry_steps[at] < 0  # The second: by an earlier session.
+                    entry_steps[at] = self.steps[at] if was_decided else steps[at]
                 else:
                     sides[at] = entry_steps[at] = highs[at] = lows[at] = 0
         return sides, entry_steps, highs, lows

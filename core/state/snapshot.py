@@ -41,7 +41,7 @@ from core.state.limits import Limits, limit_values, limits_for_equity
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill, Portfolio, TradingResults, cash_quanta
 from core.state.position_tracks import PositionTracks
-from core.state.recent_exposure import RecentExposure
+from core.state.recent_exposure import RecentExposure, exposure_of
 from core.state.remembered import RememberedValues
 from core.state.shortfalls import Shortfalls
 from core.state.signed_changes import (
@@ -357,7 +357,7 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
 
 
 def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> SwarmState:
-    """Return `genesis_state` with the stops, limits and trading state that the session took over from earlier ones."""
+    """Return `genesis_state` with the books, stops, limits and trading state that the session has taken over."""
     state = genesis_state(settings, spec, session.first_roster())
     opening = read_opening(session)
     # The latest tracks and the previous ones are the same.
@@ -368,6 +368,9 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     state.rested_steps = dict.fromkeys(opening.rested, -1)
     state.stops = StopOrders.from_bytes(opening.stops)
     state.remembered = RememberedValues.from_bytes(opening.remembered)
+    state.parameters |= opening.parameters
+    for at, lots in opening.lots.items():
+        state.portfolio.inherit_lots(at, lots)
     if opening.limits_change:
         state.limits_change = decode_limits(opening.limits_change)
         state.limits = state.limits_change.limits
@@ -378,6 +381,9 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
         state.trading_pressed_ns = change.pressed_ns
         state.trading_reason = change.reason
         state.trading_change = change
+    if opening.marks:
+        state.marks[:] = opening.marks
+        state.recent = RecentExposure(exposure_of(state.portfolio, state.marks, state.limits))
     return state
 
 

@@ -182,7 +182,7 @@ class Market:
         self.cash: float = cash
         """Cash balance in the quote currency."""
         self.step: int = step
-        """Number of the market step, counted from 0 over the whole session."""
+        """Number of the market step, counted from 0. A restart or a takeover continues the count."""
         self.time: np.datetime64 = np.datetime64(time_ns, "ns")
         """Time at which the current step ended, in UTC. A daily bar has its date instead."""
         self.patterns: Forecast = Forecast._make(map(_locked, patterns)) if patterns else _no_forecast(n)

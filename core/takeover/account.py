@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
 LOCK_WAIT_S: Final = 300.0
 POLL_S: Final = 0.25
-READINGS_MAX: Final = 10
 
 
 def _account(settings: Settings) -> Account:
@@ -67,23 +66,19 @@ def instruments_of(traded: Instruments | OpenedMarket) -> Instruments:
 def read_account(
     settings: Settings, traded: Instruments | OpenedMarket, say: Callable[[str], None]
 ) -> tuple[Predecessors, ExchangeView]:
-    """Return what the earlier sessions left, and balances that show exactly the same fills."""
+    """Return what the earlier sessions left, and balances that show all their fills."""
     account = _account(settings)
     swarms = settled_swarms_on(account, set(map(plain_symbol, instruments_of(traded).symbols)), say)
-    for _ in range(READINGS_MAX):
-        viewed_s = time.time()
+    viewed_s = time.time()
+    view = view_exchange(settings, traded)
+    with contextlib.suppress(OSError):  # `register_or_warn` reports a home directory that cannot be written.
+        record_id(account, view.account_id)
+    predecessors = Predecessors(account, settings, view=view, say=say)
+    predecessors.collect(swarms, [plain_symbol(each.symbol) for each in view.symbols])
+    if predecessors.balances_final_s > viewed_s:
+        time.sleep(max(0.0, predecessors.balances_final_s - time.time()))
         view = view_exchange(settings, traded)
-        with contextlib.suppress(OSError):  # `register_or_warn` reports a home directory that cannot be written.
-            record_id(account, view.account_id)
-        predecessors = Predecessors(account, settings, view=view, say=say)
-        predecessors.collect(swarms, [plain_symbol(each.symbol) for each in view.symbols])
-        if predecessors.balances_final_s > viewed_s:
-            time.sleep(max(0.0, predecessors.balances_final_s - time.time()))
-            view = view_exchange(settings, traded)
-        if predecessors.stops_still_rest(view):
-            return predecessors, view
-        say("a stop order has just ended, so the account is read again")
-    raise SessionError("stop orders kept ending while the account was read, so nothing was started; try again")
+    return predecessors, view
 
 
 def warn_of_positions(settings: Settings, traded: Instruments | OpenedMarket, say: Callable[[str], None]) -> None:

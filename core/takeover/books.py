@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from decimal import Decimal
@@ -28,6 +28,7 @@ from core.gateway.holdings import Holdings
 from core.gateway.in_force import TradingGate
 from core.gateway.storage.rows import BALANCED_AT, Cost, cost_row, order_of
 from core.market.errors import MarketDataError
+from core.market.live.live_market import Continuation
 from core.market.live.market_file import NAME, read_steps
 from core.market.symbols import plain_symbol
 from core.model.orders import (
@@ -40,26 +41,27 @@ from core.model.orders import (
     is_result_by_hand,
     transfer_price_ticks,
 )
+from core.model.phase import RunState
 from core.model.proposals import is_absent
 from core.model.records import OrderState
 from core.model.scale import scale_of
 from core.runtime.session import Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
-from core.runtime.session.takeover import Position, SettledFill, SettledOrder, read_opening
+from core.runtime.session.takeover import AccountedTrades, Position, SettledFill, SettledOrder, Takeover, read_takeover
 from core.state.decisions import apply_withdrawal, apply_without_orders
 from core.state.entries import DecisionBatch, Withdrawal
 from core.state.machine import SwarmState
 from core.state.order_requests import request_of
-from core.state.portfolio import Fill
+from core.state.portfolio import TRADE_IDS_MAX, Fill
 from core.state.remembered import RememberedValues
 from core.state.reports import book_transfer, value_deposits_at
 from core.state.shortfalls import Shortfall
-from core.state.signed_changes import MODE_OF, STRICTNESS, LimitsChange, TradingChange, TradingState
+from core.state.signed_changes import MODE_OF, STRICTNESS, LimitsChange, ParametersChange, TradingChange, TradingState
 from core.state.snapshot import genesis_state, session_genesis
 from core.state.stop_reports import keep_closing
 from core.state.venue_rules import RulesUpdate
+from core.takeover.controls import Controls
 from core.takeover.day_books import DayBooks, DayResult
-from core.takeover.operator_changes import OperatorChanges
 from core.takeover.positions import PositionConverter
 from core.takeover.stop_books import EndedStop, OpenStop, StopFirings
 from core.takeover.unmarked import Unmarked, unmarked_payloads
@@ -88,6 +90,7 @@ class FinalBooks:
     def __init__(self, session: Session, sources: OrderSources) -> None:
         self.session = session
         self._settings = session.settings()
+        self._takeover = read_takeover(session) or Takeover(token="", directory="")
         self._data = market_data(session, self._settings)
         self._market = live_market(session) if self._settings.market else None
         self.scale = scale_of(self._data.spec)
@@ -109,8 +112,8 @@ class FinalBooks:
         self._firings = StopFirings(self._state)
         self._last_report = self._state.last_report
         self._last_fill_step = 0
-        self._changed_ms: dict[int, int] = {}
-        """By instrument, `Position.changed_ms`."""
+        self._own_trades: defaultdict[int, deque[int]] = defaultdict(lambda: deque(maxlen=TRADE_IDS_MAX))
+        """By instrument, the ids of the latest reported trades, including those that were too small to book."""
         self.unjournalled: set[str] = set()
         """The open orders that the journal lacks. They were never sent, unless they `may_precede_sync`."""
         self.last_filled: OrderRequest | None = None
@@ -211,7 +214,7 @@ class FinalBooks:
             self._apply(each)
 
     def _apply(self, unmarked: Unmarked) -> None:
-        """Apply a payload if it can change a position or a limit. `restriction` reads newer halts from the gateway."""
+        """Apply a payload if it can change what passes on. `restriction` reads newer halts from the gateway."""
         state = self._state
         epoch, entry, payload, _ = unmarked
         match payload:
@@ -223,6 +226,8 @@ class FinalBooks:
                 state.apply_venue_rules(payload)
             case LimitsChange() if payload.signed_ns > state.limits_signed_ns:
                 state.limits = payload.limits
+            case ParametersChange() if payload.signed_ns > state.parameters_signed_ns:
+                state.parameters |= dict(payload.values)
 
     def _read_report(self, report: Report) -> None:
         is_logged = report.sequence <= self._state.last_report
@@ -244,7 +249,6 @@ class FinalBooks:
         price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)
         self._count_transfer(report, is_priced=price > 0 or is_result_by_hand(report.state, lots=lots))
         if lots:
-            self._changed_ms[at] = report.ts_ns // 1_000_000
             self._held_lots[at] += lots
             if not state.logs_stops:  # Under these rules, the state counts no shortfall itself.
                 state.shortfalls.transferred(at, lots, held_after=self._held_lots[at])
@@ -256,6 +260,8 @@ class FinalBooks:
         at = report.instrument
         if report.name in self.open_orders:
             self._reported_trades.add((report.name, report.trade_id))
+        if report.trade_id:
+            self._own_trades[at].append(report.trade_id)
         if report.lots:
             fill = Fill(
                 client_order_id=report.name,
@@ -317,7 +323,6 @@ class FinalBooks:
         self._held_lots[at] += lots
         self.last_fill_ms = max(self.last_fill_ms, ts_ns // 1_000_000)
         self._last_fill_step = max(self._last_fill_step, fill.step)
-        self._changed_ms[at] = ts_ns // 1_000_000
         if self._day_books is not None:
             self._day_books.trade(fill.step, at, lots=lots, cash_quanta=-lots * fill.price - fill.fee)
 
@@ -347,7 +352,9 @@ class FinalBooks:
 
     def unreported_firings(self, symbols: Collection[str]) -> dict[str, int]:
         """Return the `Reason` of each stop in `symbols` that has fired, and may have had no alert."""
-        firings = self._firings.latest() if self.session.was_interrupted() else {}
+        status = self.session.read_swarm()
+        has_crashed = status is None or status.run_state is not RunState.STOPPED
+        firings = self._firings.latest() if has_crashed else {}
         fired = {self._symbols[at]: reason for at, reason in (firings | self._firings.fired).items()}
         return {symbol: reason for symbol, reason in fired.items() if symbol in symbols}
 
@@ -400,9 +407,9 @@ class FinalBooks:
         return self._state.portfolio.cash * self.scale.quantum.step
 
     def positions(self) -> dict[str, Position]:
-        """Return, by symbol, the open positions and those that must stay flat."""
+        """Return, by symbol, the open positions, and the signals and stops of the other symbols."""
         found = {symbol: self._position(at) for at, symbol in enumerate(self._symbols)}
-        return {symbol: each for symbol, each in found.items() if each.amount or each.stays_flat}
+        return {symbol: each for symbol, each in found.items() if each.amount or each.signal or each.stays_flat}
 
     def kept(self) -> dict[str, Decimal]:
         """Return, by symbol, what the owner keeps aside. It is empty if that is not on record, or without `keep`."""
@@ -432,28 +439,46 @@ class FinalBooks:
         position = converter.to_position(at, tracks, shortfall=shortfall, mark_ticks=self._mark(at))
         if not position.stop and (reason := self._firings.unfinished_reason(at)):
             position = replace(position, stop=reason, signal=1)
-        first_close_ms = 0 if self._market is None else self._market.closing_ms(0)
+        for due in state.exits.due((), state.portfolio):
+            if due.instrument == at:
+                position = replace(position, leaving=due.lots * self.scale.lots[at].step, leaving_reason=due.reason)
         return replace(
             position,
-            changed_ms=self._changed_ms.get(at, first_close_ms),
             distances=position.distances if state.logs_stops else None,
             former_strength=state.tracks.former_strength(at),
             has_rested=at in self._with_stop_order or state.has_rested(at),
         )
 
-    def instrument_of(self, symbol: str) -> int:
-        return self._symbols.index(symbol)
+    def continuation(self) -> Continuation | None:
+        """Return where a successor picks up; None on recorded prices."""
+        return None if self._market is None else self._market.continuation(min(self._last_steps) + 1)
 
-    def last_trade_id(self, at: int) -> int | None:
-        """Return the id up to which the session accounted for all trades: 0 if there was none, None if unknown."""
+    def is_flat(self, symbol: str) -> bool:
+        """Return whether the session holds nothing of a symbol, or only the dust of an earlier position."""
+        return self._state.is_flat(self._symbols.index(symbol))
+
+    def trades(self) -> dict[str, AccountedTrades]:
+        """Return the account's trades that these books have, for each symbol in which that is known."""
+        found = {symbol: self._trades(at) for at, symbol in enumerate(self._symbols)}
+        return {symbol: each for symbol, each in found.items() if each is not None}
+
+    def _trades(self, at: int) -> AccountedTrades | None:
+        state = self._state
+        inherited = self._takeover.trades.get(self._symbols[at])
         # A trade by hand may precede the session's last fill, but not one that was there when the books last matched.
-        own = self._balanced_at[at] if self._balanced_at else self._state.portfolio.last_trade_id(at)
-        newest = max(own, self._state.generations.booked_by_hand.get(at, 0), self._seen_trades.get(at, 0))
-        return newest if newest or at in self._seen_trades else None
-
-    def has_booked(self, at: int, trade_id: int) -> bool:
-        """Return whether a trade is one of the session's own fills."""
-        return self._state.portfolio.has_booked(at, trade_id)
+        own = 0
+        if self._balanced_at:
+            own = self._balanced_at[at]
+        elif inherited is None:
+            own = state.portfolio.last_trade_id(at)
+        up_to_id = max(own, state.generations.booked_by_hand.get(at, 0), self._seen_trades.get(at, 0))
+        own_ids = {*state.portfolio.recent_trade_ids(at), *self._own_trades[at]}
+        if inherited is not None:
+            up_to_id = max(up_to_id, inherited.up_to_id)
+            own_ids.update(inherited.later_ids)
+        elif not up_to_id and at not in self._seen_trades:
+            return None
+        return AccountedTrades(up_to_id, tuple(sorted(each for each in own_ids if each >= up_to_id)))
 
     def _mark(self, at: int) -> int:
         return int(self._state.marks[at]) or self._close_before_start(at)
@@ -465,7 +490,7 @@ class FinalBooks:
     def day_result(self) -> DayResult | None:
         """Return the result of `day` up to each position's `close`; None if a price that it needs is not on record."""
         assert self._day_books is not None
-        opening = read_opening(self.session)
+        opening = self._takeover.opening
         is_inherited = day_of(opening.day_ns // 1_000_000) == self.day
         try:
             return self._day_books.result(
@@ -510,15 +535,16 @@ class FinalBooks:
             return Restriction(gate.state, gate.reason, self._closed_by(gate.uncommitted))
         return Restriction(state.trading, state.trading_reason, self._closed_by(state.trading_change))
 
-    def operator_changes(self) -> OperatorChanges:
-        """Return the limits and parameters that differ from the session's settings, including inherited ones."""
+    def controls(self) -> Controls:
+        """Return the limits and parameters with which the session ended."""
         first = genesis_state(self._settings, self._data.spec, self.session.first_roster())
-        before = first.limits_in_money()
+        defaults = first.limits_in_money() | self._takeover.default_limits
         limits = self._state.limits_in_money()
         parameters = self._state.parameters
-        return OperatorChanges(
-            lowered_limits={name: value for name, value in limits.items() if value < before[name]},
-            raised_limits={name: value for name, value in limits.items() if value > before[name]},
+        return Controls(
+            settings=self._settings,
+            limits=limits,
+            operator_limits=frozenset(name for name, value in limits.items() if value != defaults[name]),
             parameters={name: value for name, value in parameters.items() if value != first.parameters.get(name)},
         )
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
 
 from core.market.live.live_market import LiveMarket
 from core.model.scale import MarketScale
 from core.model.stops import NO_DISTANCES
-from core.runtime.session.takeover import Position
+from core.runtime.session.takeover import OpenLot, Position
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import Tracks
 from core.state.shortfalls import Shortfall
@@ -46,31 +47,53 @@ class PositionConverter:
             decided_ms=self._closing_ms(tracks.steps[at]) if was_decided else 0,
             weight_ppm=tracks.weights_ppm[at],
             distances=tracks.distances[at],
-            interval="" if self.market is None else self.market.step,
             commission=shortfall.commission_lots * lot,
             withdrawn=shortfall.transferred_lots * lot,
             is_drained=shortfall.is_drained,
+            is_tracked=is_tracked,
+            lots=tuple(self._open_lots(at)),
         )
+
+    def _open_lots(self, at: int) -> Iterator[OpenLot]:
+        quantum = self.scale.quantum.step
+        for step, lots, value, fee in self.portfolio.open_lots(at):
+            amount = lots * self.scale.lots[at].step
+            yield OpenLot(decided_ms=self._closing_ms(step), amount=amount, value=value * quantum, fee=fee * quantum)
+
+    def to_lots(self, at: int, position: Position) -> tuple[tuple[int, int, int, int], ...]:
+        """Return the rows for `Portfolio.inherit_lots`; none unless they make up exactly the starting holding."""
+        lot = self.scale.lots[at].step
+        quanta = self.scale.quantum.count_nearest
+        rows = tuple(
+            (self._step_until(each.decided_ms), int(each.amount / lot), quanta(each.value), quanta(each.fee))
+            for each in position.lots
+        )
+        quantities = [lots for _, lots, _, _ in rows]
+        return rows if all(quantities) and sum(quantities) == abs(self.portfolio.positions.item(at)) else ()
 
     def to_tracks(self, at: int, position: Position) -> Tracks:
         """Return the tracks of the single instrument `at` at the start of the session."""
         lots: int = self.portfolio.positions.item(at)
-        if not (lots or position.stays_flat):
+        if not (lots or position.signal or position.stays_flat):
             return Tracks.undecided(1)
         target = 0
-        if position.signal > 0 and not position.stop:
-            target = max(0, lots + int(position.unfilled / self.scale.lots[at].step))
-        high = low = round(self.portfolio.average_price(at)) if lots else 0
-        if lots and position.amount:
-            high = self._ticks(at, position.high)
-            low = self._ticks(at, position.low)
+        if position.signal and not position.stop:
+            target = lots + int(position.unfilled / self.scale.lots[at].step)
+            target = max(0, target) if position.signal > 0 else min(0, target)
+        side = high = low = 0
+        if lots and position.is_tracked:
+            side = 1 if lots > 0 else -1
+            high = low = round(self.portfolio.average_price(at))
+            if position.amount:
+                high = self._ticks(at, position.high)
+                low = self._ticks(at, position.low)
         return Tracks(
             steps=[self._step_until(position.decided_ms)],
             closes=[self._ticks(at, position.close)],
             signals=[position.signal],
             targets=[target],
             stops=[position.stop],
-            sides=[1 if lots else 0],
+            sides=[side],
             entry_steps=[self._step_until(position.entered_ms) if lots else 0],
             highs=[high],
             lows=[low],

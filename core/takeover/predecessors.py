@@ -9,11 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
-from decimal import Decimal
 from typing import Final
-
-from msgspec import structs
 
 from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
@@ -23,82 +19,19 @@ from core.runtime.registry.account import Account, stored_account
 from core.runtime.registry.account_keys import same_account
 from core.runtime.registry.overlap import last_stopped_at
 from core.runtime.registry.swarms import Activity, KnownSwarm, known_swarms
-from core.runtime.session import Session, SessionError
-from core.runtime.session.takeover import Cession, Position, is_pending, last_active_ns, read_handed_over, read_takeover
+from core.runtime.session import SessionError
+from core.runtime.session.takeover import Cession, is_pending, read_handed_over, read_takeover
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_source import strategy_sources
 from core.state.signed_changes import TradingState
 from core.takeover.adoption import end_text, stop_text
-from core.takeover.books import FinalBooks, Restriction, day_of, read_books
-from core.takeover.inheritance import Legacy, figure, merged
+from core.takeover.dropped import HeldSymbolError, check_dropped
+from core.takeover.earlier import Earlier
+from core.takeover.inheritance import Legacy, figure
 from core.takeover.settling import OrderLookup
-from core.takeover.stop_books import EndedStop, amounts_of
-from core.takeover.symbol_order import strategy_by_rows
 
 ENDING_S_MAX: Final = 60.0
 """How long to wait for a swarm that is shutting down."""
 POLL_S: Final = 0.25
-
-
-@dataclass(slots=True)
-class _Earlier:
-    """A stopped session. Its books are read only if they are needed."""
-
-    swarm: KnownSwarm
-    active_ns: int
-    _books: FinalBooks | None = None
-
-    @property
-    def session(self) -> Session:
-        return self.swarm.session
-
-    def books(self) -> FinalBooks:
-        if self._books is None:
-            self._books = read_books(self.session)
-        return self._books
-
-    def keeps_holdings(self) -> bool:
-        return self.session.settings().existing_holdings == "keep"
-
-    def unclaimed_symbols(self) -> set[str]:
-        return set(self.swarm.symbols) - read_handed_over(self.session).symbols
-
-    def restriction(self, owned: Collection[str]) -> Restriction:
-        """Return the trading state. Its `flatten` covers only `owned`, so that it sells no later session's position."""
-        restriction = self.books().restriction()
-        return replace(restriction, closing=tuple(symbol for symbol in restriction.closing if symbol in owned))
-
-    def positions(self) -> dict[str, Position]:
-        if (stored := read_handed_over(self.session).positions) is not None:
-            return stored if self._books is None else _after_stops(stored, self._books.ended_stops)
-        positions = self.books().positions()
-        takeover = read_takeover(self.session)
-        for symbol, remainder in ({} if takeover is None else takeover.remainders).items():
-            managed = positions.get(symbol)
-            positions[symbol] = merged(managed, remainder)
-            if managed is not None and managed.stop:  # A remainder is part of the position that was stopped out.
-                positions[symbol] = structs.replace(positions[symbol], stop=managed.stop, signal=managed.signal)
-        return positions
-
-    def kept(self) -> dict[str, Decimal]:
-        """Return what the owner keeps aside, by symbol. The session's books count its remainders as the owner's."""
-        kept = self.books().kept()
-        takeover = read_takeover(self.session)
-        for symbol, remainder in ({} if takeover is None else takeover.remainders).items():
-            if symbol in kept:
-                kept[symbol] = max(Decimal(0), kept[symbol] - remainder.amount)
-        return kept
-
-
-def _after_stops(stored: dict[str, Position], ended: Collection[EndedStop]) -> dict[str, Position]:
-    """Return the positions that an earlier takeover stored, without what their stop orders have sold since."""
-    positions = dict(stored)
-    for each in ended:
-        position = positions.get(each.order.symbol)
-        if position is not None and each.sold:
-            amount = max(Decimal(0), position.amount - each.sold)
-            positions[each.order.symbol] = structs.replace(position, amount=amount, stop=each.order.reason, signal=1)
-    return positions
 
 
 def swarms_on(account: Account) -> list[KnownSwarm]:
@@ -138,7 +71,7 @@ def _is_ending(swarm: KnownSwarm) -> bool:
     return status is not None and status.run_state in (RunState.STOPPING, RunState.STOPPED)
 
 
-def _stopped(swarms: list[KnownSwarm]) -> list[_Earlier]:
+def _stopped(swarms: list[KnownSwarm]) -> list[Earlier]:
     """Return the stopped sessions that have owned positions, last active first. Copies of a session count once."""
 
     def rank(swarm: KnownSwarm) -> tuple[bool, bool, int, bool]:
@@ -153,7 +86,7 @@ def _stopped(swarms: list[KnownSwarm]) -> list[_Earlier]:
         roster_file = swarm.session.roster_file
         originals[roster_file.read_bytes() if roster_file.exists() else swarm.name] = swarm
     found = [
-        _Earlier(swarm, last_active_ns(swarm.session))
+        Earlier(swarm.session, swarm.name, swarm.symbols)
         for swarm in originals.values()
         if swarm.activity is Activity.STOPPED and not is_pending(swarm.session)
     ]
@@ -188,8 +121,10 @@ class Predecessors:
         self._settings = settings
         self._view = view
         self._say = say
-        self._owners: dict[str, _Earlier] = {}
-        self._settled: list[_Earlier] = []
+        self._owners: dict[str, Earlier] = {}
+        self._accounts: dict[str, Account | None] = {}
+        """The account on record for each session, by its name."""
+        self._settled: list[Earlier] = []
         self.legacies: list[Legacy] = []
         self.cessions: list[Cession] = []
         self.warnings: list[str] = []
@@ -200,32 +135,20 @@ class Predecessors:
         """Settle and read the sessions that own any of `symbols`. Raises SessionError if their books stay unknown."""
         self._warn_of_unreadable(swarms, set(symbols))
         self._warn_of_other_keys(symbols)
+        self._accounts = {each.name: each.account for each in swarms}
         busy = {symbol for each in swarms if each.activity is Activity.RUNNING for symbol in each.symbols}
         for earlier in _stopped(swarms):
             available = earlier.unclaimed_symbols() - busy
             wanted = available.intersection(symbols)
             try:
                 self._examine(earlier, available, wanted)
+            except HeldSymbolError:
+                raise
             except (ConnectorError, ConfigError, OSError, SessionError) as error:
-                text = f"cannot find out what session {earlier.swarm.name} left open on this account: {error}"
+                text = f"cannot find out what session {earlier.name} left open on this account: {error}"
                 if wanted.difference(self._owners):
                     raise SessionError(text) from error
                 self.warnings.append(text)
-
-    def stops_still_rest(self, view: ExchangeView) -> bool:
-        """Look up the resting stops again, to prove that `view` shows no fill of them. Raises SessionError."""
-        amounts = amounts_of([stop for legacy in self.legacies for stop in legacy.stops])
-        locked = {asset: balance.locked for asset, balance in view.balances.items()}
-        if any(locked.get(each.base, 0) < amounts.get(plain_symbol(each.symbol), 0) for each in view.symbols):
-            time.sleep(HISTORY_LAG_MS_MAX / 1e3)  # The balances may show a fill before a lookup does.
-        for earlier in self._settled:
-            requests = [each.request for each in earlier.books().open_stops(earlier.unclaimed_symbols())]
-            try:
-                if requests and not asyncio.run(self._lookup(earlier).are_resting(requests)):
-                    return False
-            except (ConnectorError, OSError) as error:
-                raise SessionError(f"cannot look up the stops of session {earlier.swarm.name}: {error}") from error
-        return True
 
     def _warn_of_unreadable(self, swarms: list[KnownSwarm], symbols: set[str]) -> None:
         """Warn of each swarm that traded one of `symbols` last, but from which nothing can be taken over."""
@@ -259,38 +182,41 @@ class Predecessors:
                     f"`tradetui start {swarm.name}` with the new key"
                 )
 
-    def _examine(self, earlier: _Earlier, available: set[str], wanted: set[str]) -> None:
+    def _examine(self, earlier: Earlier, available: set[str], wanted: set[str]) -> None:
         owned = {symbol for symbol in available if self._is_owner(earlier, symbol)}
         if not (owned or wanted) or not self._is_on_account(earlier, owned):
             return
-        cession = Cession(earlier.session, tuple(sorted(wanted)), positions=None, active_ns=earlier.active_ns)
         if owned & wanted:
             self._settle(earlier)
-            cession = replace(cession, positions=earlier.positions(), orders=tuple(earlier.books().settled_orders))
-            self.legacies.append(self._legacy(earlier, owned & wanted))
-        if wanted:
-            self.cessions.append(cession)
+            self.legacies.append(earlier.legacy(owned & wanted, self.warnings))
+            # A takeover of release 0.7 could split a session. Its other symbols keep waiting for their own successor.
+            if not read_handed_over(earlier.session).claims:
+                self.warnings += check_dropped(earlier, owned - wanted, self._settings, self._view)
+                wanted = available
+            self.cessions.append(earlier.cession(wanted))
+        elif wanted:
+            self.cessions.append(Cession(earlier.session, tuple(sorted(wanted)), None, earlier.active_ns))
         self._owners = dict.fromkeys(owned, earlier) | self._owners
         if wanted and not owned & wanted:
             self._take_safeguards(earlier)
         protected = self._warn_of_stops_left(earlier, owned ^ wanted)
         if left := self._listed(earlier, owned - wanted - protected):
             self.warnings.append(
-                f"cannot manage {left} of session {earlier.swarm.name}: no stop protects a position until a session "
+                f"cannot manage {left} of session {earlier.name}: no stop protects a position until a session "
                 "that trades its symbol takes it over"
             )
         if earlier.keeps_holdings() and (abandoned := self._listed(earlier, wanted - owned)):
             self.warnings.append(
-                f"session {earlier.swarm.name} once left {abandoned}, which the sessions after it did not take over; "
+                f"session {earlier.name} once left {abandoned}, which the sessions after it did not take over; "
                 "whatever remains of that counts as your own holding"
             )
         elif read_takeover(earlier.session) is not None and (outdated := self._listed(earlier, wanted - owned)):
             self.warnings.append(
-                f"session {earlier.swarm.name} held {outdated}, but another session traded the same symbols until "
+                f"session {earlier.name} held {outdated}, but another session traded the same symbols until "
                 "later; anything beyond that session's positions counts as your own holding"
             )
 
-    def _warn_of_stops_left(self, earlier: _Earlier, symbols: set[str]) -> set[str]:
+    def _warn_of_stops_left(self, earlier: Earlier, symbols: set[str]) -> set[str]:
         """Warn of the session's stop orders in `symbols`, which are not taken over, and return their symbols."""
         if not symbols or not earlier.session.settings().beginning.logs_stops:
             return set()
@@ -298,32 +224,26 @@ class Predecessors:
         state = "still rests" if earlier in self._settled else "may still rest"
         for stop in stops:
             self.warnings.append(
-                f"{stop_text(stop)} of session {earlier.swarm.name} {state} at the exchange. This session does not "
+                f"{stop_text(stop)} of session {earlier.name} {state} at the exchange. This session does not "
                 "take that position over, so it neither moves nor cancels the order"
             )
         return {stop.symbol for stop in stops}
 
-    def _take_safeguards(self, earlier: _Earlier) -> None:
+    def _take_safeguards(self, earlier: Earlier) -> None:
         """Take the halt and the limits of a session whose positions are outdated."""
-        if earlier.session.was_interrupted():
-            legacy = Legacy(
-                name=earlier.swarm.name,
-                positions={},
-                was_interrupted=True,
-                restriction=earlier.restriction(owned=()),
-                changes=earlier.books().operator_changes(),
-            )
-            self.legacies.append(legacy)
+        restriction = earlier.restriction(owned=())
+        controls = earlier.books().controls()
+        self.legacies.append(Legacy(name=earlier.name, positions={}, restriction=restriction, controls=controls))
 
-    def _is_owner(self, earlier: _Earlier, symbol: str) -> bool:
+    def _is_owner(self, earlier: Earlier, symbol: str) -> bool:
         later = self._owners.get(symbol)
         if later is None:
             return True
         return later.keeps_holdings() and earlier.keeps_holdings() and read_takeover(earlier.session) is not None
 
-    def _is_on_account(self, earlier: _Earlier, owned: set[str]) -> bool:
+    def _is_on_account(self, earlier: Earlier, owned: set[str]) -> bool:
         """Return whether the session used this account. Unless its first key is known to, its orders are the proof."""
-        account = earlier.swarm.account
+        account = self._accounts[earlier.name]
         if account is not None and same_account(account, self._account):
             return True
         if not owned:
@@ -336,18 +256,18 @@ class Predecessors:
         left = self._listed(earlier, owned)
         if left or earlier.books().restriction().state is not TradingState.ACTIVE:
             self.warnings.append(
-                f"session {earlier.swarm.name} left {left or 'a halt'}, which is not taken over: it may have used "
+                f"session {earlier.name} left {left or 'a halt'}, which is not taken over: it may have used "
                 "another API key, and this account does not show its orders"
             )
         return False
 
-    def _lookup(self, earlier: _Earlier) -> OrderLookup:
+    def _lookup(self, earlier: Earlier) -> OrderLookup:
         return OrderLookup(earlier.books(), self._settings, self._view.clock_skew_ms)
 
-    def _settle(self, earlier: _Earlier) -> None:
+    def _settle(self, earlier: Earlier) -> None:
         requests = []
         if read_handed_over(earlier.session).positions is None:
-            self._say(f"reading the books of session {earlier.swarm.name}")
+            self._say(f"reading the books of session {earlier.name}")
             requests = [each for each in earlier.books().open_orders.values() if not each.trigger_ticks]
         waiting = ", and waiting for any that may still arrive there" if requests else ""
         books = earlier.books()
@@ -356,114 +276,11 @@ class Predecessors:
             self._say(f"settling its {count:,} open order{'s' if count > 1 else ''} at the venue{waiting}")
             asyncio.run(self._lookup(earlier).settle(requests))
         self._settled.append(earlier)
-        self.warnings += [end_text(each, earlier.swarm.name) for each in books.ended_stops]
+        self.warnings += [end_text(each, earlier.name) for each in books.ended_stops]
         last_fill_s = min(time.time(), (books.last_fill_ms - self._view.clock_skew_ms) / 1e3)
         self.balances_final_s = max(self.balances_final_s, last_fill_s + HISTORY_LAG_MS_MAX / 1e3)
 
-    def _legacy(self, earlier: _Earlier, symbols: set[str]) -> Legacy:
-        takeover = read_takeover(earlier.session)
-        books = earlier.books()
-        legacy = Legacy(
-            name=earlier.swarm.name,
-            positions={symbol: each for symbol, each in earlier.positions().items() if symbol in symbols},
-            keeps_holdings=earlier.keeps_holdings(),
-            kept={symbol: amount for symbol, amount in earlier.kept().items() if symbol in symbols},
-            capital=Decimal(str(earlier.session.settings().capital)),
-            was_interrupted=earlier.session.was_interrupted(),
-            restriction=earlier.restriction(symbols),
-            changes=books.operator_changes(),
-            grant=earlier.swarm.name if takeover is None else takeover.grant or takeover.token,
-            needs_confirmation=takeover is None,
-            stops=tuple(books.open_stops(symbols)),
-            fired=books.unreported_firings(symbols),
-            dates_daily_bars=earlier.session.settings().beginning.dates_daily_bars,
-            remembered=books.remembered,
-            remembered_ms=books.remembered_ms,
-            strategy_by_rows=strategy_by_rows(earlier.session),
-            strategies=len(strategy_sources(earlier.session.settings().strategy)),
-            symbols=books.symbols,
-        )
-        if read_handed_over(earlier.session).positions is not None:
-            return replace(legacy, proceeds=sum((each.value - each.fee for each in books.ended_stops), Decimal(0)))
-        legacy = replace(legacy, cash=books.cash, sold_by_hand=self._sold_by_hand(earlier, legacy))
-        if books.day is None:
-            return legacy
-        if (result := books.day_result()) is None:
-            self.warnings.append(
-                f"the daily loss of session {legacy.name} does not carry over: it lacks some of that day's prices"
-            )
-            return legacy
-        if books.day == day_of(round(time.time() * 1e3 + self._view.clock_skew_ms)):
-            missing = self._missing_amounts(legacy)
-            loss = self._lost_on_missing_coins(earlier, legacy, missing)
-            if missing or self._may_have_lost_cash(books.cash, legacy.capital):  # The requests delay the start.
-                loss += self._lost_on_round_trips(earlier, symbols)
-            result = replace(result, equity=result.equity - loss)
-        return replace(legacy, day_results={books.day: result})
-
-    def _sold_by_hand(self, earlier: _Earlier, legacy: Legacy) -> dict[str, Decimal]:
-        """Look up the sales that may have reached a position beside kept coins. A deposit hides them in a balance."""
-        locked = amounts_of(legacy.stops)
-        exposed = [symbol for symbol, each in legacy.positions.items() if each.amount > locked.get(symbol, 0)]
-        # A later session's trades in a symbol would look like the owner's.
-        symbols = sorted(set(exposed).difference(self._owners))
-        if not symbols or not legacy.keeps_holdings:
-            return {}
-        try:
-            return asyncio.run(self._lookup(earlier).sold_by_hand(symbols))
-        except (ConnectorError, OSError):
-            self.warnings.append(
-                f"the venue did not list the trades since session {legacy.name}, so only the balances show whether you "
-                "have sold its positions"
-            )
-            return {}
-
-    def _may_have_lost_cash(self, booked: Decimal, capital: Decimal) -> bool:
-        """Return whether trades by hand may have cost the swarm cash. A deposit can hide that, unless it is kept."""
-        cash = self._view.holding(self._view.symbols[0].quote)
-        return cash < booked if capital else cash != booked
-
-    def _lost_on_round_trips(self, earlier: _Earlier, symbols: set[str]) -> Decimal:
-        try:
-            return asyncio.run(self._lookup(earlier).round_trip_loss(sorted(symbols)))
-        except (ConnectorError, OSError):
-            self.warnings.append(
-                f"the venue did not list the trades since session {earlier.swarm.name}, so the daily loss leaves out "
-                "any round trip by hand"
-            )
-            return Decimal(0)
-
-    def _missing_amounts(self, legacy: Legacy) -> dict[str, Decimal]:
-        missing = {}
-        for rules in self._view.symbols:
-            symbol = plain_symbol(rules.symbol)
-            if symbol in legacy.positions:
-                kept = legacy.kept.get(symbol, Decimal(0))
-                amount = legacy.positions[symbol].amount - legacy.left_of(symbol, self._view.holding(rules.base), kept)
-                if amount > 0 and amount >= rules.quantity.step:
-                    missing[symbol] = amount
-        return missing
-
-    def _lost_on_missing_coins(self, earlier: _Earlier, legacy: Legacy, missing: dict[str, Decimal]) -> Decimal:
-        """Return what coins lost between the session's last close and their sale by hand or their withdrawal."""
-        if not missing:
-            return Decimal(0)
-        try:
-            prices = asyncio.run(self._lookup(earlier).leaving_prices(missing))
-        except (ConnectorError, OSError):
-            prices = {}
-        loss = Decimal(0)
-        for symbol, amount in missing.items():
-            if price := prices.get(symbol):
-                loss += amount * (legacy.positions[symbol].close - price)
-            else:
-                self.warnings.append(
-                    f"the venue gave no price for the {symbol} that left the account, so the daily loss counts it at "
-                    f"the last close of session {legacy.name}"
-                )
-        return loss
-
-    def _listed(self, earlier: _Earlier, symbols: set[str]) -> str:
+    def _listed(self, earlier: Earlier, symbols: set[str]) -> str:
         """List the session's positions in `symbols`, except dust and those whose asset has left the account."""
         if not symbols:
             return ""

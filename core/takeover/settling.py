@@ -1,4 +1,4 @@
-"""Finds out at the venue how a stopped session's open orders ended, and at what price its coins left the account.
+"""Finds out at the venue how a stopped session's open orders ended.
 
 An ordinary order that still rests there is cancelled. A stop order never is: it protects a position that the new
 session may yet fail to take over.
@@ -9,14 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
-from decimal import Decimal
 from typing import Final
 
 from core.gateway.adapters.factory import unchecked_connector
 from core.gateway.connector import (
-    BookSource,
     Connector,
     RenamesOrders,
     RulesSource,
@@ -25,11 +23,8 @@ from core.gateway.connector import (
     remember_stop_at,
 )
 from core.gateway.doubts import SETTLE_MS, may_precede_sync
-from core.gateway.exits.pricing import band_ticks
 from core.gateway.settings import GatewaySettings
-from core.gateway.transfer_prices import TransferPrices
 from core.market.live.exchange_clock import ExchangeClock
-from core.market.live.source import Book
 from core.model.orders import FINAL, OrderRequest
 from core.model.records import OrderState
 from core.runtime.session import SessionError
@@ -39,7 +34,6 @@ from core.takeover.books import FinalBooks
 PAUSE_S: Final = 2.0
 PATIENCE_MS: Final = 30_000
 """How long the venue may take to end an order and list its trades."""
-PRICING_S_MAX: Final = 10.0
 
 
 class _NoStream:
@@ -63,7 +57,6 @@ class OrderLookup:
 
     def __init__(self, books: FinalBooks, settings: Settings, clock_skew_ms: float) -> None:
         self._books = books
-        self._band_bps = settings.price_band_bps
         self._clock = ExchangeClock()
         self._clock.heard(round(time.time() * 1e3 + clock_skew_ms))
         chosen = GatewaySettings(books.session.directory, recv_window_ms=5_000, clock=self._clock)
@@ -97,51 +90,6 @@ class OrderLookup:
                 if request.trigger_ticks:  # A stop may have changed just now, and lookups lag behind a change.
                     since_ms = max(since_ms, began_ms)
                 await self._settle(request, since_ms + SETTLE_MS)
-
-    async def are_resting(self, requests: Sequence[OrderRequest]) -> bool:
-        async with self._connected(requests):
-            return all([_is_untouched(await self._connector.query(request)) for request in requests])
-
-    async def leaving_prices(self, missing: Mapping[str, Decimal]) -> dict[str, Decimal]:
-        """Return, by symbol, the price at which a gateway would book the `missing` amount; 0 if it is unknown."""
-        async with asyncio.timeout(PRICING_S_MAX), self._connected(()):
-            return {symbol: await self._leaving_price(symbol, amount) for symbol, amount in missing.items()}
-
-    async def _leaving_price(self, symbol: str, amount: Decimal) -> Decimal:
-        at = self._books.instrument_of(symbol)
-        book = await self._connector.depth(at, 1) if isinstance(self._connector, BookSource) else ((), ())
-        prices = await self._read_trades_by_hand(at, book)
-        scale = self._books.scale
-        return prices.price_ticks(at, -scale.lots[at].count_nearest(amount)) * scale.ticks[at].step
-
-    async def round_trip_loss(self, symbols: Sequence[str]) -> Decimal:
-        """Return what the owner has lost on round trips and commissions since the session's last known trades."""
-        loss_quanta = 0
-        async with asyncio.timeout(PRICING_S_MAX) as timeout, self._connected(()):
-            for at in map(self._books.instrument_of, symbols):
-                timeout.reschedule(asyncio.get_running_loop().time() + PRICING_S_MAX)
-                prices = await self._read_trades_by_hand(at, book=((), ()))
-                loss_quanta += max(0, -prices.result_quanta(at))
-        return loss_quanta * self._books.scale.quantum.step
-
-    async def sold_by_hand(self, symbols: Sequence[str]) -> dict[str, Decimal]:
-        """Return, by symbol, how much more the owner has sold than bought since the session's last known trades."""
-        sold = {}
-        async with asyncio.timeout(PRICING_S_MAX) as timeout, self._connected(()):
-            for symbol in symbols:
-                timeout.reschedule(asyncio.get_running_loop().time() + PRICING_S_MAX)
-                at = self._books.instrument_of(symbol)
-                prices = await self._read_trades_by_hand(at, book=((), ()))
-                sold[symbol] = prices.sold_lots(at) * self._books.scale.lots[at].step
-        return sold
-
-    async def _read_trades_by_hand(self, at: int, book: Book) -> TransferPrices:
-        prices = TransferPrices(lambda _: book, lambda price: band_ticks(price, self._band_bps))
-        if (last_id := self._books.last_trade_id(at)) is not None:
-            for trade in await self._connector.trades_after(at, last_id):
-                if not self._books.has_booked(at, trade.trade.trade_id):
-                    prices.traded_by_hand(trade)
-        return prices
 
     @contextlib.asynccontextmanager
     async def _connected(self, requests: Sequence[OrderRequest]) -> AsyncIterator[None]:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from core.gateway.connector import AccountTrade
+from core.runtime.session.takeover import AccountedTrades
 from core.state.handover import BookedTrades
 
 
@@ -17,6 +18,8 @@ class BooksStart:
     """In the exchange's time."""
     has_balances: bool
     """Whether they began with the account's balances of that time. Otherwise the first gateway reports the balances."""
+    taken_over: Mapping[int, AccountedTrades] = field(default_factory=dict)
+    """The instruments that began with an earlier session's books instead, and the trades in those books."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +30,13 @@ class InheritedTrades:
     """The exchange's time before which all trades are part of the starting balances."""
     booked: Sequence[BookedTrades]
     """What the log has booked, by instrument."""
+    taken_over: Mapping[int, AccountedTrades] = field(default_factory=dict)
+    """A copy of `BooksStart.taken_over`."""
 
     def is_booked(self, found: AccountTrade) -> bool:
+        earlier = self.taken_over.get(found.instrument)
+        if earlier is not None and found.trade.trade_id in earlier.later_ids:
+            return True
         return found.trade.trade_id in self.booked[found.instrument].later_ids
 
     def last_id_before_session(self, latest: Sequence[AccountTrade]) -> int:

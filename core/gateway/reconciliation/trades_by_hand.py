@@ -72,6 +72,11 @@ class TradesByHand:
         return self._inherited is not None
 
     @property
+    def has_taken_over(self) -> bool:
+        """Whether the books are an earlier session's, so that even matching balances may hide trades by hand."""
+        return self._inherited is not None and bool(self._inherited.taken_over)
+
+    @property
     def awaits_booking(self) -> bool:
         """Whether the owner has made a trade that the books may still lack."""
         return self.entry_pause is not None and self.entry_pause.awaits_comparison
@@ -118,6 +123,8 @@ class TradesByHand:
         assert isinstance(self._connector, AccountHistory)
         if self._inherited is None:
             return await self._connector.newest_trade_id(instrument)
+        if instrument in self._inherited.taken_over:
+            return self._inherited.taken_over[instrument].up_to_id
         return self._inherited.last_id_before_session(await self._connector.trades_after(instrument, LATEST_TRADES))
 
     def _own_last_trades(self) -> list[int]:

@@ -67,6 +67,16 @@ def parse_step(text: str) -> int:
 
 
 @dataclass(frozen=True, slots=True)
+class Continuation:
+    """Where a session picks up after the one that it takes over from, in exchange time."""
+
+    origin_ms: int
+    """When the bot's first bar opened."""
+    undecided_ms: int
+    """When the first bar opened that no earlier session has decided."""
+
+
+@dataclass(frozen=True, slots=True)
 class LiveMarket:
     """Describes a live market. It is fixed when the session is created, and identical in all of its processes."""
 
@@ -87,6 +97,24 @@ class LiveMarket:
     facts: dict[str, Any] = field(default_factory=dict)
     opened_ms: int = 0
     """When the session was created, in exchange time; 0 for a session of release 0.5 or earlier."""
+    origin_ms: int = 0
+    """This field and the next are those of a `Continuation`; 0 in a bot's first session."""
+    undecided_ms: int = 0
+
+    @property
+    def steps_before(self) -> int:
+        """The number of bars between the bot's first one and step 0."""
+        return max(0, -self.step_at(self.origin_ms)) if self.origin_ms else 0
+
+    @property
+    def first_whole_step(self) -> int:
+        """The first step whose bar lies wholly after the positions with which the session started were last decided."""
+        return self.step_at(self.undecided_ms - 1) + 1 if self.undecided_ms else 1
+
+    def continuation(self, undecided_step: int) -> Continuation:
+        """Return where a successor picks up, if this session has decided every step before `undecided_step`."""
+        undecided_ms = self.opening_ms(undecided_step) if undecided_step else self.undecided_ms or self.start_ms
+        return Continuation(origin_ms=self.origin_ms or self.start_ms, undecided_ms=undecided_ms)
 
     @property
     def step_ms(self) -> int:
@@ -166,6 +194,7 @@ class LiveMarket:
             ts_ns=ends_ms.astype(np.int64) * 1_000_000,
             events=LiveBars(rows),
             first_rows=firsts if firsts.any() else None,
+            steps_before=self.steps_before,
         )
 
 

@@ -15,9 +15,17 @@ from core.market.choices import Wanted
 from core.market.errors import MarketDataError
 from core.market.live.history_need import BARS_MIN, BUILT_IN_NEED, HistoryNeed
 from core.market.live.live_bars import UNKNOWN_VOLUME, Bar
-from core.market.live.live_market import HISTORY_LEAST, HISTORY_ROWS, LiveMarket, MarketChoice, first_rows, parse_step
+from core.market.live.live_market import (
+    HISTORY_LEAST,
+    HISTORY_ROWS,
+    Continuation,
+    LiveMarket,
+    MarketChoice,
+    first_rows,
+    parse_step,
+)
 from core.market.live.pause import Pause
-from core.market.live.source import Listing, MarketSource, Page, SourceError
+from core.market.live.source import Listing, MarketSource, Page, SourceError, UnknownSymbolError
 from core.market.spec import Instruments
 from core.market.symbols import sorted_symbols
 from core.market.units import chosen_lots, units_for
@@ -64,7 +72,13 @@ def source_for(market: LiveMarket, pause: Pause | None = None) -> MarketSource:
 
 
 def open_market(
-    choice: MarketChoice, address: str, step: str, wanted: Wanted, *, need: HistoryNeed | None = BUILT_IN_NEED
+    choice: MarketChoice,
+    address: str,
+    step: str,
+    wanted: Wanted,
+    *,
+    need: HistoryNeed | None = BUILT_IN_NEED,
+    after: Continuation | None = None,
 ) -> OpenedMarket:
     """Fetch a market's listings and history. Safe to call inside an event loop.
 
@@ -73,7 +87,7 @@ def open_market(
     name = f"{choice.exchange}:{','.join(choice.symbols)}"
     try:
         with ThreadPoolExecutor(1) as thread:
-            opened = thread.submit(asyncio.run, _open(choice, address, step, wanted)).result()
+            opened = thread.submit(asyncio.run, _open(choice, address, step, wanted, after=after)).result()
         if need is not None and (shortage := need.shortage(opened.bar_counts, step)):
             raise ValueError(shortage)
         return opened
@@ -81,7 +95,9 @@ def open_market(
         raise MarketDataError(name, str(error), "See docs/reference/markets.md") from error
 
 
-async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -> OpenedMarket:
+async def _open(
+    choice: MarketChoice, address: str, step: str, wanted: Wanted, *, after: Continuation | None
+) -> OpenedMarket:
     step_ms = parse_step(step)
     source = source_of(choice.exchange, address, step=step)
     try:
@@ -107,8 +123,12 @@ async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
     source = source_for(market)
     try:
         pages = [await _pages(source, market, 0)]
-        if (aligned := _aligned(market, pages[0])) != market:
-            market, pages = aligned, []
+        first_start_ms = market.start_ms
+        market = _aligned(market, pages[0])
+        if after is not None:
+            market = _continued(market, after)
+        if market.start_ms != first_start_ms:
+            pages = []
         pages += [await _pages(source, market, at) for at in range(len(pages), len(listings))]
     finally:
         await source.close()
@@ -116,6 +136,22 @@ async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
     # A young symbol must not shorten the history of the others.
     rows = min((len(bars) for bars in history if len(bars) >= HISTORY_LEAST), default=HISTORY_LEAST)
     return OpenedMarket(market, np.stack([_padded(bars[-rows:], rows) for bars in history], axis=1))
+
+
+def is_traded(exchange: str, address: str, symbol: str) -> bool:
+    """Return whether an exchange still trades a symbol. Raises SourceError if it does not respond."""
+
+    async def look_up() -> bool:
+        source = source_of(exchange, address, step="1d")
+        try:
+            (listing,) = await source.listings([symbol])
+        except UnknownSymbolError:
+            return False
+        finally:
+            await source.close()
+        return not listing.obstacle
+
+    return asyncio.run(look_up())
 
 
 def _padded(bars: NDArray[np.int64], rows: int) -> NDArray[np.int64]:
@@ -164,6 +200,15 @@ def _aligned(market: LiveMarket, pages: Sequence[Page]) -> LiveMarket:
     openings_ms = [bar.opening_ms for page in pages for bar in page.bars]
     shift_ms = (market.start_ms - max(openings_ms, default=market.start_ms)) % market.step_ms
     return replace(market, start_ms=market.start_ms - shift_ms)
+
+
+def _continued(market: LiveMarket, after: Continuation) -> LiveMarket:
+    """Return `market` with the first undecided bar as step 0.
+
+    Of several missed bars, a swarm decides only the last. The others therefore belong to the history.
+    """
+    step = min(max(-1, market.step_at(after.undecided_ms)), market.step_at(market.opened_ms))
+    return replace(market, start_ms=market.opening_ms(step), origin_ms=after.origin_ms, undecided_ms=after.undecided_ms)
 
 
 def _history(market: LiveMarket, listing: Listing, pages: Sequence[Page]) -> NDArray[np.int64]:

@@ -36,11 +36,20 @@ HANDED_OVER: Final = "handed-over.json"
 _Record = TypeVar("_Record")
 
 
+class OpenLot(msgspec.Struct, frozen=True, kw_only=True):
+    """What is left of one purchase, or of one short sale."""
+
+    decided_ms: int
+    amount: Decimal
+    value: Decimal
+    fee: Decimal
+
+
 class Position(msgspec.Struct, frozen=True, kw_only=True):
     """A position and the state of its stops, independent of any session's ticks, lots and steps."""
 
     amount: Decimal
-    """Units of the base asset; 0 if the position is gone, but `stays_flat`."""
+    """Units of the base asset; 0 if only its signal or its stop is left."""
     entry_price: Decimal
     close: Decimal
     """The last price at which the session valued the position."""
@@ -59,18 +68,21 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     """The weight at the last rebalance by `Weights`, in millionths of equity; otherwise 0."""
     distances: Distances | None = None
     """None if the session's log has no stops, as before version 6 of the rules."""
-    interval: str = ""
-    """The length of the session's bars, such as `1h`; empty if it is unknown."""
     commission: Decimal = Decimal(0)
     """This field and the next two are those of `core.state.shortfalls.Shortfall`, in units of the base asset."""
     withdrawn: Decimal = Decimal(0)
     is_drained: bool = False
-    changed_ms: int = 0
-    """A time after which no fill or transfer has moved the entry price; 0 if unknown."""
     former_strength: int = 0
     """The `Distances.strength` before the last decision. No alert may have reported yet that it has fallen."""
     has_rested: bool = False
     """Whether the position is known to have had a stop order, for which a sale by the owner may stand in."""
+    is_tracked: bool = True
+    """Whether a bar has been decided since the position was opened. If not, `high` and `low` are its entry price."""
+    lots: tuple[OpenLot, ...] = ()
+    """The parts of `amount`, oldest first; empty if they are not on record."""
+    leaving: Decimal = Decimal(0)
+    """What an unfinished exit must still trade, and that exit's `Reason`."""
+    leaving_reason: int = 0
 
     @property
     def stays_flat(self) -> bool:
@@ -90,7 +102,7 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     day_equity_quanta: int = 0
     """The equity from which that day's loss is measured."""
     exits: tuple[tuple[int, ...], ...] = ()
-    """The rows of `core.state.exits.UnfinishedExits`: the triggered stops, which sell as soon as the swarm runs."""
+    """The rows of `core.state.exits.UnfinishedExits`: what is sold as soon as the swarm runs."""
     fired: tuple[tuple[int, int], ...] = ()
     """The instrument and the `Reason` of each stop that has fired unreported, while no swarm ran."""
     former_stops: tuple[tuple[int, int], ...] = ()
@@ -106,9 +118,23 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     rested: tuple[int, ...] = ()
     """The instruments of `kept_lots` with `Position.has_rested`."""
     limits_change: bytes = b""
-    """An encoded change to the lower limits of an interrupted session, signed by this session's first operator."""
+    """An encoded change to the limits of the earlier sessions, signed by this session's first operator."""
     remembered: bytes = b""
     """The strategies' remembered values, as encoded `core.state.remembered.RememberedValues`."""
+    parameters: dict[str, float] = {}
+    """The values that an operator has given to the strategies' parameters."""
+    lots: dict[int, tuple[tuple[int, int, int, int], ...]] = {}
+    """By instrument, the rows of `core.state.portfolio.Portfolio.open_lots`."""
+    marks: tuple[int, ...] = ()
+    """Each instrument's last price in the earlier books, or else its last close; empty without such books."""
+
+
+class AccountedTrades(msgspec.Struct, frozen=True):
+    """The trades of one symbol that the earlier sessions have booked. Any other is the owner's, and still to book."""
+
+    up_to_id: int
+    """All trades up to this id are booked; 0 if the account had none."""
+    later_ids: tuple[int, ...] = ()
 
 
 class Takeover(msgspec.Struct, frozen=True, kw_only=True):
@@ -124,7 +150,15 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     grant: str = ""
     """Identifies the session that was first granted this session's capital; empty if that is this session."""
     account_read_ms: int = 0
-    """The exchange's time of the balances with which the session started; 0 if it was not recorded."""
+    """The exchange's time at which the start read the balances; 0 if it was not recorded."""
+    trades: dict[str, AccountedTrades] = {}
+    """By symbol, the trades in the opening books. For any other symbol, those are all before `account_read_ms`."""
+    default_limits: dict[str, float] = {}
+    """The inherited limits that no operator has set, as `SwarmState.limits_in_money` gives them."""
+    paper_cash: Decimal | None = None
+    """The `starting_cash` that the user has asked for on paper. The stored setting is the cash that was left."""
+    transferred: Decimal = Decimal(0)
+    """The cash that a changed `capital` or `starting_cash` has added to the earlier books. It is no profit."""
 
 
 class Claim(msgspec.Struct, frozen=True):

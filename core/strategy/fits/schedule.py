@@ -101,11 +101,13 @@ class FitSchedule:
         self.terms = terms
         self._layout = data.layout
         self._first_number = first_bar_number(data)
+        self._only_stop = data.layout.first_trading_row - data.steps_before
+        """Where the window of a strategy without refits ends: before the bot's first bar."""
 
     def at_row(self, row: int) -> FitWindow:
         """Return the window of the model that serves `row`."""
         every = self.terms.every
-        stop = row - (self._first_number + row) % every if every else self._layout.first_trading_row
+        stop = row - (self._first_number + row) % every if every else self._only_stop
         return FitWindow(stop - self.terms.bars, stop)
 
     def at_step(self, step: int) -> FitWindow:

@@ -171,7 +171,7 @@ class FittedStrategy:
         if fitter is None:
             self._store(Failed(self._notices.fault), tell=False)
             return
-        step = question.market.step
+        step = question.market.step - self._market.data.steps_before
         if held or fitter.state(step) is not FitState.READY:
             self._hold(fitter, question)
             return
@@ -206,7 +206,7 @@ class FittedStrategy:
         )
 
     def _hold(self, fitter: Fitter, question: Question) -> None:
-        step = question.market.step
+        step = question.market.step - self._market.data.steps_before
         fitter.note_held(step)
         self.said = None
         self.parts = ()

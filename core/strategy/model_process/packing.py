@@ -93,7 +93,7 @@ def _packed_book(market: Market, instrument: int) -> Levels | str:
 
 
 def unpack_market(packed: PackedMarket, data: MarketData, bars: BarHistory) -> Market:
-    row = data.layout.row_of(packed.step)
+    row = data.layout.row_of(packed.step - data.steps_before)
     past: Past = packed.live_bars or bars.at(row)
     positions, news, *others = np.frombuffer(packed.table).reshape(-1, len(packed.states))
     return Market(

@@ -36,7 +36,7 @@ _EXPLANATIONS: Final = {
         "Iterate over sorted(...), because that order also changes with Python's version",
     ),
     Dependence.STEP: (
-        "market.step, which restarts at 0 in each session",
+        "market.step, which begins at 0 wherever trading starts",
         "in a new session",
         "Use market.time, or a counter that is declared with remembered(0)",
     ),

@@ -196,8 +196,9 @@ class MissedBars:
         for at, lots in enumerate(held_lots):
             side = 1 if lots > 0 else -1
             first = tracks.steps[at] + 1
-            # The extreme of the bar in which a position was opened or taken over may precede the position.
-            unwatched = range(max(1, first if tracks.sides[at] == side else first + 1), self._watched_from)
+            # The extreme of the bar in which a position was opened may precede the position.
+            first_held = first if tracks.sides[at] == side else first + 1
+            unwatched = range(max(self._market.first_whole_step, first_held), self._watched_from)
             if not (lots and unwatched and tracks.distances[at].within_bar):
                 continue
             self._has_unwatched_bars = True

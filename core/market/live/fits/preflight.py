@@ -31,7 +31,9 @@ def fit_shortage(opened: OpenedMarket, need: HistoryNeed) -> str:
     A node that starts just before a refit needs bars from `fit_history + refit_every` ago. If the session's initial
     history is shorter than that, the exchange is asked. Safe to call inside an event loop.
     """
-    needed = need.fit_bars + need.refit_every
+    if not need.fit_bars:
+        return ""
+    needed = need.fit_bars + (need.refit_every or opened.market.steps_before)
     if needed <= min(opened.bar_counts.values()):
         return ""
     step = opened.market.step
@@ -46,6 +48,11 @@ def fit_shortage(opened: OpenedMarket, need: HistoryNeed) -> str:
     if not short:
         return ""
     youngest = min(short, key=short.__getitem__)
+    if opened.market.steps_before and not need.refit_every:
+        return (
+            f"the strategy's only fit needs the {need.fit_bars:,} bars before the bot's first start, which the "
+            f"exchange does not supply for {youngest}; set `refit_every`"
+        )
     terms = "`fit_history` + `refit_every`" if need.refit_every else "`fit_history`"
     alternative = f"leave out {', '.join(short)}"
     if len(short) == len(opened.bar_counts):

@@ -1,0 +1,106 @@
+"""Lets a paper session take over from an earlier one. Their books are the only account that there is."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from decimal import Decimal
+
+from core.formats import format_amount
+from core.gateway.adapters.preflight import ExchangeView, holdings_text
+from core.market.live.opening import OpenedMarket
+from core.market.symbol_rules import TRADING, Range, SymbolRules
+from core.market.symbols import plain_symbol
+from core.runtime.session import Session
+from core.runtime.session.market import live_market
+from core.runtime.session.takeover import Cession, must_own_positions, read_takeover
+from core.runtime.settings import ConfigError, Settings
+from core.takeover.dropped import check_dropped
+from core.takeover.earlier import Earlier
+from core.takeover.inheritance import Inheritance
+
+
+class PaperInheritance(Inheritance):
+    """What a paper session starts with. A changed `starting_cash` is a deposit or a withdrawal."""
+
+    def __init__(self, settings: Settings, opened: OpenedMarket, predecessor: Session) -> None:
+        """Read the stopped `predecessor`. Raises ConfigError or SessionError."""
+        must_own_positions(predecessor)
+        owned = set(map(plain_symbol, live_market(predecessor).traded.symbols))
+        wanted = owned.intersection(map(plain_symbol, opened.market.traded.symbols))
+        earlier = Earlier(predecessor, predecessor.directory.name, owned)
+        warnings = check_dropped(earlier, owned - wanted, settings, view=None)
+        # The earlier venue has gone with its session, and with it its open orders and the numbers of its trades.
+        legacy = earlier.legacy(wanted, warnings)
+        legacy = replace(legacy, stops=(), trades={}, kept={}, keeps_holdings=False, needs_confirmation=False)
+        self.cession: Cession = earlier.cession(owned)
+        self.paper_cash = Decimal(str(settings.starting_cash))
+        self._deposit = self.paper_cash - _paper_cash(predecessor)
+        super().__init__(settings, _view_of(opened), [legacy])
+        for text in warnings:
+            self.warn(text)
+
+    @property
+    def is_resized(self) -> bool:
+        return bool(self._deposit)
+
+    @property
+    def _takes_shorts(self) -> bool:
+        return True
+
+    def _cash(self) -> Decimal:
+        (legacy,) = self.legacies
+        assert legacy.cash is not None
+        cash = legacy.cash + self._deposit
+        if cash < 0:
+            raise ConfigError(
+                f"the paper account of session {legacy.name} would start with {format_amount(cash)} in cash; raise "
+                "starting_cash by that much, or begin anew with --fresh"
+            )
+        if self._deposit:
+            kind = "deposit" if self._deposit > 0 else "withdrawal"
+            self.note(f"the changed starting_cash counts as a {kind} of {format_amount(abs(self._deposit))}")
+        self.note(f"continuing the paper account of session {legacy.name}, with {format_amount(cash)} in cash")
+        return cash
+
+    def _starting_settings(self, cash: Decimal) -> Settings:
+        # Starting cash must be positive, even if it is too little for an order.
+        changes = {"starting_cash": max(float(cash), 1e-8), "starting_holdings": holdings_text(self._holdings())}
+        return self.settings.model_copy(update=changes)
+
+
+def _paper_cash(session: Session) -> Decimal:
+    takeover = read_takeover(session)
+    if takeover is None or takeover.paper_cash is None:
+        return Decimal(str(session.settings().starting_cash))
+    return takeover.paper_cash
+
+
+def _view_of(opened: OpenedMarket) -> ExchangeView:
+    """Return the market's order rules and last closes, as those of a venue without balances or stop orders."""
+    market = opened.market
+    traded = market.traded
+    rules = []
+    prices = []
+    for at, symbol in enumerate(traded.symbols):
+        tick = Decimal(str(traded.tick_sizes[at]))
+        rules.append(
+            SymbolRules(
+                symbol=symbol,
+                status=TRADING,
+                base=plain_symbol(symbol).removesuffix(market.quote),
+                quote=market.quote,
+                price=Range(step=tick),
+                quantity=Range(step=Decimal(str(traded.lot_sizes[at])) * traded.order_lots[at]),
+                notional=Range(least=Decimal(str(market.notional_min))),
+            )
+        )
+        prices.append(opened.history.item(-1, at, 3) * tick)
+    return ExchangeView(
+        clock_skew_ms=0.0,
+        symbols=tuple(rules),
+        prices=tuple(prices),
+        limits=(),
+        kind="spot",
+        can_trade=True,
+        balances={},
+    )
