@@ -58,6 +58,18 @@ class SwarmBooks:
             return None
         return KeptCoins(self._kept, ledger, portfolio=self._portfolio, by_hand=by_hand, clock_ms=self._settings.now_ms)
 
+    def with_carried_lots(self, gap: Balances, account: Balances, kept: KeptCoins) -> Balances:
+        """Add to the correction `gap` each single lot that `account` has beyond the position and the `kept` coins.
+
+        A new gateway does not know the fraction of a lot that the last one had accumulated, so its fills can add up to
+        one lot too few. Where a lot is a whole order step, that lot could also be a deposit, and stays the owner's.
+        """
+        lots = list(gap.base_lots)
+        for at, held in enumerate(self.balances().base_lots):
+            if self._scale.order_lots[at] > 1 and kept.is_known(at):
+                lots[at] += account.base_lots[at] - held - kept.lots(at) == 1
+        return Balances(gap.cash_quanta, tuple(lots))
+
     def correction(self, account: Balances, journal: Balances) -> Balances:
         """Return what the books must gain to match `account`. A surplus that the user keeps aside is left out.
 

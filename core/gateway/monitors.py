@@ -204,7 +204,8 @@ class MonitorFeed:
 
     def _row(self, order: Order) -> OrderRow:
         spec, request = self._spec, order.request
-        tick_size, lot_size = spec.tick_sizes[request.instrument], spec.lot_sizes[request.instrument]
+        at = request.instrument
+        tick_size = spec.tick_sizes[at]
         filled = order.cumulative_quantity
         step = self._fill_steps.get(request.client_order_id, request.step)
         return OrderRow(
@@ -212,10 +213,10 @@ class MonitorFeed:
             step=step,
             instrument=spec.instruments[request.instrument].symbol,
             side="buy" if request.side > 0 else "sell",
-            quantity=self._reduced_lots.get(request.client_order_id, request.quantity_lots) * lot_size,
+            quantity=spec.amount(at, self._reduced_lots.get(request.client_order_id, request.quantity_lots)),
             limit_price=request.limit_ticks * tick_size,
             state=order.state,
-            filled_quantity=filled * lot_size,
+            filled_quantity=spec.amount(at, filled),
             average_price=order.value_quanta / filled * tick_size if filled else 0.0,
             fee=order.fee_quanta * self._quantum,
             reason=order.reason,

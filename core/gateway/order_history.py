@@ -68,7 +68,7 @@ class OrderHistories(MonitorAnswers):
         return OrderChange(
             time_ns=report.ts_ns,
             state=report.state,
-            quantity=report.last_quantity * spec.lot_sizes[report.instrument],
+            quantity=spec.amount(report.instrument, report.last_quantity),
             price=report.last_price_ticks * spec.tick_sizes[report.instrument],
             fee=report.fee_quanta * spec.quantum,
             reason=report.reason,

@@ -36,6 +36,10 @@ _FINE_TICKS: Final = 1_000_000
 """At a price of this many ticks, rounding a quote costs at most a hundredth of a basis point."""
 _FINE_CASH_BITS: Final = 42
 """Finer ticks must leave the account room to grow a thousandfold below the largest limit, 2^52 quanta."""
+_FINE_LOT: Final = Decimal("1e-8")
+"""Exchanges keep balances to eight decimal places."""
+_FINE_QUANTUM: Final = Decimal("1e-10")
+"""With a smaller quantum, a bar's volume in a coin that costs a few ticks might not fit in 64 bits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +135,25 @@ def with_fine_ticks(units: Instruments, ranges: Sequence[PriceRange], cash: floa
     cash_room = (1 << _FINE_CASH_BITS) * units.tick_sizes[0] * units.lot_sizes[0] / max(cash, 1.0)
     places = max(0, min(math.ceil(math.log10(needed)), math.floor(math.log10(min(price_room, cash_room)))))
     return replace(units, tick_size=0.0, tick_sizes=tuple(float(f"1e-{_places(tick) + places}") for _, tick in each))
+
+
+def with_fine_lots(units: Instruments, cash: float) -> Instruments:
+    """Divide all lots by one power of ten, until they are as fine as an exchange's balances or a bound is reached.
+
+    Orders keep their quantity step. The books can then hold the fraction of a step that a commission in coins leaves.
+    """
+    lots = [Decimal(str(lot)) for lot in units.lot_sizes]
+    quantum = Decimal(str(units.tick_sizes[0])) * lots[0]
+    quantum_least = max(_FINE_QUANTUM, Decimal(cash) / (1 << _FINE_CASH_BITS))
+    parts = 1
+    while max(lots) / parts > _FINE_LOT and quantum / (10 * parts) >= quantum_least:
+        parts *= 10
+    return replace(
+        units,
+        lot_size=0.0,
+        lot_sizes=tuple(float(lot / parts) for lot in lots),
+        order_lots=tuple(count * parts for count in units.order_lots),
+    )
 
 
 def chosen_lots(symbols: Sequence[str], wanted: Wanted) -> dict[int, float]:

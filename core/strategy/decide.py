@@ -173,10 +173,11 @@ def plan_of_agents(
     venue's order rules, if known. For `limit_prices`, see `Orders.plan`.
     """
     chosen = config or DecisionConfig()
-    books = books_at(step, marks.tolist(), portfolio, with_history=False)
+    steps = list(order_lots) * (len(marks) // len(order_lots))
+    books = books_at(step, marks.tolist(), portfolio, with_history=False, order_lots=steps)
     if shortfalls:
         books = replace(books, shortfalls=shortfalls)
-    orders = Orders(books, limits, chosen, list(order_lots) * (len(marks) // len(order_lots)), grids)
+    orders = Orders(books, limits, chosen, steps, grids)
     weights, gross, gross_scale = _wanted(combined, sizing, chosen)
     # The limits are fixed amounts, so positions must stop growing with equity once they reach them.
     gross = min(chosen.gross_max, max(gross, _USUAL_GROSS))

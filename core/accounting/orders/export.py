@@ -18,7 +18,7 @@ import duckdb
 from core.accounting.orders.by_order import FactsByOrder, Reported, StopReason, reported_orders, summed
 from core.accounting.orders.sources import FINAL_STATES, complete_reports, order_sources
 from core.market import sql
-from core.market.spec import Instruments
+from core.market.spec import Instruments, scaled_one
 from core.model.orders import STOP_PREFIX
 from core.model.proposals import EXIT_NAMES
 from core.runtime.session import Session
@@ -87,7 +87,7 @@ def _rows(session: Session, traded: Instruments) -> Iterator[tuple[object, ...]]
                 limit_ticks = 0
             yield (
                 *(name, order.sequence, step, traded.symbols[at], "buy" if side > 0 else "sell"),
-                *(lots * lot, limit_ticks * tick, order.state, filled_lots * lot),
+                *(scaled_one(lots, lot), limit_ticks * tick, order.state, scaled_one(filled_lots, lot)),
                 *(value_quanta / filled_lots * tick if filled_lots else 0.0, fee_quanta * tick * lot),
                 *stop,
             )

@@ -49,7 +49,7 @@ class StopChecks:
         return StopCheck(
             Cover.RESTING,
             trigger_price=request.trigger_ticks * self._spec.tick_sizes[request.instrument],
-            quantity=request.quantity_lots * self._spec.lot_sizes[request.instrument],
+            quantity=self._spec.amount(request.instrument, request.quantity_lots),
         )
 
     def of_verdict(self, verdict: Verdict, now_s: float, *, has_quotes: bool | None, refusal: str) -> StopCheck:

@@ -28,7 +28,7 @@ from core.market.live.pause import Pause
 from core.market.live.source import Listing, MarketSource, Page, SourceError, UnknownSymbolError
 from core.market.spec import Instruments
 from core.market.symbols import sorted_symbols
-from core.market.units import chosen_lots, units_for
+from core.market.units import chosen_lots, units_for, with_fine_lots
 
 Answer = TypeVar("Answer")
 BEHIND_MS: Final = 2_000
@@ -175,7 +175,8 @@ def _traded(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
     named = {symbols[at]: lot for at, lot in chosen_lots(symbols, wanted).items()}
     lots = {listing.symbol: listing.lot_size for listing in listings} | named
     ticks, chosen = [each.tick_size for each in listings], Wanted(wanted.cash, lots)
-    return units_for(symbols, ticks, [1.0] * len(symbols), list(lots.values()), chosen, lots.keys() - named.keys())
+    units = units_for(symbols, ticks, [1.0] * len(symbols), list(lots.values()), chosen, lots.keys() - named.keys())
+    return with_fine_lots(units, wanted.cash)
 
 
 async def _pages(source: MarketSource, market: LiveMarket, instrument: int) -> list[Page]:

@@ -103,6 +103,8 @@ def rule_notices(state: SwarmState, now_ms: int) -> tuple[RuleNotice, ...] | Non
             continue
         if latest.get(at) is not note and _is_outdated(note, state):
             continue
+        if note.kind is NoteKind.DUST and abs(note.lots) < spec.order_lots[at]:
+            continue  # Nearly every exit leaves less than one order step, if commissions are paid in coins.
         symbol = spec.instruments[at].symbol
         kind = f"dust of {symbol}" if note.kind is NoteKind.DUST else f"order rules of {symbol}, change {note.number}"
         if spec.is_live and note.before.status != note.after.status and not differences(note.before, note.after):

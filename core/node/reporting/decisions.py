@@ -109,7 +109,7 @@ class DeniedDecisions:
             step=int(row["step"]),
             instrument=spec.symbols[at],
             side=_words(Side, row["side"]),
-            quantity=float(row["quantity"]) * spec.lot_sizes[at],
+            quantity=spec.amount(at, int(row["quantity"])),
             limit_price=float(row["limit_price"]) * spec.tick_sizes[at],
             veto=_words(Veto, veto),
             decision=_decision(proposer, row, opinions, spec),
@@ -177,7 +177,7 @@ def _decision(proposer: int, row: np.void, opinions: Opinions, spec: MarketSpec)
         proposer=proposer,
         agent="your own strategy" if is_weighted or row["reason"] == Reason.OWN else _words(Reason, row["reason"]),
         confidence=1.0 if is_weighted else float(row["confidence"]),
-        target=float(row["target"]) * spec.lot_sizes[int(row["instrument"])],
+        target=spec.amount(int(row["instrument"]), int(row["target"])),
         opinions=tuple(
             PeerOpinion(peer, _words(Side, each["side"]), float(each["confidence"]), _veto(each["veto"]))
             for peer, each in opinions

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
-from operator import add, mul, sub
+from collections.abc import Iterable, Mapping, Sequence
+from operator import add, mod, mul, sub
 from typing import Protocol, TypeAlias
 
 import numpy as np
@@ -69,7 +69,7 @@ class Books:
         """The cash in quanta once all orders in flight are filled at the close."""
         if self.expected_lots is self.held_lots:
             return self.booked_cash
-        return self.equity - _value(self.expected_lots, self.closes)
+        return self.booked_cash + _value(map(sub, self.held_lots, self.expected_lots), self.closes)
 
     @property
     def instruments(self) -> int:
@@ -169,18 +169,24 @@ def books_at(
     unsent: Iterable[OpenDecision] = (),
     *,
     with_history: bool = True,
+    order_lots: Sequence[int] = (),
 ) -> Books:
     """Copy the account at `step`, without the reservations of `unsent`: orders that this step has already decided.
 
     Without `with_history` the entry prices and the tracks are empty: only a user's strategy and its stops read them.
+    Positions are rounded to `order_lots`, each instrument's quantity step. The fraction of a step that a commission has
+    left cannot be traded, so it counts only in the equity.
     """
     held = portfolio.positions.tolist()
+    equity = portfolio.cash + _value(held, closes)
     buying, selling = portfolio.reserved_buy.tolist(), portfolio.reserved_sell.tolist()
     for order in unsent:
         (buying if order.side > 0 else selling)[order.instrument] -= order.quantity
-    expected = held
     if any(buying) or any(selling):
-        expected = list(map(sub, map(add, held, buying), selling))
+        expected = _whole_steps(list(map(sub, map(add, held, buying), selling)), order_lots)
+        held = _whole_steps(held, order_lots)
+    else:
+        expected = held = _whole_steps(held, order_lots)
     return Books(
         step,
         closes,
@@ -189,10 +195,16 @@ def books_at(
         selling,
         expected,
         portfolio.cash,
-        portfolio.cash + _value(held, closes),
+        equity,
         portfolio.average_prices() if with_history else [],
         (Tracks.undecided(len(held)) if tracks is None else tracks.before(step)) if with_history else _NO_TRACKS,
     )
+
+
+def _whole_steps(lots: list[int], order_lots: Sequence[int]) -> list[int]:
+    if not any(map(mod, lots, order_lots)):
+        return lots
+    return [each - each % (step if each > 0 else -step) for each, step in zip(lots, order_lots, strict=True)]
 
 
 def _without(lots: list[int], instruments: tuple[int, ...]) -> list[int]:

@@ -334,7 +334,8 @@ def test_an_exit_hides_no_unbooked_loss_from_a_successor(tmp_path, monkeypatch, 
                 set_aside(session.directory / "gateway", "replaced")
                 rig.follow(await rig.account.resume(session))
                 await await_booking(rig)
-                assert sum(rig.nodes[rig.leader]._state.portfolio.realised) / 100 == pytest.approx(-lost)
+                state = rig.nodes[rig.leader]._state
+                assert sum(state.portfolio.realised) * state.spec.quantum == pytest.approx(-lost)
 
     asyncio.run(trade())
 
@@ -368,6 +369,7 @@ def test_no_entry_follows_a_loss_by_hand_during_the_start(tmp_path, monkeypatch)
             await await_booking(rig)
             await rig.trade_bars()
             assert await rig.held("AAA") == 0
-            assert rig.nodes[rig.leader]._state.portfolio.realised[1] / 100 == pytest.approx(-lost, rel=0.02)
+            state = rig.nodes[rig.leader]._state
+            assert state.portfolio.realised[1] * state.spec.quantum == pytest.approx(-lost, rel=0.02)
 
     asyncio.run(trade())

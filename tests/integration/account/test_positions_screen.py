@@ -60,7 +60,7 @@ def test_the_shown_stop_sells_and_closed_trades_agree_with_pnl(tmp_path: Path, m
             await rig.account.stop(swarm)
             swarm = rig.swarm = await rig.account.resume(swarm.session)
             await until(lambda: swarm.snapshot().results.trades == trades, what="the same trades after a restart")
-            assert {row.stop for row in swarm.snapshot().positions} == {StopState.NONE}
+            assert {row.stop for row in swarm.snapshot().positions} == {StopState.DUST}  # what commissions left
             return swarm
 
     swarm = asyncio.run(trade())

@@ -17,7 +17,7 @@ from core.market.choices import Wanted
 from core.market.errors import MarketDataError
 from core.market.load import load_market
 from core.market.spec import Instruments
-from core.market.units import CASH_BITS, LOTS_OF_CASH, PRICE_BITS, PriceRange, tick_sizes_for, units_for
+from core.market.units import CASH_BITS, LOTS_OF_CASH, PRICE_BITS, PriceRange, tick_sizes_for, units_for, with_fine_lots
 from core.model.scale import scale_of
 from core.runtime.session import Session, create_session
 from core.runtime.settings import ConfigError, Settings, load_settings
@@ -132,3 +132,13 @@ def test_who_has_too_little_cash_is_told(tmp_path: Path) -> None:
     assert "minimum order" not in said[-1]
     with pytest.raises(MarketDataError, match="the symbol ETH is not in the market data"):
         load_market(path, wanted=Settings(lot_sizes="ETH=1").wanted_units)
+
+
+@pytest.mark.parametrize(
+    ("tick", "step", "cash", "lot"),
+    [(0.01, 1e-5, 100, 1e-8), (0.01, 1e-5, 10_000, 1e-6), (0.01, 1e-5, 1e7, 1e-5), (1e-8, 1, 10, 0.01)],
+)
+def test_fine_lots_keep_the_order_step_and_leave_the_account_room_to_grow(tick, step, cash, lot):
+    units = with_fine_lots(Instruments(("A",), tick, step), cash)
+    assert units.lot_sizes == (lot,)
+    assert scale_of(units).order_step(0) == Decimal(str(step))
