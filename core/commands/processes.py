@@ -95,8 +95,6 @@ def _run_foreground(arguments: argparse.Namespace, console: Console) -> int:
         confirm_live(session.settings(), arguments.live, session=session)
         check_restart(session, session.settings(), console)
         give_leave(session, session.settings(), arguments.live)
-        if session.settings().venue_address:
-            session.mark_unfinished()
     listen, health = getattr(arguments, "listen", None), getattr(arguments, "health", None)
     with recorder_beside(name, session):
         run_process(name, session, owned=False, listen=listen, health=health)

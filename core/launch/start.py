@@ -142,8 +142,6 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     report_damaged_cache(session)
     report_small_datagrams(session)
     Attendance(session).waive()  # The session's previous run may have been a demonstration.
-    if settings.venue_address:
-        session.mark_unfinished()
     if notice := changed_strategy_notice(session):
         session.add_event(Severity.WARNING, "session", notice)
     log_file = session.folder("log") / "supervisor.log"

@@ -404,11 +404,11 @@ def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits
 def starting_portfolio(settings: Settings, spec: MarketSpec) -> Portfolio:
     """Return a portfolio with the starting cash and the starting holdings, booked as if they had just been bought."""
     held = [
-        Fill("at the start", 0, at, 1, lots, max(1, round(price / spec.tick_sizes[at])), 0, 0)
+        Fill("at the start", 0, at, 1 if lots > 0 else -1, abs(lots), max(1, round(price / spec.tick_sizes[at])), 0, 0)
         for at, lots, price in starting_holdings(settings, spec.symbols, spec.lot_sizes)
     ]
     cash = cash_quanta(settings.starting_cash, spec.tick_sizes[0], spec.lot_sizes[0])
-    portfolio = Portfolio(len(spec.instruments), cash + sum(fill.quantity * fill.price for fill in held))
+    portfolio = Portfolio(len(spec.instruments), cash + sum(fill.side * fill.quantity * fill.price for fill in held))
     portfolio.apply(held)
     return portfolio
 

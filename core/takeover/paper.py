@@ -63,6 +63,11 @@ class PaperInheritance(Inheritance):
         return cash
 
     def _starting_settings(self, cash: Decimal) -> Settings:
+        if self.settings.account == "spot" and any(each.amount < 0 for each in self.positions.values()):
+            raise ConfigError(
+                f'session {self.legacies[0].name} holds a short position; keep account = "margin", or begin anew with '
+                "--fresh"
+            )
         # Starting cash must be positive, even if it is too little for an order.
         changes = {"starting_cash": max(float(cash), 1e-8), "starting_holdings": holdings_text(self._holdings())}
         return self.settings.model_copy(update=changes)

@@ -287,8 +287,6 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
             is_finished = False
         if stop and not opening.read_only:
             console.print("stopping the swarm", style="dim")
-            if is_finished:  # Neither saving a file nor abandoning a start may lift a halt.
-                session.mark_finished()
             began_ns = time.time_ns()
             asyncio.run(stop_swarm(session))
             if is_finished and (text := "\n".join(read_left_stops(session, began_ns)) or stop_warning(last)):

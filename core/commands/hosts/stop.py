@@ -53,7 +53,6 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
     session = deleted_session(arguments.session) or running_session(arguments.session)
     if arguments.session is None and not arguments.local:
         confirm_stop(session)
-    session.mark_finished()
     try:
         return 0 if asyncio.run(stop(session, console, local=arguments.local)) else 1
     finally:

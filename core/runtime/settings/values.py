@@ -106,7 +106,7 @@ def parse_holdings(text: str) -> tuple[tuple[str, float, float], ...]:
             numbers = float(amount), float(price)
         except ValueError:
             numbers = 0.0, 0.0
-        if not symbol or not all(0 < number < math.inf for number in numbers):
+        if not symbol or not (0 < abs(numbers[0]) < math.inf and 0 < numbers[1] < math.inf):
             raise ValueError(f"invalid holding {part!r}: expected SYMBOL=AMOUNT@PRICE")
         found.append((symbol, *numbers))
     return tuple(found)

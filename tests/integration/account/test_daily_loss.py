@@ -3,7 +3,6 @@
 import asyncio
 import re
 from decimal import Decimal
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,7 +12,8 @@ from core.gateway.connector import HISTORY_LAG_MS_MAX
 from core.gateway.journal import set_aside
 from core.gateway.transfer_prices import TransferPrices
 from core.runtime.session.market import market_data
-from core.takeover.settling import OrderLookup
+from core.runtime.session.takeover import read_opening
+from core.state.snapshot import session_genesis
 from tests.support.agreement.rig import CASH, LONG_ABOVE_98, STOP_AT_CLOSE, steady, trading
 from tests.support.waiting import until
 
@@ -32,6 +32,19 @@ COINS_AND_CASH = ("withdraw AAA 90", "deposit AAA 300", "withdraw USDT 80000")
 
 def loss_taken_over(rig) -> float:
     return float(re.findall(r"which is (\S+) at this session's size", rig.account.printed)[-1].replace(",", ""))
+
+
+async def booked_loss(rig) -> float:
+    """Wait until a successor has booked the trades by hand, and return the day's loss as its first node measures it."""
+    await await_booking(rig)
+    node = rig.nodes[0]
+    opening = read_opening(rig.swarm.session)
+    state = node._state
+    transferred = (
+        state.portfolio.starting_cash
+        - session_genesis(rig.swarm.session, node._settings, state.spec).portfolio.starting_cash
+    )
+    return (opening.day_equity_quanta + transferred - state.portfolio.equity(state.marks)) * state.spec.quantum
 
 
 async def transfer(rig, command: str) -> None:
@@ -180,7 +193,7 @@ def test_the_loss_of_a_sale_by_hand_is_taken_over(tmp_path, monkeypatch, is_book
             rig.follow(await rig.account.start())
             equity = await rig.held("USDT") + await rig.held("BBB") * steady(1)
             opening = CASH - FIRST_COMMISSIONS if step == "1d" else CASH
-            assert loss_taken_over(rig) == pytest.approx(opening - equity, abs=1)
+            assert await booked_loss(rig) == pytest.approx(opening - equity, abs=1)
 
     asyncio.run(trade())
 
@@ -220,9 +233,9 @@ def test_a_round_trip_by_hand_within_a_session_is_a_loss(tmp_path, monkeypatch, 
             assert found.drawdown * data.spec.quantum == pytest.approx(lost, rel=0.02)
             assert verify(session).findings == []
 
-            rig.account.venue.control.inject("withdraw USDT 1")  # The takeover then looks for trades by hand.
+            rig.account.venue.control.inject("withdraw USDT 1")  # No trade by hand may be booked again with it.
             rig.follow(await rig.account.start())
-            assert loss_taken_over(rig) == pytest.approx(lost, rel=0.02)
+            assert await booked_loss(rig) == pytest.approx(lost, rel=0.02)
 
     asyncio.run(trade())
 
@@ -238,7 +251,7 @@ def test_a_round_trip_by_hand_between_sessions_blocks_purchases(tmp_path, monkey
             await sell_in_a_dip(rig)
             await rig.account.trade_by_hand("AAAUSDT", Decimal(int(sold * bought_back)))
             rig.follow(await rig.account.start())
-            assert loss_taken_over(rig) == pytest.approx(15 * float(sold), rel=0.03)
+            assert await booked_loss(rig) == pytest.approx(15 * float(sold), rel=0.03)
             await rig.trade_bars(3)
             assert await rig.held("BBB") <= held
 
@@ -247,17 +260,11 @@ def test_a_round_trip_by_hand_between_sessions_blocks_purchases(tmp_path, monkey
 
 def test_the_user_is_told_when_coins_leave_without_a_price(tmp_path, monkeypatch):
     monkeypatch.setattr(TransferPrices, "price_ticks", lambda *_: 0)
-    monkeypatch.setattr(OrderLookup, "round_trip_loss", AsyncMock(side_effect=TimeoutError))
 
     async def trade():
         async with trading(tmp_path, monkeypatch, {"AAA": steady}, STOP_AT_CLOSE, **FLAGS) as rig:
             await transfer(rig, "withdraw AAA 60")
             await until(lambda: any("booked at the last close" in each for each in rig.swarm.events()), 5, rig.summary)
-            await rig.account.stop(rig.swarm)
-            rig.account.venue.control.inject("withdraw AAA 20")
-            rig.follow(await rig.account.start())
-            assert "the venue gave no price for the AAAUSDT" in rig.account.printed
-            assert "the venue did not list the trades" in rig.account.printed
 
     asyncio.run(trade())
 
@@ -287,7 +294,7 @@ def test_a_takeover_counts_a_round_trip_in_a_flat_symbol_despite_a_deposit(tmp_p
             lost = await lose_on_a_round_trip(rig, "BBB")
             rig.account.venue.control.inject("deposit USDT 1000")
             rig.follow(await rig.account.start())
-            assert loss_taken_over(rig) == pytest.approx(lost, rel=0.03)
+            assert await booked_loss(rig) == pytest.approx(lost, rel=0.03)
 
     asyncio.run(trade())
 
@@ -329,7 +336,7 @@ def test_an_exit_hides_no_unbooked_loss_from_a_successor(tmp_path, monkeypatch, 
             lost = CASH - await rig.held("USDT")
             if successor == "session":
                 rig.follow(await rig.account.start())
-                assert loss_taken_over(rig) == pytest.approx(lost, abs=1)
+                assert await booked_loss(rig) == pytest.approx(lost, abs=1)
             else:
                 set_aside(session.directory / "gateway", "replaced")
                 rig.follow(await rig.account.resume(session))

@@ -7,10 +7,12 @@ from unittest import mock
 
 import pytest
 
+from core.client.alerts import restriction_remedy
 from core.client.order_checks import Checked, order_checks
 from core.runtime.hosts.invitation import invitation_to
 from core.runtime.session import SessionError
 from core.runtime.session.findings import FINDINGS
+from core.runtime.session.takeover import read_opening
 from core.runtime.settings import ConfigError
 from core.state.signed_changes import TradingState
 from core.strategy.trial.check import Trial
@@ -109,7 +111,7 @@ def test_with_inherited_positions_it_only_reduces_and_cannot_be_resumed(strategy
             await account.stop(first)
             second = await start_with_trial(account, strategy, GUARDS_BOTH)
             assert "only reduces the positions that it takes over, because mine.py depends on" in account.printed
-            await account.shut_down(second)
+            await account.stop(second)
             assert FINDINGS in invitation_to(second.session, mock.MagicMock()).files
 
             resumed = await account.resume(second.session)
@@ -120,5 +122,10 @@ def test_with_inherited_positions_it_only_reduces_and_cannot_be_resumed(strategy
             await account.trade_bars(resumed, FALL_BAR)
             assert await account.balance("BTC") < 1, "the stop acts"
             assert await account.balance("ETH") == 0
+            assert restriction_remedy(resumed.snapshot()) == "correct the strategy, and start it again"
+
+            await account.stop(resumed)
+            strategy.write_text(HOLDS_BTC, encoding="utf-8")
+            assert not read_opening(await account.create()).trading_change
 
     asyncio.run(trade())

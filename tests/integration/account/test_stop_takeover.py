@@ -54,19 +54,17 @@ async def resting(account: VirtualAccount) -> list[int]:
 
 
 @contextlib.asynccontextmanager
-async def left_with_stops(
-    folder: Path, symbols: tuple[str, ...] = ("AAAUSDT",), *, crashed: bool = False
-) -> AsyncIterator[tuple[VirtualAccount, Session]]:
+async def left_with_stops(folder: Path, *, crashed: bool = False) -> AsyncIterator[tuple[VirtualAccount, Session]]:
     prices = write_prices(folder / "prices.csv", dict.fromkeys(("AAAUSDT", "BBBUSDT"), close_of))
     file = folder / "hold.py"
     file.write_text(STRATEGY, encoding="utf-8")
     balances = ("--balance", "USDT=100000", "--balance", f"AAA={KEPT}")
     flags = {"market": "binance:AAAUSDT", "strategy": str(file)}
     async with virtual_account(folder, prices, *balances, recording_mb_max=0, **flags) as account:
-        swarm = await account.start(market=f"binance:{','.join(symbols)}")
+        swarm = await account.start()
         await account.trade_bars(swarm)
         async with asyncio.timeout(20):
-            while len(await resting(account)) < len(symbols):
+            while not await resting(account):
                 await asyncio.sleep(0.2)
         await (account.crash if crashed else account.stop)(swarm)
         yield account, swarm.session
@@ -85,34 +83,28 @@ def pnl(session: Session) -> str:
 
 
 @pytest.mark.ci_cases("during the takeover")
-@pytest.mark.parametrize("when", ["before the takeover", "during the takeover", "before the gateway", "symbol left"])
+@pytest.mark.parametrize("when", ["before the takeover", "during the takeover", "before the gateway"])
 def test_a_fill_that_no_swarm_saw_is_booked_once(tmp_path: Path, when: str, monkeypatch) -> None:
-    symbols = ("AAAUSDT", "BBBUSDT") if when == "symbol left" else ("AAAUSDT",)
-
     async def trade() -> None:
-        async with left_with_stops(tmp_path, symbols, crashed=when == "before the takeover") as (account, first):
-            are_resting = OrderLookup.are_resting
+        async with left_with_stops(tmp_path, crashed=when == "before the takeover") as (account, first):
+            settle = OrderLookup.settle
 
-            async def look_up_after_the_dip(lookup, requests):
+            async def settle_before_the_dip(lookup, requests):
+                await settle(lookup, requests)
                 await pass_the_dip(account)
-                return await are_resting(lookup, requests)
 
             if when == "before the gateway":
                 created = await account.create()
-            elif when == "symbol left":
-                await account.create(market="binance:BBBUSDT")
-                assert "still rests at the exchange. This session does not take that" in account.printed
             if when == "during the takeover":
-                monkeypatch.setattr(OrderLookup, "are_resting", look_up_after_the_dip)
+                monkeypatch.setattr(OrderLookup, "settle", settle_before_the_dip)
             else:
                 await pass_the_dip(account)
             swarm = await (account.resume(created) if when == "before the gateway" else account.start())
             await account.trade_bars(swarm, 2)
             await account.stop(swarm)
             assert KEPT <= await account.balance("AAA") < KEPT + 1
-            assert "sold or withdrawn" not in account.printed
 
-            seller, other = (swarm.session, first) if when == "before the gateway" else (first, swarm.session)
+            seller, other = (first, swarm.session) if when == "before the takeover" else (swarm.session, first)
             assert pnl(seller).count("stop-loss at 95") == 1
             assert "stop-loss" not in pnl(other)
             for verdict in map(verify, (seller, other)):

@@ -33,9 +33,10 @@ from core.runtime.registry.account import account_of
 from core.runtime.registry.overlap import find_overlaps
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_data
-from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening
-from core.runtime.settings import parse_holdings
+from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening, read_takeover
+from core.runtime.settings import ConfigError, parse_holdings
 from core.state.signed_changes import TradingState
+from core.takeover.books import read_books
 from core.takeover.recognition import recognise_account
 from core.takeover.settling import OrderLookup
 from net.storage.files import PRIVATE, replace_file
@@ -51,6 +52,7 @@ pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 
 KEPT = 500
 BOTH = "binance:AAAUSDT,BBBUSDT"
+PAPER = {"venue_address": "", "venue_keys": "", "starting_cash": 100_000}
 
 
 @pytest.fixture(autouse=True)
@@ -126,6 +128,62 @@ def test_a_trailing_stop_keeps_its_high_through_a_crash_and_an_edit(tmp_path: Pa
     asyncio.run(trade())
 
 
+COUNTS_BARS = """
+from tradetui import Strategy, Targets
+class Counts(Strategy):
+    def signals(self, market):
+        is_wanted = market.step < 2 or market.bars_held[0] == 2
+        return Targets([{side} * is_wanted], sizes=0.1, rebalance=False)
+"""
+
+
+@pytest.mark.parametrize(("flags", "side"), [({}, 1), (PAPER, 1), (PAPER | {"account": "margin"}, -1)])
+def test_a_successor_decides_the_bar_that_closed_meanwhile_under_its_number(tmp_path: Path, flags, side) -> None:
+    file = tmp_path / "counts.py"
+    file.write_text(COUNTS_BARS.format(side=side), encoding="utf-8")
+
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 101, 102)) as account:
+            first = await account.start(strategy=str(file), **flags)
+            await account.trade_bars(first)
+            position = held(first)
+            assert side * position > 90
+            await account.stop(first)
+            account.machine.suspend(2 * 3_600 + 60)
+            second = await account.start(strategy=str(file), **flags)
+            await until(lambda: second.client.cycles, what="the decision of bar 2")
+            assert held(second) == position
+            assert second.snapshot().cash == pytest.approx(float(read_books(first.session).cash))
+            await account.stop(second)
+            assert read_books(second.session).positions()["AAAUSDT"].lots == (
+                read_books(first.session).positions()["AAAUSDT"].lots
+            )
+            account.machine.suspend(3_600)
+            third = await account.start(strategy=str(file), **flags)
+            await until(lambda: third.client.cycles and abs(held(third)) < 1, what="the exit at bar 3")
+            await account.stop(third)
+            assert verify(third.session).findings == []
+
+    asyncio.run(trade())
+
+
+def test_a_changed_starting_cash_is_a_transfer_on_paper(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            first = await account.start(**PAPER)
+            await account.trade_bars(first)
+            await account.stop(first)
+            cash = float(read_books(first.session).cash)
+            for transferred in (5_000, 0):
+                session = await account.create(**PAPER | {"starting_cash": 105_000})
+                assert read_takeover(session).transferred == transferred
+                assert session.settings().starting_cash == pytest.approx(cash + 5_000)
+            with pytest.raises(ConfigError, match="raise starting_cash"):
+                await account.create(**PAPER | {"starting_cash": 1_000})
+
+    asyncio.run(trade())
+
+
 def test_unchanged_weights_keep_drifting_in_a_new_session(tmp_path: Path) -> None:
     file = tmp_path / "tenth.py"
     file.write_text(
@@ -146,7 +204,7 @@ def test_unchanged_weights_keep_drifting_in_a_new_session(tmp_path: Path) -> Non
             second = await account.start(strategy=str(file))
             await account.trade_bars(second, 2)
             assert await account.balance("AAA") == balance
-            await account.shut_down(second)
+            await account.stop(second)
             assert verify(second.session).findings == []
 
     asyncio.run(trade())
@@ -158,8 +216,8 @@ async def until_sold(account: VirtualAccount) -> None:
             await asyncio.sleep(0.5)
 
 
-@pytest.mark.ci_cases("daily bars")
-@pytest.mark.parametrize("successor", ["daily bars", "second", "resumed"])
+@pytest.mark.ci_cases("second")
+@pytest.mark.parametrize("successor", ["shorter bars", "second", "resumed"])
 def test_a_stop_that_was_passed_while_no_swarm_ran_sells_at_the_start(tmp_path: Path, successor: str) -> None:
     """The price has recovered by then, and the strategy fails."""
     model = tmp_path / "distance.txt"
@@ -179,9 +237,8 @@ def test_a_stop_that_was_passed_while_no_swarm_ran_sells_at_the_start(tmp_path: 
                 second = await account.resume(first.session)
             else:
                 if successor == "second":
-                    await account.create()  # It leaves a stop that has triggered and not sold.
-                second = await account.start(step="1d" if successor == "daily bars" else "1h")
-                assert "AAAUSDT has reached its stop-loss: this session will sell" in account.printed
+                    await account.create()  # It decides nothing, so the same bars stay missed.
+                second = await account.start(step="15m" if successor == "shorter bars" else "1h")
             await until_sold(account)
             await asyncio.sleep(5)
             snapshot = second.snapshot()
@@ -204,10 +261,10 @@ def test_the_start_names_the_last_stop_and_what_becomes_of_it(tmp_path: Path) ->
             await account.crash(first)
             account.machine.suspend(1.5 * 3_600)
             second = await account.create()
-            assert "AAAUSDT keeps its trailing stop at 114\n" in account.printed
+            assert "AAAUSDT keeps its trailing stop at 104.5\n" in account.printed
             assert TAKEOVER in invitation_to(second, mock.MagicMock()).files, "a joining node needs the same state"
             await account.create(strategy=None)
-            assert "AAAUSDT loses its trailing stop at 114: stops need" in account.printed
+            assert "AAAUSDT loses its trailing stop at 104.5: stops need" in account.printed
 
     asyncio.run(trade())
 
@@ -220,7 +277,7 @@ def test_a_restart_replaces_neither_a_commission_nor_coins_that_have_left(tmp_pa
             await account.create()
             assert "any stop of AAAUSDT is lost" in account.printed
             third = await account.start()
-            assert "BBBUSDT have left the account" in account.printed
+            await until(lambda: not held(third, "BBBUSDT"), what="the booking of the sale by hand")
             await account.trade_bars(third)
             assert await account.balance("USDT") == before
             await third.client.change_trading(TradingState.ACTIVE, "")
@@ -317,8 +374,7 @@ def test_a_halt_and_the_daily_loss_pass_through_a_session_that_never_came_up(tmp
             await account.trade_bars(first, 2)
             await first.rest()
             equity = first.snapshot().equity
-            await account.shut_down(first)
-            account.machine.suspend(10)  # A new session's history leaves out a bar that has only just closed.
+            await account.stop(first)
             await account.create()
 
             third = await account.start(market=BOTH, daily_loss_fraction_max=0.005)
@@ -440,7 +496,7 @@ def missing_once(query):
     return lagging
 
 
-def test_a_position_in_a_dropped_symbol_waits_for_a_later_session(tmp_path: Path) -> None:
+def test_no_position_is_left_behind_by_a_dropped_symbol_or_a_larger_lot(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path) as account:
             first = await account.start(market=BOTH)
@@ -450,17 +506,20 @@ def test_a_position_in_a_dropped_symbol_waits_for_a_later_session(tmp_path: Path
             shutil.copytree(first.session.directory, tmp_path / "home" / "sessions" / "backup")
             bought = await account.balance("AAA") - KEPT
 
+            with pytest.raises(SessionError, match=r"holds 99.* BBBUSDT.*flatten --symbols BBBUSDT"):
+                await account.create()
+            assert not read_handed_over(first.session).claims
+            await account.trade_by_hand("BBBUSDT", -int(await account.balance("BBB")))
+            account.venue.control.inject(f"withdraw BBB {await account.balance('BBB')}")
+
             second = await account.create(lot_sizes="AAAUSDT=7")
-            assert f"BBBUSDT of session {first.session.directory}: no stop" in account.printed
+            assert read_handed_over(first.session).symbols == {"AAAUSDT", "BBBUSDT"}
             assert "less than this session's lot of 7" in account.printed
             assert not read_opening(second).trading_change
-            await account.trade_by_hand("BBBUSDT", -30)
             await account.trade_by_hand("AAAUSDT", 20)
 
             third = await account.create(market=BOTH)
-            assert "the rest was sold or withdrawn" in account.printed
-            assert taken(third) == about(bought)
-            assert taken(third, "BBBUSDT") == about(await account.balance("BBB"))
+            assert (taken(third), taken(third, "BBBUSDT")) == (about(bought), 0)
 
     asyncio.run(trade())
 

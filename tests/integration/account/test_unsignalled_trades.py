@@ -52,7 +52,7 @@ def test_a_stop_outlives_a_failing_strategy_and_a_restart(tmp_path, monkeypatch)
         async with trading(
             tmp_path, monkeypatch, {"AAA": falling}, f"{STOP_AT_CLOSE} if close[0] > 98 else 1 / 0"
         ) as rig:
-            await rig.account.shut_down(rig.swarm)
+            await rig.account.stop(rig.swarm)
             rig.swarm = await rig.account.resume(rig.swarm.session)
             assert await rig.held() > 90
             await rig.trade_bars()

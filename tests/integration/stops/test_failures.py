@@ -103,7 +103,7 @@ def test_one_order_rests_through_a_halt_an_outage_and_a_new_session_until_flatte
             await swarm.shown_as("resting")
 
             assert LISTED in await swarm.command("stop")
-            await swarm.account.shut_down(swarm.rig.swarm)
+            await swarm.account.stop(swarm.rig.swarm)
             await swarm.start_new_session()
             assert "still rests at the exchange, and this session takes it over" in swarm.account.printed
             await swarm.shown_as("resting")
@@ -125,7 +125,7 @@ def test_stop_names_a_position_that_has_no_stop_order(stage: Stage) -> None:
             await swarm.buy(within_bar=False)
             await swarm.expect(BOUGHT)
             assert "still open, with no stop order at the venue: 100 AAA" in await swarm.command("stop")
-            await swarm.account.shut_down(swarm.rig.swarm)
+            await swarm.account.stop(swarm.rig.swarm)
             await swarm.start_new_session()  # The final check of the books needs a running swarm.
 
     asyncio.run(play())

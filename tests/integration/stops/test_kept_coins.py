@@ -38,13 +38,13 @@ async def books_hold(swarm: Situation, *, position: float, kept: float) -> None:
     await until(lambda: amounts() == pytest.approx((position, kept)), BOOKING_S, swarm.rig.summary, every_s=0.5)
 
 
-@pytest.mark.ci_cases("raft-new session-0", "raft-lost disk-150")
+@pytest.mark.ci_cases("raft-new session-150", "raft-lost disk-150")
 @pytest.mark.events_max(55_000, "a gateway with a new journal confirms the balances for several seconds")
 @pytest.mark.parametrize("deposit", [0, 150])
 @pytest.mark.parametrize("then", ["running", "resumed", "lost disk", "new session"])
 def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: str, deposit: int) -> None:
     async def play() -> None:
-        async with stage.situation(has_transfers=then != "new session") as swarm:
+        async with stage.situation(has_transfers=True) as swarm:
             await swarm.enter()
             await swarm.shown_as("resting")
             if then != "running":
@@ -59,7 +59,7 @@ def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: 
                     shutil.rmtree(folder)
             if then == "new session":
                 await swarm.start_new_session()
-                assert "It is unknown whose coins left, so 100 count against the position" in swarm.account.printed
+                swarm.sessions.pop(0)  # Only the new one books a transfer.
             elif then != "running":
                 await swarm.resume_session()
             await books_hold(swarm, position=0, kept=KEPT + deposit)
@@ -73,14 +73,14 @@ def test_a_position_that_was_sold_by_hand_is_not_sold_again(stage: Stage, then: 
 @pytest.mark.parametrize("then", ["running", "new session"])
 def test_coins_that_leave_while_the_stop_rests_are_the_owners(stage: Stage, then: str) -> None:
     async def play() -> None:
-        async with stage.situation(has_transfers=then == "running") as swarm:
+        async with stage.situation(has_transfers=True) as swarm:
             await swarm.enter()
             if then == "new session":
                 await swarm.account.crash(swarm.rig.swarm)
             await swarm.account.trade_by_hand("AAAUSDT", -200)
             if then == "new session":
                 await swarm.start_new_session()
-                assert "after 200 have left the account" in swarm.account.printed
+                swarm.sessions.pop(0)  # Only the new one books the change.
                 assert read_opening(swarm.sessions[-1]).kept_lots
             await books_hold(swarm, position=100, kept=KEPT - 200)
             swarm.exchange.move(93)

@@ -99,7 +99,7 @@ async def _fill_by_hand(owner: Owner) -> None:
 
 
 async def trade_by_hand_between_sessions(owner: Owner) -> None:
-    await owner.account.shut_down(owner.swarm)
+    await owner.account.stop(owner.swarm)
     await _fill_by_hand(owner)
     await owner.start()
 

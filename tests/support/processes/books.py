@@ -34,6 +34,8 @@ def check_books(session: Session, *, settled: bool = True) -> NodeBook:
     for name, decision in longest.decisions.items():
         terms[name] = (decision.instrument, decision.side, decision.quantity, decision.limit_price)
     for order in orders:
+        if longest.base_index and order.client_order_id not in terms:
+            continue  # It was decided before the log's checkpoint.
         instrument, side, lots, limit = terms[order.client_order_id]
         if side > 0 and not longest.state.limits.short_max_bps:  # `verify` has checked any cut to the cash
             lots = min(lots, order.quantity_lots)

@@ -119,12 +119,7 @@ class VirtualAccount:
             await until(is_booked, what="the end of every order")
 
     async def stop(self, swarm: VirtualSwarm) -> None:
-        """Stop a swarm as `tradetui stop` does."""
-        swarm.session.mark_finished()
-        await self.shut_down(swarm)
-
-    async def shut_down(self, swarm: VirtualSwarm) -> None:
-        """Stop a swarm as an orderly reboot does."""
+        """Stop a swarm as `tradetui stop` or an orderly reboot does."""
         self._running.remove(swarm)
         await swarm.client.close()
         await stop_session(swarm.session)
@@ -134,7 +129,7 @@ class VirtualAccount:
         for pid in swarm.pids():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        await self.shut_down(swarm)
+        await self.stop(swarm)
 
     async def close(self) -> None:
         for swarm in list(self._running):

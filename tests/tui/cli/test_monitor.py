@@ -211,11 +211,9 @@ def test_a_stopped_session_whose_recording_is_gone_is_not_started(
     assert shown.started == []
 
 
-def test_ctrl_c_during_the_start_leaves_the_session_interrupted(shown: Shown, session: Session, monkeypatch) -> None:
+def test_ctrl_c_during_the_start_stops_the_swarm(shown: Shown, session: Session, monkeypatch) -> None:
     stop = AsyncMock()
     monkeypatch.setattr("core.runtime.registry.stranded.stop_swarm", stop)
     monkeypatch.setattr(tui.cli.monitor, "_show", Mock(side_effect=KeyboardInterrupt))
-    monkeypatch.setattr(Session, "mark_finished", Mock())
     shown.command("attach", "--session", session.directory)
     stop.assert_awaited_once()
-    Session.mark_finished.assert_not_called()

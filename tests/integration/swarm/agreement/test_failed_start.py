@@ -32,7 +32,7 @@ def failing_start(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def reboot(rig: Rig, failing: Iterable[int]) -> None:
-    await rig.account.shut_down(rig.swarm)
+    await rig.account.stop(rig.swarm)
     sys.failing_nodes.update(f"node-{node}" for node in failing)
     rig.follow(await rig.account.resume(rig.swarm.session))
 

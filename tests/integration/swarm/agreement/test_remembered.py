@@ -66,13 +66,13 @@ async def kill_leader(rig: Rig) -> None:
 
 
 async def resume(rig: Rig) -> None:
-    await rig.account.shut_down(rig.swarm)
+    await rig.account.stop(rig.swarm)
     rig.follow(await rig.account.resume(rig.swarm.session))
     await rig.swarm.told("restored the remembered values of mine")
 
 
 async def start_new_session(rig: Rig, **flags: object) -> None:
-    await rig.account.shut_down(rig.swarm)
+    await rig.account.stop(rig.swarm)
     rig.follow(await rig.account.start(**flags))
 
 
@@ -159,10 +159,9 @@ def test_several_strategies_keep_their_own_values_and_a_takeover_names_what_it_d
             assert "session-1: `steps` = [0, 1, 2]; to begin afresh, rename" in rig.account.printed
             assert re.search("dropping the remembered `close` of .*: mine declares no such", rig.account.printed)
             assert "this session has no strategy called other" in rig.account.printed
-            assert rig.first_step == -2, "the new session must begin with bar 2, which has just closed"
-            await until(lambda: rig.is_settled(0), what="the second decision of that bar")
+            assert rig.first_step == -3, "the new session must not decide bar 2 again"
             await rig.trade_bars()
-            assert values_of(rig.nodes[0]) == {"steps": [0, 1, 2, 1], "third": steady(3) / 3}
+            assert values_of(rig.nodes[0]) == {"steps": [0, 1, 2, 3], "third": steady(3) / 3}
 
     asyncio.run(trade())
 

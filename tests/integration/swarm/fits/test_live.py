@@ -224,7 +224,7 @@ def test_a_model_trades_like_a_backtest_of_the_same_bars_through_a_killed_leader
             rig.swarm.kill(f"node-{rig.leader}")
             await rig.trade_bars(4)
             assert not disagreements(rig.swarm)
-            await rig.account.shut_down(rig.swarm)
+            await rig.account.stop(rig.swarm)
             rig.follow(await rig.account.resume(rig.swarm.session))
             await rig.trade_bars(3)
             assert not disagreements(rig.swarm)

@@ -18,7 +18,7 @@ def test_a_long_first_bar_and_a_halt_are_each_reported_once():
     notices = WaitNotices()
     assert [line for each in (waiting, waiting, halted, halted, waiting) for line in notices.lines(each, 0)] == [
         "the first bar closes in 30 s",
-        "trading is halted (by hand); `tradetui resume` ends that",
+        "trading is halted (by hand); `tradetui resume` ends it",
         "trading is active again",
     ]
 

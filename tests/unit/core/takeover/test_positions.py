@@ -47,3 +47,15 @@ def test_every_field_survives(target: int, stop: int) -> None:
     # Steps count from the new session's start, and it has made no rebalance yet.
     assert Tracks.from_rows(opening.tracks) == tracks._replace(steps=[-3], entry_steps=[-7], drifting_since=[0])
     assert after.to_shortfall(0, position) == shortfall
+    assert after.to_lots(0, position) == ((-10, 50, 5_000, 0),)
+
+
+def test_a_position_that_no_bar_has_followed_yet_is_tracked_as_without_a_takeover() -> None:
+    tracks = Tracks.undecided(1).after([7], [110], [50], [1], [Reason.OWN.value], [0])
+    portfolio = Portfolio(1, 1_000)
+    portfolio.transfer(0, lots=50, cash=0, price=111)
+    before = PositionConverter(scale_of(MARKET.spec), MARKET, portfolio)
+    after = replace(before, market=replace(MARKET, start_ms=MARKET.opening_ms(10)))
+    position = before.to_position(0, tracks, shortfall=Shortfall(), mark_ticks=110)
+    assert tracks.at_close([10], [105], [50]) == ([1], [7], [105], [105])
+    assert after.to_tracks(0, position).at_close([0], [105], [50]) == ([1], [-3], [105], [105])

@@ -1,6 +1,7 @@
 """What stored sessions pass on besides positions, and the warnings about those that pass on nothing."""
 
 import os
+from dataclasses import replace
 from decimal import Decimal
 from unittest import mock
 
@@ -35,7 +36,7 @@ def settings(tmp_path, monkeypatch):
         )
 
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr(predecessors, "read_books", read_books)
+    monkeypatch.setattr("core.takeover.earlier.read_books", read_books)
     return account_settings(tmp_path)
 
 
@@ -67,7 +68,9 @@ def test_a_session_with_outdated_positions_passes_on_its_state_once(settings, tm
 
 def test_a_second_successor_gets_the_trading_state_but_no_cash(settings, tmp_path):
     earlier(settings, tmp_path / "flattening", symbols=("AAA/USDT", "BBB/USDT"))
-    earlier(settings, tmp_path / "b", cessions=collect(settings).cessions)
+    (whole,) = collect(settings).cessions
+    assert whole.symbols == ("AAAUSDT", "BBBUSDT")
+    earlier(settings, tmp_path / "b", cessions=[replace(whole, symbols=("AAAUSDT",))])  # as release 0.7 split it
     (legacy,) = collect(settings, "BBBUSDT").legacies
     assert (legacy.restriction, legacy.cash) == (Restriction(TradingState.REDUCING, closing=("BBBUSDT",)), None)
 
@@ -105,7 +108,7 @@ def test_a_sweep_at_an_outside_venue_warns(address, capsys):
 
 def test_a_swarm_on_several_hosts_warns_only_if_there_are_earlier_sessions(settings, tmp_path, monkeypatch):
     monkeypatch.setattr("core.takeover.account.view_exchange", mock.MagicMock())
-    monkeypatch.setattr(predecessors, "read_books", mock.Mock(side_effect=OSError("unreadable log")))
+    monkeypatch.setattr("core.takeover.earlier.read_books", mock.Mock(side_effect=OSError("unreadable log")))
     said = []
     warn_of_positions(settings, Instruments(("AAA/USDT",), 0.01, 1.0), said.append)
     assert not said

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.session import Session, SessionError, SupervisorStatus
+from core.runtime.session import Session, SessionError
 from core.runtime.session.takeover import HANDED_OVER, Cession, Takeover, commit, must_own_positions, pending
 from core.runtime.session.use import in_use
 
@@ -96,14 +96,3 @@ def test_damaged_claims_keep_a_session_from_trading(tmp_path: Path) -> None:
     earlier = stored(tmp_path / "a")
     (earlier.directory / HANDED_OVER).write_bytes(b'{"claims": [')
     assert owners(earlier) == ""
-
-
-@pytest.mark.parametrize("phase", ["stopped", "starting", "running"])
-def test_only_stopping_a_swarm_that_is_up_finishes_its_session(tmp_path: Path, monkeypatch, phase: str) -> None:
-    session = stored(tmp_path / "a")
-    session.mark_unfinished()
-    session.write_swarm(SupervisorStatus(1, 1, phase, phase != "starting"))
-    monkeypatch.setattr("core.runtime.session.directory.is_alive", lambda *_: phase != "stopped")
-    session.mark_finished()
-    session.write_swarm(SupervisorStatus(1, 1, "stopped", False))
-    assert session.was_interrupted() == (phase != "running")
