@@ -16,7 +16,7 @@ from core.analysis.bootstrap import block_length, quotient_intervals
 from core.analysis.designs import student_t_quantile
 from core.analysis.equity import drawdowns, sharpe_ratio, step_returns
 from core.runtime.session import Session, SessionError
-from core.runtime.session.market import market_data
+from core.runtime.session.market import market_spec
 
 STEPS_MIN = 30
 SEED = 1
@@ -81,35 +81,28 @@ class EquityCurve:
 
 
 def equity_curve(session: Session) -> EquityCurve:
-    """Compute a session's equity curve.
-    Raises SessionError if nothing was traded, and RecordingError if the session has no recording."""
+    """Compute the equity curve of one session, without its transfers. Raises SessionError if nothing was traded."""
     # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
-    from core.accounting.trading_record import last_recorded_step, performance_of
-    from core.gateway.release import GatewayJournalError
-    from core.venue.journal import JournalError
+    from core.accounting.ledger.totals import Ledger, rows_of
+    from core.accounting.ledger.trading_record import read_record
 
+    record = read_record(session, {})
+    ledger = Ledger([record])
+    history = ledger.history
+    fills = ledger.fills
+    rows = rows_of(fills, record.closes)
+    count = len(history.equity)
     settings = session.settings()
-    data = market_data(session, settings, with_steps=True)
-    last_step = last_recorded_step(session)
-    try:
-        found, _ = performance_of(session, settings, data, last_step)
-    except (OSError, ValueError, JournalError, GatewayJournalError) as error:
-        raise SessionError(f"{session.directory.name}: {error}") from error
-    rows, spec = found.closes, data.spec
-    quantum = spec.quantum
-    money = np.array([(row.equity, row.exposure, row.fees, row.turnover) for row in rows], np.float64).T * quantum
-    steps = np.array([row.step for row in rows], np.int64)
-    equity, exposure, fees, turnover = money
     return EquityCurve(
-        session.directory.name,
-        settings.market or settings.data,
-        steps,
-        equity,
-        exposure,
-        fees,
-        turnover,
-        spec.annualisation,
-        (found.starting_cash - found.transferred) * quantum,
+        name=session.directory.name,
+        market=settings.market or settings.data,
+        steps=np.array(record.closes.steps, np.int64),
+        equity=history.equity - history.transferred,
+        exposure=np.abs(history.positions * history.prices).sum(axis=1),
+        fees=np.bincount(rows, [float(each.fee) for each in fills], count).cumsum(),
+        turnover=np.bincount(rows, [float(abs(each.quantity) * each.price) for each in fills], count).cumsum(),
+        steps_per_year=market_spec(session, settings).annualisation,
+        starting_equity=float(ledger.first_equity),
     )
 
 

@@ -113,6 +113,7 @@ def _age(age_s: float) -> str:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
+    from core.accounting.ledger.chain import secure_ledgers
     from core.runtime.retention import remove_session
     from core.runtime.session import Session
 
@@ -121,6 +122,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         name = stored.directory.name
         try:
             if stored.is_active or stored.is_disposable or arguments.force:
+                secure_ledgers(Session(stored.directory))
                 remove_session(stored)
                 console.print(f"{name}: removed")
                 continue

@@ -36,15 +36,22 @@ class Hold(Strategy):
     def signals(self, market):
         return Targets([1.0] * len(market), sizes=0.1, rebalance=False{options})
 """
+CHAIN_STRATEGY = """from tradetui import Strategy, Targets
+
+
+class Both(Strategy):
+    def signals(self, market):
+        return Targets([1.0, market.closes[1, -1] // 0.2 % 2], sizes=0.1, rebalance=False)
+"""
 STEPS = 26
 """A report needs 20 cycles after the warm-up."""
 TIMEOUT_S = 300
 SESSION = Path("session")
 
 
-def _journal_number(query: str) -> int:
+def _journal_number(query: str, session: Path = SESSION) -> int:
     """Return the result of a query on the gateway's journal; 0 if the journal cannot be read yet."""
-    address = f"file:{SESSION}/gateway/orders.sqlite?mode=ro"
+    address = f"file:{session}/gateway/orders.sqlite?mode=ro"
     with suppress(sqlite3.OperationalError), closing(sqlite3.connect(address, uri=True)) as journal:
         return journal.execute(query).fetchone()[0] or 0
     return 0
@@ -54,8 +61,8 @@ def _last_step() -> int:
     return _journal_number("SELECT max(step) FROM orders")
 
 
-def _orders(state: str) -> int:
-    return _journal_number(f"SELECT count(*) FROM orders WHERE state = '{state}'")
+def _orders(state: str, session: Path = SESSION) -> int:
+    return _journal_number(f"SELECT count(*) FROM orders WHERE state = '{state}'", session)
 
 
 def _wait_until(condition: Callable[[], object]) -> None:
@@ -73,10 +80,10 @@ def _trade() -> None:
 
 
 @contextmanager
-def _swarm(**settings: object) -> Iterator[None]:
+def _swarm(session: Path = SESSION, **settings: object) -> Iterator[None]:
     """Run a swarm without a limit on its cycles during the block, and then stop it as Ctrl-C does."""
     variables = {f"TRADETUI_{name.upper()}": str(value) for name, value in settings.items()}
-    command = [TRADETUI, "run", "--cycles", "1000000", "--session", SESSION]
+    command = [TRADETUI, "run", "--cycles", "1000000", "--session", session]
     with subprocess.Popen(command, env=os.environ | {"TRADETUI_PATTERN_COUNT": "50"} | variables) as run:
         try:
             yield
@@ -124,18 +131,19 @@ def _crashed_on_the_fast_path() -> None:
         _crash()
 
 
-def _write_prices() -> None:
+def _write_prices(rise: float) -> None:
+    """Write prices that stay near 100 until the exchange's first bar, and then grow by `rise` per bar."""
     rows = ["date,AAAUSDT,BBBUSDT"]
     for day in range(2_500):
-        close = f"{100 + day % 3 / 100:.2f}"
+        close = f"{100 + day % 3 / 100 + rise * max(0, day - 1_100):.2f}"
         rows.append(f"{date(2015, 1, 1) + timedelta(day)},{close},{close}")
     Path("prices.csv").write_text("\n".join(rows) + "\n", encoding="utf-8")
 
 
 @contextmanager
-def _exchange() -> Iterator[str]:
+def _exchange(rise: float = 0.0) -> Iterator[str]:
     """Run the local exchange and yield its address. Then keep its state, which it would delete, in `exchange`."""
-    _write_prices()
+    _write_prices(rise)
     command = [TRADETUI, "exchange", "--port", "0", "--data", "prices.csv", *EXCHANGE_ARGUMENTS]
     environment = os.environ | {"TMPDIR": str(Path.cwd()), "PYTHONUNBUFFERED": "1"}
     with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8", env=environment) as exchange:
@@ -171,6 +179,26 @@ def _live(symbols: str, *, has_stop: bool = False, crashes: bool = False, has_ke
                 _crash()
 
 
+def _chain() -> None:
+    """Run two sessions at rising prices. Both trade BBB, and the second takes over the AAA of the first."""
+    Path("both.py").write_text(CHAIN_STRATEGY, encoding="utf-8")
+    with _exchange(rise=0.02) as address:
+        for session in (Path("first"), SESSION):
+            with _swarm(
+                session,
+                market="binance:AAAUSDT,BBBUSDT",
+                market_address=f"http://{address}",
+                venue_address=f"ws://{address}",
+                venue_keys=Path("home", "exchange-key.json"),
+                step="1s",
+                strategy="both.py",
+                toggles="optimised",
+                existing_holdings="keep",
+            ):
+                _wait_until((session / "recording.duckdb").exists)
+                _wait_until(lambda session=session: _orders("filled", session) >= 4)
+
+
 SESSIONS: dict[str, Callable[[], None]] = {
     "0.1-recorded": partial(_recorded, toggles="optimised"),
     "0.2-recorded": partial(_recorded, toggles="b,s"),
@@ -184,13 +212,14 @@ SESSIONS: dict[str, Callable[[], None]] = {
     "0.7-recorded": partial(_recorded, toggles="optimised", checkpoint_interval_entries=16),
     "0.7-crashed": _crashed_with_orders_in_flight,
     "0.7-fast-path": _crashed_on_the_fast_path,
+    "0.7-chain": _chain,
     "0.7-stop": partial(_live, "AAAUSDT", has_stop=True),
 }
 
 
 def _packed(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
     """Leave out the processes' output, TLS tickets and compiled code."""
-    if member.name == "./session/log" or member.name.endswith(("/tickets", "/__pycache__")):
+    if member.name in ("./session/log", "./first/log") or member.name.endswith(("/tickets", "/__pycache__")):
         return None
     return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
 

@@ -93,7 +93,9 @@ class Journal:
 class OrderSources:
     """A session's logs, histories and journals. Create it with `order_sources`."""
 
-    def __init__(self, session: Session, scratch: Path, stack: ExitStack, as_written: bool) -> None:
+    def __init__(
+        self, session: Session, scratch: Path, stack: ExitStack, as_written: bool, ended: Iterable[SettledOrder]
+    ) -> None:
         self._session = session
         self.damage: dict[tuple[str, str], None] = {}
         """The file name and description of each damaged part found so far."""
@@ -103,7 +105,7 @@ class OrderSources:
         """Journals that were set aside because of damage."""
         self.adopted = StopOrders.from_bytes(read_opening(session).stops).orders
         """The stop orders that the session took over, by client order id. No entry of its log has decided them."""
-        self.settled = read_handed_over(session).orders
+        self.settled = tuple({each.name: each for each in (*read_handed_over(session).orders, *ended)}.values())
         """The orders that ended after the session, as takeovers found."""
         # Read the logs first: in a running swarm, the journals and histories then cover at least what the logs count.
         self.books = self._read_logs(scratch)
@@ -282,15 +284,17 @@ class OrderSources:
 
 
 @contextmanager
-def order_sources(session: Session, *, as_written: bool = False) -> Iterator[OrderSources]:
+def order_sources(
+    session: Session, *, as_written: bool = False, ended: Iterable[SettledOrder] = ()
+) -> Iterator[OrderSources]:
     """Open the order records of a session, which may be running. Raises OSError, ValueError or sqlite3.Error.
 
     With `as_written`, journal rows that fail their checksum are used, to show what is wrong with them. Otherwise the
-    nodes' order history replaces those rows.
+    nodes' order history replaces those rows. `ended` has the orders that a takeover has settled, and not stored yet.
     """
     with tempfile.TemporaryDirectory(prefix="tradetui-orders-") as folder, ExitStack() as stack:
         try:
-            sources = OrderSources(session, Path(folder), stack, as_written)
+            sources = OrderSources(session, Path(folder), stack, as_written, ended)
         except (OSError, ValueError, RuntimeError) as error:
             if folder not in str(error):
                 raise

@@ -50,7 +50,7 @@ def test_a_fill_while_every_process_is_dead_is_booked_before_the_next_order(
             assert booked_lots == [0]
             await swarm.check_books()
             await swarm.stays_flat(BOUGHT, FIRED)
-        assert (await swarm.profit_reports()).count("stop-loss at 95") == 1
+        assert (await swarm.command("pnl")).count("stop loss at 95") == 1
 
     asyncio.run(play())
 

@@ -32,6 +32,6 @@ def test_a_dip_sells_only_with_the_option_and_nothing_is_bought_until_the_signal
             await swarm.buy()
             await swarm.expect(BOUGHT, FIRED, BOUGHT, RESTS)
             await swarm.expect(BOUGHT, asset="BBB")
-        assert (await swarm.profit_reports()).count("stop-loss at 95") == 1
+        assert (await swarm.command("pnl")).count("stop loss at 95") == 1
 
     asyncio.run(play())

@@ -19,15 +19,14 @@ from statistics import median
 import duckdb
 import pytest
 
+from core.accounting.ledger.chain import read_ledger
 from core.accounting.node_book import replay_node
-from core.accounting.trading_record import performance_of
 from core.accounting.verify import verify
 from core.commands.results.export import export_recording
 from core.commands.swarm.trading import is_obeyed
 from core.model.records import GatewayRow, OrderState, VenueState
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session
-from core.runtime.session.market import market_data
 from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded, VenueEvent
 from tests.support.market.in_turn import EXCHANGE_FLAGS, ROUND_STEPS, STRATEGY, SYMBOLS, flat_market
@@ -126,9 +125,7 @@ def check_against_exchange(session: Session, events: list[VenueEvent], folder: P
     assert state.portfolio.duplicates_ignored == 0
 
     assert [str(finding) for finding in verify(session).findings] == []
-    settings = session.settings()
-    performance, _ = performance_of(session, settings, market_data(session, settings, with_steps=True), -1)
-    assert sum(row.turnover for row in performance.instruments) == state.results.turnover
+    assert float(read_ledger(session).turnover) == pytest.approx(state.results.turnover * state.spec.quantum, rel=1e-12)
 
     export_recording(session.directory, folder, PlainConsole(quiet=True))
     exported = duckdb.read_parquet(str(folder / "settled_orders.parquet")).filter("filled_quantity > 0")

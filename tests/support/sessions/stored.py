@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import io
+import json
 import os
 import tarfile
 import time
@@ -42,11 +43,15 @@ def unpack(name: str, folder: Path) -> Session:
         archive.extractall(folder, filter="data")
     origin = (folder / ORIGIN).read_bytes()
     session = Session(folder / "session")
-    for file in (session.settings_file, *session.directory.glob("*.json"), *folder.glob("home/registry/*.json")):
+    directories = [file.parent for file in folder.glob(f"*/{session.settings_file.name}")]
+    files = [file for each in directories for file in (Session(each).settings_file, *each.glob("*.json"))]
+    for file in (*files, *folder.glob("home/registry/*.json")):
         file.write_bytes(file.read_bytes().replace(origin, os.fsencode(folder)))
     for entry in list(folder.glob("home/registry/*.json")):
-        entry.rename(entry.with_stem(hashlib.sha256(os.fsencode(session.directory)).hexdigest()[:32]))
-    session.mark_trusted()
+        directory = json.loads(entry.read_bytes())["directory"]
+        entry.rename(entry.with_stem(hashlib.sha256(os.fsencode(directory)).hexdigest()[:32]))
+    for each in directories:
+        Session(each).mark_trusted()
     return session
 
 

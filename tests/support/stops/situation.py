@@ -158,9 +158,6 @@ class Situation:
         assert not status, output.getvalue()
         return output.getvalue()
 
-    async def profit_reports(self) -> str:
-        return "".join([await self.command("pnl", session=session) for session in self.sessions])
-
     async def start_new_session(self) -> None:
         self.rig.follow(await self.account.start())
         self.sessions.append(self.rig.swarm.session)

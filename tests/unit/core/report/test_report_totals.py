@@ -12,7 +12,6 @@ import pytest
 from rich.console import Console
 
 from core.accounting.profit import equity_curve
-from core.commands.results.pnl import show_performance
 from core.model.node_status import StrategyStatus
 from core.model.orders.ends import LATE_VETO_REASONS, NEVER_COMMITTED
 from core.model.proposals import Veto
@@ -29,12 +28,13 @@ from core.report.report import make_report, to_dict
 from core.runtime.session import Session
 from tests.support.paths import RELEASED
 from tests.support.recorded.sitting import load
+from tests.support.sessions.pnl import pnl_text
 from tests.support.sessions.recorded import experiment, recorded_session
 from tui.cli.commands import build_parser
 
 
 @pytest.mark.slow
-def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, capsys):
+def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path):
     with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
         archive.extractall(tmp_path / "traded", filter="data")
     session = Session(tmp_path / "traded")
@@ -43,8 +43,7 @@ def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path, cap
     text = to_markdown(document_of(make_report(read_evidence(recorded_session(tmp_path / "timed")), {}, earned)))
     assert f"valued at the close of step {earned.steps[-2]:,}" in text
     # Without a recorded cycle the curve ends at the last order, too.
-    show_performance(session, Console(width=200))
-    out = capsys.readouterr().out
+    out = pnl_text(session)
     assert f"valued at the close of step {earned.steps[-2]:,}" in out
     assert "leave out any later steps, because the recording holds no cycle" in out
 
@@ -122,15 +121,14 @@ def test_a_report_says_that_a_strategy_was_silent(tmp_path):
 
 
 @pytest.mark.slow
-def test_pnl_and_report_agree_when_the_session_went_on_after_its_last_order(tmp_path, capsys):
+def test_pnl_and_report_agree_when_the_session_went_on_after_its_last_order(tmp_path):
     with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
     session, (snapshot, *_) = Session(tmp_path), load()
     with closing(SessionRecording(recording_file(session))) as recording:
         recording.append([Moment(snapshot, (replace(snapshot.cycles[0], step=400),))])
     earned = equity_curve(session)
-    show_performance(session, Console(width=200))
-    out = capsys.readouterr().out
+    out = pnl_text(session)
     assert f"equity {earned.equity[-1]:,.2f}," in out
     assert f"({earned.drawdown.max():.2%})" in out
     assert "valued at the close of step 400 (" in out

@@ -7,13 +7,14 @@ from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import duckdb
 import pytest
 
+from core.accounting.ledger.chain import read_ledger
 from core.accounting.orders.export import export_settled_orders
 from core.accounting.orders.sources import order_sources
-from core.accounting.trading_record import performance_of
 from core.gateway.journal import OrderJournal
 from core.runtime.session import Session
 from core.runtime.session.market import market_data
@@ -29,7 +30,8 @@ def results(session: Session, folder: Path) -> tuple[object, list[tuple[object, 
     path = export_settled_orders(session, data.spec.traded, folder)
     with closing(duckdb.connect()) as db:
         rows = db.execute("SELECT * FROM read_parquet(?)", (str(path),)).fetchall()
-    return performance_of(session, outside, data)[0].instruments, rows
+    with mock.patch.object(Session, "settings", return_value=outside):
+        return read_ledger(session).symbols, rows
 
 
 def remove(*patterns: str) -> Callable[[Path], None]:
@@ -50,8 +52,8 @@ LOSSES = {
 @pytest.mark.parametrize("loss", LOSSES)
 def test_one_copy_is_enough(tmp_path: Path, loss: str) -> None:
     session = session_with_past(tmp_path)
-    settings, whole = session.settings(), results(session, tmp_path)
-    assert whole[0] == performance_of(session, settings, market_data(session, settings))[0].instruments
+    whole = results(session, tmp_path)
+    assert whole[0] == read_ledger(session).symbols
     assert [row[1] for row in whole[1]] == list(range(2, 2 * ORDERS + 1, 2))
     LOSSES[loss](session.directory)
     assert results(session, tmp_path) == whole

@@ -4,24 +4,35 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import closing
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from core.accounting.performance import Commission
-from core.accounting.trading_record import performance_of
+from core.accounting.ledger.chain import read_ledger
+from core.accounting.ledger.entries import EntryWriter
+from core.accounting.ledger.records import Commission
 from core.gateway.connector import Balances
 from core.gateway.journal import OrderJournal
 from core.market.load import load_market
 from core.runtime.session import Session, SessionError, create_session
-from core.runtime.session.market import market_data
 from core.runtime.settings import load_settings
+from core.venue.events import OrderAccepted, StepAdvanced, Traded
+from core.venue.process import TRADER
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import ScriptedExchange
 from tests.support.gateway.sending import make_ledger, send
+from tests.support.sessions.pnl import pnl_text
 from tests.support.waiting import until
+
+
+def session_of(exchange: ScriptedExchange, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
+    """Create a session around the gateway's journal in `folder`."""
+    session = create_session(settings_at(exchange, folder, monkeypatch, INSTRUMENTS), folder / "session")
+    (folder / "gateway").rename(session.directory / "gateway")
+    return session
 
 
 def test_commissions_by_asset_and_role(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -44,13 +55,10 @@ def test_commissions_by_asset_and_role(tmp_path: Path, monkeypatch: pytest.Monke
             await trader.gateway.stop()
 
     asyncio.run(work())
-    settings = settings_at(exchange, tmp_path, monkeypatch, INSTRUMENTS)
-    data = load_market(settings.data)
-    found, commissions = performance_of(Session(tmp_path), settings, data)
-    assert (found.instruments[0].position_lots, found.instruments[0].fees) == (0, 100 + 75)
-    assert commissions == (Commission("BNB", False, 0.00125, 75, 99_900), Commission("S0", False, 1.0, 100, 99_900))
-    with pytest.raises(SessionError, match="nothing was traded"):
-        performance_of(Session(tmp_path / "empty"), settings, data)
+    session = session_of(exchange, tmp_path, monkeypatch)
+    totals = read_ledger(session).symbols["S0"]
+    assert (totals.position, totals.fees, totals.profit) == (0, Decimal("1.75"), Decimal("-1.75"))
+    assert "fees as taker: 1 S0, 0.100% of 999.00\nfees as taker: 0.00125 BNB, 0.075% of 999.00" in pnl_text(session)
 
 
 @pytest.mark.slow
@@ -87,11 +95,12 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
     second = asyncio.run(work(("tt-b", 1), ("tt-c", -1)))
     told = [(each.last_quantity, each.fee_quanta) for each in first.reports + second.reports if each.trade_id]
     assert told == [(0, 0), (10, 75 + 40 + 75), (10, 75)], "the next trade tells of the 0.4 lots, and of their fee"
-    settings = settings_at(exchange, tmp_path, monkeypatch, INSTRUMENTS)
-    found, commissions = performance_of(Session(tmp_path), settings, load_market(settings.data))
-    assert (found.instruments[0].position_lots, found.instruments[0].fees, found.rounding) == (0, 3 * 75, 40)
-    assert (found.closes[0].fees, found.closes[-1].fees) == (0, 3 * 75)
-    assert commissions == (Commission("BNB", False, 0.00375, 3 * 75, 2_000),)
+    ledger = read_ledger(session_of(exchange, tmp_path, monkeypatch))
+    assert (ledger.symbols["S0"].position, ledger.fees) == (Decimal("0.4"), 3 * Decimal("0.75"))
+    assert [each.commission for each in ledger.fills] == [
+        Commission("BNB", Decimal("0.0025")),
+        Commission("BNB", Decimal("0.00125")),
+    ]
 
 
 def test_a_transfer_changes_position_and_equity_but_not_profit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,17 +108,31 @@ def test_a_transfer_changes_position_and_equity_but_not_profit(tmp_path: Path, m
         ledger = make_ledger(journal)
         ledger.transfer(0, 7, -50_000)
         ledger.commit()
-    exchange = ScriptedExchange()
-    settings = settings_at(exchange, tmp_path, monkeypatch, INSTRUMENTS)
-    data = load_market(settings.data)
-    found, _ = performance_of(Session(tmp_path), settings, data)
-    row = data.layout.row_of(0)
-    worth = 7 * int(data.events.closes(row, row + 1)[0][0]) - 50_000
-    assert (found.instruments[0].position_lots, found.transfers, found.transferred) == (7, 1, worth)
-    assert (found.equity - found.starting_cash, found.drawdown) == (0, 0)
+    found = read_ledger(session_of(ScriptedExchange(), tmp_path, monkeypatch))
+    totals = found.symbols["S0"]
+    assert (totals.position, len(found.transfers), found.transferred) == (7, 1, 7 * totals.price - 500)
+    assert (found.profit, found.statistics.curve.max_drawdown) == (0, pytest.approx(0))
+
+
+def test_a_stop_order_trades_before_the_close_of_its_bar_and_slips_from_its_trigger() -> None:
+    data = load_market(load_settings().data)
+    closes = (100,) * len(data.spec.symbols)
+    writer = EntryWriter(data, last_step=5)
+    writer.add_events(
+        [
+            StepAdvanced(2, 0, 0, closes),
+            OrderAccepted(3, 0, 1, "tt-1", TRADER, 0, 1, 102, 1, "IOC", 0),
+            Traded(4, 0, 1, 1, 102, 1, 0, False),
+            OrderAccepted(5, 0, 2, "ts-1", TRADER, 0, -1, 0, 1, "IOC", 0, trigger_ticks=95),
+            StepAdvanced(6, 0, 3, closes),
+            Traded(7, 0, 2, 2, 94, 1, 0, False),
+        ]
+    )
+    found = [(each.after_step, each.bar, round(each.slippage / data.spec.quantum)) for each in writer.entries]
+    assert found == [(0, 0, 2), (2, 3, 1)]
 
 
 def test_a_session_that_never_started_has_traded_nothing(tmp_path):
-    session = create_session(settings := load_settings(), tmp_path / "stub")
+    session = create_session(load_settings(), tmp_path / "stub")
     with pytest.raises(SessionError, match=r"stub has no venue/venue\.journal; nothing was traded"):
-        performance_of(session, settings, market_data(session, settings))
+        read_ledger(session)
