@@ -36,7 +36,7 @@ def resume_session(
     """Start the session for `requested.cycles` more cycles, or without a limit. Raises ConfigError or SessionError."""
     session = swarm.session
     early_supervisor.discard()
-    with _start_lock(swarm):
+    with start_lock(swarm):
         must_be_stopped(swarm, console)
         must_own_positions(session)
         confirm_trust(session, False, console)
@@ -53,8 +53,8 @@ def resume_session(
     return replace(started, earlier=earlier)
 
 
-def _start_lock(swarm: KnownSwarm) -> IO[str]:
-    """Lock the session's start. A second command would otherwise take the swarm for its own, and stop it."""
+def start_lock(swarm: KnownSwarm) -> IO[str]:
+    """Lock the session's start. A second command could otherwise take its swarm or its books too."""
     try:
         lock = try_lock_file(swarm.session.directory / "start.lock")
     except OSError as error:

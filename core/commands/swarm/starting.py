@@ -6,18 +6,22 @@ creates a session that takes over from it.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
 from core.commands.other_swarms import refuse_shared_account
-from core.commands.swarm.resuming import must_be_stopped, resume_session
+from core.commands.swarm.resuming import must_be_stopped, resume_session, start_lock
+from core.formats import format_amount
 from core.gateway.adapters.live_venue import confirm_live
 from core.launch import start
 from core.launch.preflight import check_new_session
+from core.launch.readiness import Readiness
 from core.market.live.live_market import parse_market
 from core.market.spec import Instruments
 from core.model.records import Severity
@@ -31,6 +35,9 @@ from core.runtime.session.request import changes_since, read_request, request_of
 from core.runtime.session.takeover import read_handed_over
 from core.runtime.settings import Settings
 from core.strategy.trial.patience import Patience
+
+if TYPE_CHECKING:
+    from core.market.live.opening import OpenedMarket
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,33 +126,69 @@ def start_new_swarm(
         readiness.accept()  # Refuse before the user is asked to confirm anything.
     confirm_live(settings, live)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded
-    if not start.reads_account(settings):
-        refuse_shared_account(settings, instruments.symbols, console)
-        session = start.new_session(settings, directory, traded=traded, console=console)
-        for text in readiness.accept():
-            say(text, style="yellow")
-            session.add_event(Severity.WARNING, "session", text)
-        if settings.venue_address and settings.existing_holdings == "keep":
-            say("the swarm sells only what it has bought or starts with, and never short (--existing-holdings keep)")
-        if settings.strategy and (settings.market or settings.venue_address):
+    predecessor = None if succession is None else succession.predecessor
+    with contextlib.ExitStack() as locks:
+        if start.reads_account(settings) or (predecessor is not None and not settings.venue_address):
+            # Imported late, because it loads the code of the nodes and the gateway.
+            from core.commands.swarm.successor import create_successor
+            from core.takeover.account import account_lock
+            from core.takeover.recognition import recognise_account
+
+            if directory is not None:
+                refuse_occupied_folder(directory)
+            paper = None
+            if settings.venue_address:
+                locks.enter_context(account_lock(settings, say))
+                recognise_account(settings, instruments)
+                refuse_shared_account(settings, instruments.symbols, console)
+            elif predecessor is not None:
+                locks.enter_context(start_lock(predecessor))
+                paper = predecessor.session
+            session = create_successor(settings, traded, directory, console, readiness=readiness, paper=paper)
+        else:
+            refuse_shared_account(settings, instruments.symbols, console)
+            if predecessor is not None:
+                _refuse_to_abandon(predecessor)
+            session = _create_first(settings, traded, directory, console, readiness=readiness)
+        if settings.strategy and not start.reads_account(settings) and (settings.market or settings.venue_address):
             say("no stop order rests at this venue, so any stops need a running swarm")
         if succession is not None:
             write_request(session, settings)
-        return start.start_swarm(settings, owned=owned, session=session, live=live)
-    # Imported late, because it loads the code of the nodes and the gateway.
-    from core.commands.swarm.successor import create_successor
-    from core.takeover.account import account_lock
-    from core.takeover.recognition import recognise_account
-
-    if directory is not None:
-        refuse_occupied_folder(directory)
-    with account_lock(settings, say):
-        recognise_account(settings, instruments)
-        refuse_shared_account(settings, instruments.symbols, console)
-        session = create_successor(settings, traded, directory=directory, console=console, readiness=readiness)
-        if succession is not None:
-            write_request(session, settings)
         return start.start_swarm(session.settings(), owned=owned, session=session, live=live)
+
+
+def _create_first(
+    settings: Settings,
+    traded: Instruments | OpenedMarket,
+    directory: Path | None,
+    console: Console,
+    *,
+    readiness: Readiness,
+) -> Session:
+    """Create a session that takes nothing over, at the embedded venue or over FIX."""
+    say = partial(console.print, style="dim")
+    session = start.new_session(settings, directory, traded=traded, console=console)
+    for text in readiness.accept():
+        say(text, style="yellow")
+        session.add_event(Severity.WARNING, "session", text)
+    if settings.market and not settings.venue_address:
+        say(f"a new paper account, with {format_amount(settings.starting_cash)} in cash")
+    if settings.venue_address and settings.existing_holdings == "keep":
+        say("the swarm sells only what it has bought or starts with, and never short (--existing-holdings keep)")
+    return session
+
+
+def _refuse_to_abandon(predecessor: KnownSwarm) -> None:
+    """Raise SessionError if a session over FIX holds a position, which the new session would buy again."""
+    from core.takeover.books import read_books
+
+    books = read_books(predecessor.session)
+    if held := [symbol for symbol in books.positions() if not books.is_flat(symbol)]:
+        raise SessionError(
+            f"session {predecessor.name} holds {', '.join(held)}, and no session can take that over through FIX. Close "
+            f"it with `tradetui start {predecessor.name}`, `tradetui flatten` and `tradetui stop`; or, if you have "
+            "closed it by hand, add --fresh"
+        )
 
 
 def _swarms_at_venue(settings: Settings) -> list[KnownSwarm]:

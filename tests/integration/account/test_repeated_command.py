@@ -11,6 +11,7 @@ import pytest
 from rich.console import Console
 
 from core.launch.run import follow_run
+from core.runtime.registry.bots import newest_of_bot
 from core.runtime.session import SessionError
 from core.state.signed_changes import TradingState
 from tests.support.virtual.account import virtual_account, write_prices
@@ -116,5 +117,31 @@ def test_the_same_command_resumes_while_the_exchange_is_unreachable(tmp_path: Pa
             second = await account.attach(started.session)
             await account.trade_bars(second)
             assert held(second)
+
+    asyncio.run(trade())
+
+
+@pytest.mark.events_max(60_000, "three sessions run in turn")
+def test_a_paper_account_passes_to_an_edited_strategy_until_it_is_begun_afresh(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path, **PAPER) as account:
+            first = await account.repeat()
+            assert "a new paper account, with 10,000.00 in cash" in account.printed
+            await account.trade_bars(first)
+            positions = held(first)
+            await account.stop(first)
+
+            (tmp_path / "hold.py").write_text(HOLD + "# edited\n", encoding="utf-8")
+            second = await account.repeat()
+            assert f"changed since session {first.session.directory.name}: hold.py\n" in account.printed
+            assert second.session != first.session
+            await until(lambda: held(second) == positions, what="the position")
+            await account.stop(second)
+
+            third = await account.repeat(fresh=True)
+            await until(lambda: third.snapshot().cash == 10_000, what="the new account's cash")
+            assert not held(third)
+            await account.stop(third)
+            assert newest_of_bot(account.settings()).session == third.session
 
     asyncio.run(trade())
