@@ -7,11 +7,12 @@ import tempfile
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 
 from core.backtest import charts
+from core.backtest.frames import save_frame
 from core.backtest.outcome import ORDER_COLUMNS
 from core.backtest.positions import ROUND_TRIP_COLUMNS, round_trip_rows
 from core.backtest.presentation import Outputs, conditions, document_of, notes, summary_rows, title, to_dict
@@ -24,8 +25,6 @@ from core.runtime.settings import ConfigError, load_settings
 from core.strategy import api
 from core.strategy.load import StrategyError
 from core.strategy.user.tracebacks import user_traceback
-
-_FRAME_FILE: Final = "data.csv"
 
 
 def run_backtest(
@@ -47,11 +46,9 @@ def run_backtest(
     values = {name: _plain(value) for name, value in settings.items()}
     console = PlainConsole(stderr=True)
     with tempfile.TemporaryDirectory(prefix="tradetui-backtest-") as folder:
-        frame_file = Path(folder).resolve() / _FRAME_FILE
-        if not isinstance(data, str | Path):
-            # The file reader recognises columns, layouts and time zones, and reports what it found.
-            _write_frame(data, frame_file)
-            data = frame_file
+        is_frame = not isinstance(data, str | Path)
+        if is_frame:
+            data = save_frame(data, Path(folder).resolve())
             values["data_reading"] = ",".join(filter(None, ("decimal=point", values.get("data_reading"))))
         request = Request(
             load_settings(data=data, strategy=None if is_class else strategy, **values),
@@ -66,7 +63,7 @@ def run_backtest(
         except (ConfigError, MarketDataError, StrategyError) as error:
             is_users = isinstance(error, StrategyError) and user_traceback(error)
             cause = error.__cause__ if is_users else None
-            raise ValueError(str(error).replace(str(frame_file), "the DataFrame")) from cause
+            raise ValueError(str(error).replace(str(data), "the DataFrame") if is_frame else str(error)) from cause
     figures, said = outcome.to_dict(), notes(outcome, search)
     for sentence in said:
         console.print(sentence, style="yellow", soft_wrap=True)
@@ -108,28 +105,6 @@ def _grid_text(grid: Mapping[str, Any]) -> str:
     )
 
 
-def _write_frame(frame: Any, path: Path) -> None:
-    if hasattr(frame, "write_csv"):  # Polars
-        frame.write_csv(path)
-    elif hasattr(frame, "to_csv"):
-        # Plain row numbers are not data, but an unnamed index of dates is.
-        is_numbered = frame.index.nlevels == 1 and frame.index.name is None and frame.index.dtype.kind in "iu"
-        levels = [frame.index.get_level_values(at) for at in range(frame.index.nlevels)]
-        frame = frame.rename_axis(index=[_level_name(level, len(levels)) for level in levels])
-        if frame.ndim == 1:
-            frame = frame.rename("close")
-        frame.to_csv(path, index=not is_numbered)
-    else:
-        raise ConfigError(f"data must be a path or a pandas or Polars DataFrame, not a {type(frame).__name__} object")
-
-
-def _level_name(level: Any, levels: int) -> Any:
-    """Return a name for a level of a pandas index. `pandas.concat({"A": a, "B": b})` leaves the levels unnamed."""
-    if level.name is not None:
-        return level.name
-    return "date" if levels == 1 or level.inferred_type in ("datetime64", "datetime", "date", "period") else "symbol"
-
-
 def _is_installed_api(cls: type, *names: str) -> bool:
     return cls.__module__.partition(".")[0] == "tradetui" and cls.__name__ in names
 
@@ -158,5 +133,6 @@ def _adopted(strategy: type) -> type[api.Strategy]:
 
     signals.__wrapped__ = strategy.signals  # type: ignore[attr-defined]
     is_default = _is_installed_api(next(base for base in strategy.__mro__ if "signals" in vars(base)), "Strategy")
-    members["signals"] = api.Strategy.signals if is_default else signals
-    return type(strategy.__name__, (strategy, api.Strategy), members)
+    # In a base of its own, because cloudpickle omits a member that any base has, whatever the order of the bases.
+    first = type("_Signals", (), {"signals": api.Strategy.signals if is_default else signals})
+    return type(strategy.__name__, (first, strategy, api.Strategy), members)

@@ -16,19 +16,20 @@ from core.strategy.repeat.wording import Wording
 
 
 class RepeatCheck:
-    """Starts its children at once, so that their imports run beside the caller's work. Call `close` in any case."""
+    """Checks one strategy in child processes. Call `close` in any case."""
 
-    def __init__(
-        self, subject: Subject, *, rehearses: bool = False, waiting: Callable[[], None] = lambda: None
-    ) -> None:
+    def __init__(self, subject: Subject, *, waiting: Callable[[], None] = lambda: None) -> None:
         """`waiting` is called repeatedly while a child works, and may raise to cancel the check."""
         self._subject = subject
         self._waiting = waiting
         self._idle: dict[bool, ChildProcess] = {}
         """The children without a job, keyed by whether they have another hash seed than a node."""
+
+    def prepare(self, *, rehearses: bool = False) -> None:
+        """Start the children now, so that their imports run beside the caller's work."""
         with contextlib.suppress(OSError):  # `_result` tries again, and reports it.
             for has_other_hash_seed in (False, True) if rehearses else (True,):
-                self._idle[has_other_hash_seed] = ChildProcess(subject, has_other_hash_seed=has_other_hash_seed)
+                self._idle[has_other_hash_seed] = ChildProcess(self._subject, has_other_hash_seed=has_other_hash_seed)
 
     def close(self) -> None:
         while self._idle:

@@ -86,7 +86,7 @@ def main() -> None:
     has_job.wait()
     with (folder / "job").open("rb") as file:
         job = pickle.load(file)
-    result = _result_of(job, Replayer(loader, job.setup, confinement, clock))
+    result = loader.unpicklable or _result_of(job, Replayer(loader, job.setup, confinement, clock))
     (folder / "result").write_bytes(pickle.dumps(result))
     os._exit(0)
 

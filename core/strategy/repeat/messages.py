@@ -53,6 +53,12 @@ class Failure(msgspec.Struct, frozen=True):
     """What the confinement refused during the call, if anything."""
 
 
+class Unpicklable(msgspec.Struct, frozen=True):
+    """The result of any job if the child cannot load `Subject.pickled_class`, which says nothing about the strategy."""
+
+    text: str
+
+
 Result: TypeAlias = dict[str, Any] | Failure
 Run: TypeAlias = list[Call]
 """The calls that follow one start."""

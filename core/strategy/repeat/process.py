@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from core.runtime.module_command import HASH_SEED_VARIABLE, environment_of, module_command, with_user_threads
-from core.strategy.repeat.messages import Rehearsal, Repetition, Retrial, Subject
+from core.strategy.repeat.messages import Rehearsal, Repetition, Retrial, Subject, Unpicklable
 from core.strategy.user.trial import IMPORT_MAX_S
 from net.bounded import MIB, size_text
 
@@ -25,6 +25,11 @@ _JOB_BYTES_MAX: Final = 512 * MIB
 
 class UncheckedError(Exception):
     """The check cannot go on. The message is a clause that gives the reason."""
+
+
+def cannot_be_passed(error: object) -> str:
+    """Return the reason for not checking a class that cannot be pickled or unpickled."""
+    return f"its class cannot be passed to another process ({error}); backtest its file instead"
 
 
 class ChildProcess:
@@ -72,7 +77,10 @@ class ChildProcess:
             time.sleep(_POLL_S)
         if not (self._folder / "result").exists():
             raise UncheckedError(f"its process ended with exit code {self._child.returncode}")
-        return pickle.loads((self._folder / "result").read_bytes())
+        result = pickle.loads((self._folder / "result").read_bytes())
+        if isinstance(result, Unpicklable):
+            raise UncheckedError(cannot_be_passed(result.text))
+        return result
 
     def close(self) -> None:
         self._resources.close()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import pickle
 import sqlite3
 import sys
@@ -22,7 +21,7 @@ from core.strategy.fits.window import fit_bars
 from core.strategy.load import load_strategy, signals_method
 from core.strategy.repeat.clock import Clock
 from core.strategy.repeat.confinement import Confinement
-from core.strategy.repeat.messages import Failure, Result, Run, Setup, Subject
+from core.strategy.repeat.messages import Failure, Result, Run, Setup, Subject, Unpicklable
 from core.strategy.repeat.sample import Call
 from core.strategy.runner import StrategyRunner
 from core.strategy.user.answers import fields_of
@@ -46,8 +45,12 @@ class Loader:
         self.subject = subject
         self._module = ""
         self._unused: type[Strategy] | None = None
-        with contextlib.suppress(Exception):  # The next attempt reports it.
+        self.unpicklable: Unpicklable | None = None
+        try:
             self._unused = self.load()
+        except Exception as error:  # For a file, the next attempt reports it.
+            if subject.pickled_class:
+                self.unpicklable = Unpicklable(f"{type(error).__name__}: {error}")
 
     def load(self) -> type[Strategy]:
         kind = self._unused

@@ -27,7 +27,9 @@ class TrialCheck:
         self._limit_s = limit_s
         self._sources = strategy_sources(settings.strategy)
         subjects = [Subject(source=each, prefix=prefix) for each, prefix in with_prefixes(self._sources)]
-        self._checks = [RepeatCheck(each, rehearses=True, waiting=waiting) for each in subjects]
+        self._checks = [RepeatCheck(each, waiting=waiting) for each in subjects]
+        for check in self._checks:
+            check.prepare(rehearses=True)
 
     def close(self) -> None:
         for check in self._checks:

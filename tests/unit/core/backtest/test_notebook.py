@@ -68,7 +68,8 @@ def test_a_class_may_return_weights(installed: Any, tmp_path: Path, method: str)
 
 def test_a_vectorised_class_may_return_targets(installed: Any, tmp_path: Path) -> None:
     members = {"all_signals": lambda _, market: installed.Targets(market.closes > 0, sizes=0.1, rebalance=False)}
-    assert installed.backtest(type("Long", (installed.Strategy,), members), write_walk(tmp_path / "a.csv")).orders == 2
+    result = installed.backtest(type("Long", (installed.Strategy,), members), write_walk(tmp_path / "a.csv"))
+    assert (result.orders, result["warnings"]) == (2, [])
 
 
 def test_a_grid_may_be_a_dict(installed: Any, tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ import socket
 import tempfile
 import threading
 from pathlib import Path
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -17,6 +18,7 @@ from core.commands.new import new_strategy
 from core.public.tradetui import backtest
 from core.strategy.api import Strategy
 from core.strategy.repeat.confinement import landlock_version
+from core.strategy.repeat.process import ChildProcess
 from tests.support.market.backtests import day
 from tests.support.paths import REPOSITORY
 
@@ -224,3 +226,61 @@ def test_native_code_cannot_overwrite_a_file():
         file.touch()
         assert findings(write(start=start)) == []
         assert file.read_bytes() == b"x"
+
+
+CELL = """\
+import functools, time
+import numpy as np
+@functools.cache
+def weights(count):
+    return np.ones(count) / count
+class Cell(Strategy):
+    @functools.cached_property
+    def length(self):
+        return 10
+    @functools.lru_cache(maxsize=2)
+    def twice(self, value):
+        return 2 * value
+    def signals(self, market):
+        rises = market.closes[:, -1] > market.closes[:, -self.length :] @ weights(self.twice(5))
+        {signals}
+        return rises
+"""
+NEW_ATTRIBUTE = "Cell.count = getattr(Cell, 'count', 0) + 1; rises &= Cell.count % 3 == 0"
+
+
+def class_in_a_cell(signals=""):
+    names = {"__name__": "__main__", "Strategy": Strategy}
+    exec(CELL.format(signals=signals), names)
+    return names["Cell"]
+
+
+@pytest.mark.parametrize(
+    ("signals", "causes"),
+    [("", []), ("rises &= time.gmtime().tm_wday < 5", ["the computer's clock"]), (NEW_ATTRIBUTE, ["Cell.count"])],
+    ids=["pure", "clock", "class attribute"],
+)
+def test_a_class_with_cached_helpers_is_judged_like_any_other(signals, causes):
+    assert [re.match(r"Cell depends on ([^:,]+)", text)[1] for text in findings(class_in_a_cell(signals))] == causes
+
+
+def test_a_class_that_cannot_be_unpickled_is_unchecked():
+    strategy = class_in_a_cell()
+    strategy.model = type("Model", (), {"__reduce__": lambda _: (int, ("unknown",))})()
+    (finding,) = findings(strategy)
+    assert "did not finish" in finding
+    assert "its class cannot be passed to another process (ValueError" in finding
+
+
+def test_only_a_changed_backtest_is_checked_again(monkeypatch):
+    def findings_and_children(strategy, **options):
+        with patch("core.strategy.repeat.check.ChildProcess", wraps=ChildProcess) as child:
+            return findings(strategy, **options), child.call_count
+
+    monkeypatch.setattr(repeat, "_CHECKED", {})
+    assert findings_and_children(class_in_a_cell()) == ([], 1)
+    assert findings_and_children(class_in_a_cell()) == ([], 0)
+    strategy = write(declared="every = parameter(1)", signals="rises &= market.step % self.every == 0")
+    assert findings_and_children(strategy) == ([], 1)
+    (finding,), _ = findings_and_children(strategy, parameters={"every": 2})
+    assert findings_and_children(strategy, parameters={"every": 2}) == ([finding], 0)
