@@ -20,6 +20,7 @@ from aiohttp.connector import Connection
 
 from core.market.live.budget.ccxt_budget import CcxtBudget, SharedThrottler
 from core.market.live.ccxt_local import BINANCE_CLIENTS, LocalExchange
+from core.market.live.ccxt_spot import load_only_spot_markets
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT
 from core.market.live.responses import check_value_count, read_body
 from net.bounded import MIB, NESTING_MAX, LimitError, parse_json, shorten, size_text
@@ -35,24 +36,6 @@ _SHUTDOWN_LENGTH_MAX: Final = 200
 _DEPTH_CHANGES: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
 """Maps each bracket to its change of the nesting depth, as a signed byte."""
 _NOT_BRACKETS: Final = bytes(byte for byte in range(256) if byte not in b"[{]}")
-
-
-def _load_only_spot_markets(exchange: Any) -> None:
-    """Keep `load_markets` from an exchange's other services: it fails as a whole if one of them is down or barred."""
-    loaded = exchange.options.get("fetchMarkets")
-    if isinstance(loaded, dict):
-        types = loaded.get("types")
-        spot = {name: name == "spot" for name in types} if isinstance(types, dict) else ["spot"]
-        exchange.options["fetchMarkets"] = loaded | {"types": spot}
-    if exchange.id in BINANCE_CLIENTS:
-        exchange.options["fetchMargins"] = False
-        exchange.has |= {"fetchCurrencies": False}
-    if exchange.id == "mexc":  # ccxt ignores the option for this exchange.
-        exchange.fetch_swap_markets = _no_markets
-
-
-async def _no_markets(*arguments: object) -> list[object]:
-    return []
 
 
 def bounded_exchange(
@@ -124,7 +107,7 @@ def bounded_exchange(
     exchange = type(kind.__name__, (kind,), methods)(config)
     if exchange.id in BINANCE_CLIENTS:
         exchange.streaming = exchange.streaming | {"keepAlive": BINANCE_PING_MS}
-    _load_only_spot_markets(exchange)
+    load_only_spot_markets(exchange)
     if local is not None:
         local.redirect(exchange)
     return exchange
