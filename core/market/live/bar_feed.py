@@ -435,6 +435,11 @@ class BarFeed:
 
     async def run(self) -> None:
         """Follow the stream and request missing bars until cancelled."""
+        if self._market.facts.get("requests_bars"):
+            self._event(
+                f"the bars of {self._market.exchange} may change after they are traded; start the bot again with "
+                "another exchange's prices in --market"
+            )
         tasks = [asyncio.create_task(self._ask_forever())]
         if self.listings is not None:
             tasks.append(asyncio.create_task(self.listings.run()))

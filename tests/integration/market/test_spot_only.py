@@ -1,27 +1,43 @@
-"""Every supported exchange supplies bars, and a spot swarm needs none of its derivatives. Nothing is dialled."""
+"""A spot swarm needs final bars, and no wallet, margin or futures service. Nothing is dialled."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 
 import pytest
 
-from core.gateway.adapters.ccxt.order_ids import WAYS
+from core.gateway.adapters.ccxt.order_ids import SAME_API, WAYS
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_market import CcxtMarket
-from tests.support.gateway.ccxt_offline import Heard, _market, form_of, offline, request
+from core.market.live.source import SourceError
+from tests.support.gateway.ccxt_offline import KEYS, Heard, _market, form_of, offline, request
 
 ccxt = pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 pytestmark = pytest.mark.slow
 
 SUPPORTED = [name for name in WAYS if name in ccxt.exchanges]
-DERIVATIVES = re.compile(r"fapi|dapi|/sapi/|futures|contract|swap|linear|inverse|option|delivery|/mix/", re.IGNORECASE)
+ALLOWED = {
+    "binance": ["/exchangeInfo"],
+    "bitget": ["/spot/public/symbols", "/account/settings", "/market/instruments?category=SPOT"],
+    "bitstamp": ["/markets/"],
+    "bitvavo": ["/assets", "/markets"],
+    "bybit": ["/market/instruments-info?category=spot"],
+    "coinbase": ["/v2/currencies", "/v2/exchange-rates", "/market/products", "/transaction_summary"],
+    "cryptocom": ["/public/get-instruments"],
+    "gate": ["/account/detail", "/spot/currency_pairs"],
+    "htx": ["/common/symbols"],
+    "kraken": ["/public/Assets", "/public/AssetPairs"],
+    "kucoin": ["/v2/symbols", "/market/allTickers", "/hf/accounts/opened"],
+    "mexc": ["/exchangeInfo"],
+    "okx": ["/public/instruments?instType=SPOT"],
+    "whitebit": ["/public/markets"],
+}
+"""The public lists of spot markets, and the queries for the kind of account, which a key for trading may make."""
 
 
 @pytest.mark.parametrize("name", SUPPORTED)
-def test_a_supported_exchange_supplies_bars(name):
+def test_a_supported_exchange_streams_its_bars_or_is_no_market(name):
     async def check():
         source = CcxtMarket(name, step="1h")
         source.facts = {"markets": [_market(source._exchange, form_of(name).market_id())]}
@@ -30,25 +46,26 @@ def test_a_supported_exchange_supplies_bars(name):
             await source.check_streams()
         finally:
             await source.close()
-        return source.facts
 
-    facts = asyncio.run(check())
-    if name == "bitstamp":
-        assert facts["requests_bars"]
-    if name == "binance":
-        assert "requests_bars" not in facts
+    if name in ("bitstamp", "coinbase"):
+        with pytest.raises(SourceError, match="can change after their end"):
+            asyncio.run(check())
+    else:
+        asyncio.run(check())
 
 
-@pytest.mark.parametrize("name", ["binance", "bitget", "bybit", "gate", "htx", "kucoin", "mexc", "okx"])
-def test_the_markets_are_loaded_without_a_request_for_derivatives(name):
+@pytest.mark.parametrize("name", SUPPORTED)
+def test_the_markets_are_loaded_with_only_the_requests_that_spot_trading_needs(name):
+    api = SAME_API.get(name, name)
     requested = []
 
     async def fetch(url, *rest):
         requested.append(url)
-        return [] if name == "gate" else {"symbols": [], "data": [], "result": {"list": []}}
+        is_list = api in ("bitstamp", "bitvavo", "gate", "whitebit") and "account" not in url
+        return [] if is_list else {"symbols": [], "data": [], "result": {} if api == "kraken" else {"list": []}}
 
     async def load():
-        keys = {"apiKey": "key", "secret": "secret", "password": "phrase", "enableRateLimit": False}
+        keys = {"apiKey": KEYS.api_key, "secret": KEYS.secret, "password": "phrase", "enableRateLimit": False}
         exchange = bounded_exchange(getattr(ccxt, name), keys)
         exchange.fetch = fetch
         exchange.timeout_on_exit = 0
@@ -60,7 +77,7 @@ def test_the_markets_are_loaded_without_a_request_for_derivatives(name):
 
     asyncio.run(load())
     assert requested
-    assert not list(filter(DERIVATIVES.search, requested))
+    assert [url for url in requested if not any(part in url for part in ALLOWED[api])] == []
 
 
 @pytest.mark.parametrize(("category", "is_heard"), [("spot", True), ("linear", False)])
