@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.console import Console
@@ -61,14 +62,22 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
     stored, rows = stored_sessions(), []
     if has_programs := any(each.venue == "none" for each in stored):
         table.add_column("profiled program", overflow="fold")
+    if has_bots := any(each.has_live_prices for each in stored):
+        table.add_column("bot", overflow="fold")
     for each in stored:
+        bot, successor = _bot(each)
         name, size_bytes, program = each.directory.name, each.size_bytes(), _program(each)
-        cells = (plain(name), _age(each.age_s), f"{size_bytes / 1e6:,.1f}", each.state, each.venue)
-        table.add_row(*cells, *[shorten(plain(program), _COMMAND_CHARACTERS_MAX)] * has_programs)
+        cells = [plain(name), _age(each.age_s), f"{size_bytes / 1e6:,.1f}", each.state, each.venue]
+        if has_programs:
+            cells.append(shorten(plain(program), _COMMAND_CHARACTERS_MAX))
+        if has_bots:
+            cells.append(shorten(plain(f"continued by {successor}" if successor else bot), _COMMAND_CHARACTERS_MAX))
+        table.add_row(*cells)
         rows.append(
             {"name": name, "directory": str(each.directory), "age_s": each.age_s, "size_bytes": size_bytes}
             | {"state": each.state, "venue": each.venue}
             | ({"program": program} if program else {})
+            | ({"bot": bot, "continued_by": successor or None} if bot else {})
         )
     if rows:
         console.print(table)
@@ -106,6 +115,26 @@ def _program(stored: StoredSession) -> str:
         return ""
 
 
+def _bot(stored: StoredSession) -> tuple[str, str]:
+    """Return the strategies and the live market of a session, and its successor's name. Each is empty if unknown."""
+    from core.runtime.session import Session
+    from core.runtime.session.takeover import read_handed_over
+    from core.runtime.strategy_source import strategy_sources
+
+    if not stored.has_live_prices:
+        return "", ""
+    session = Session(stored.directory)
+    try:
+        settings = session.settings()
+        handed = read_handed_over(session)
+    except (ConfigError, SessionError, OSError):
+        return "", ""
+    strategies = ",".join(source.name for source in strategy_sources(settings.strategy)) or "built-in"
+    # A claim without positions is that of `--fresh`, which begins another bot.
+    successor = "" if handed.positions is None else Path(handed.claims[-1].successor).name
+    return f"{strategies} on {settings.market}", successor
+
+
 def _age(age_s: float) -> str:
     if age_s < 0:
         return "unknown"
@@ -120,6 +149,10 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     code = 0
     for stored in _chosen(arguments.names, arguments.older_than_days):
         name = stored.directory.name
+        is_paper_account = stored.is_disposable and stored.has_live_prices and not _bot(stored)[1]
+        if is_paper_account and not (arguments.names or arguments.force):
+            remarks(console).print(f"kept: {name} holds a paper account; name it, or add --force, to remove it")
+            continue
         try:
             if stored.is_active or stored.is_disposable or arguments.force:
                 secure_ledgers(Session(stored.directory))

@@ -127,6 +127,7 @@ def start_new_swarm(
     confirm_live(settings, live)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded
     predecessor = None if succession is None else succession.predecessor
+    is_fresh = succession is not None and succession.is_fresh
     with contextlib.ExitStack() as locks:
         if start.reads_account(settings) or (predecessor is not None and not settings.venue_address):
             # Imported late, because it loads the code of the nodes and the gateway.
@@ -144,7 +145,9 @@ def start_new_swarm(
             elif predecessor is not None:
                 locks.enter_context(start_lock(predecessor))
                 paper = predecessor.session
-            session = create_successor(settings, traded, directory, console, readiness=readiness, paper=paper)
+            session = create_successor(
+                settings, traded, directory, console, readiness=readiness, paper=paper, fresh=is_fresh
+            )
         else:
             refuse_shared_account(settings, instruments.symbols, console)
             if predecessor is not None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 
+from core.accounting.ledger.chain import read_ledger
 from core.launch.run import follow_run
 from core.runtime.registry.bots import newest_of_bot
 from core.runtime.session import SessionError
@@ -143,5 +145,29 @@ def test_a_paper_account_passes_to_an_edited_strategy_until_it_is_begun_afresh(t
             assert not held(third)
             await account.stop(third)
             assert newest_of_bot(account.settings()).session == third.session
+
+    asyncio.run(trade())
+
+
+@pytest.mark.events_max(50_000, "two sessions run in turn")
+def test_a_bot_at_an_exchange_begins_afresh_only_when_it_is_flat(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path) as account:
+            first = await account.repeat()
+            await account.trade_bars(first)
+            await first.client.change_trading(TradingState.HALTED, "enough")
+            await account.stop(first)
+            with pytest.raises(SessionError, match=r"--fresh would abandon the [\d.]+ AAAUSDT"):
+                await account.repeat(fresh=True)
+
+            await account.trade_by_hand("AAAUSDT", -round(await account.balance("AAA") - Decimal("0.005"), 2))
+            second = await account.repeat(fresh=True)
+            await account.trade_bars(second)
+            await account.stop(second)
+            ledger = read_ledger(second.session)
+            assert [record.name for record in ledger.records] == [second.session.directory.name]
+            assert len(ledger.fills) == 1
+            with pytest.raises(SessionError, match="cannot trade again"):
+                await account.resume(first.session)
 
     asyncio.run(trade())

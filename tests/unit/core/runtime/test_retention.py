@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 
+import msgspec
 import psutil
 import pytest
 from rich.console import Console
@@ -16,6 +17,7 @@ from core.launch.start import new_session, prune_old_sessions
 from core.profiling.session import create_program_session
 from core.runtime.retention import prune_sessions
 from core.runtime.session import SessionError, sessions_root
+from core.runtime.session.takeover import HANDED_OVER, Claim, HandedOver
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError, load_settings, write_settings
 from tui.cli.commands import build_parser
@@ -185,3 +187,15 @@ def test_the_record_of_a_paper_account_is_never_pruned():
     demonstrations = [stored(f"demo-{days}", days) for days in (1, 2)]
     prune_old_sessions(load_settings(market="binance:BTCUSDT", kept_sessions=1), Console(quiet=True))
     assert [each.exists() for each in (*paper, *demonstrations)] == [True, True, True, False]
+
+
+def test_the_list_links_the_sessions_of_a_bot_and_old_age_removes_only_those_that_were_continued(tmp_path):
+    first, second = (stored(name, 9, market="binance:BTCUSDT") for name in ("first", "second"))
+    claim = Claim(str(second), "token", ("BTCUSDT",), is_confirmed=True)
+    (first / HANDED_OVER).write_bytes(msgspec.json.encode(HandedOver((claim,), positions={})))
+    os.utime(first, (time.time() - 10 * 86_400,) * 2)
+    rows = [" ".join(line.split()) for line in command()[1].splitlines()[1:3]]
+    assert rows[0].endswith("embedded built-in on binance:BTCUSDT")
+    assert rows[1].endswith("embedded continued by second")
+    assert "kept: second holds a paper account" in command("remove", "--older-than-days", 7)[1]
+    assert (first.exists(), second.exists()) == (False, True)

@@ -1,0 +1,41 @@
+"""Ends a bot at an exchange for `--fresh`, so that the new session inherits neither its books nor its ledger."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from decimal import Decimal
+
+from core.gateway.adapters.preflight import ExchangeView
+from core.market.symbols import plain_symbol
+from core.runtime.session import SessionError
+from core.runtime.session.takeover import Cession
+from core.takeover.inheritance import Legacy, figure
+from core.takeover.predecessors import Predecessors
+
+
+def final_cessions(predecessors: Predecessors, view: ExchangeView) -> list[Cession]:
+    """Return cessions that pass nothing on. Raises SessionError if the account still has a position of the bot."""
+    for legacy in predecessors.legacies:
+        if held := _held(legacy, view):
+            raise SessionError(
+                f"--fresh would abandon the {', '.join(held)} of session {legacy.name}, so nothing was started. Leave "
+                f"out --fresh, or first run `tradetui start {legacy.name}`, `tradetui flatten` and `tradetui stop`"
+            )
+    return [replace(cession, positions=None) for cession in predecessors.cessions]
+
+
+def _held(legacy: Legacy, view: ExchangeView) -> list[str]:
+    """Describe the positions that are still in the account, and that an order could close."""
+    held = []
+    for rules, price in zip(view.symbols, view.prices, strict=True):
+        symbol = plain_symbol(rules.symbol)
+        if (position := legacy.positions.get(symbol)) is None:
+            continue
+        in_account = view.holding(rules.base) - legacy.kept.get(symbol, Decimal(0))
+        side = -1 if position.amount < 0 else 1
+        amount = min(side * position.amount, side * in_account)
+        is_worth_enough = not price or amount * price >= rules.notional.least
+        is_closable = amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough
+        if is_closable or any(stop.symbol == symbol for stop in legacy.stops):
+            held.append(f"{figure(position.amount)} {rules.symbol}")
+    return held
