@@ -12,8 +12,6 @@ from rich.progress import Progress
 
 from core.backtest.engine import Backtester
 from core.backtest.grid import TRAIN_FRACTION, Search, parse_grid, search
-from core.backtest.investment.advice import with_advice
-from core.backtest.investment.whole_account import lift_limits, mark_whole_account
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import parse_time, time_text
 from core.backtest.presentation import Outputs
@@ -43,7 +41,6 @@ class Request:
     scheduler: str = ""
     strategy_class: type[Strategy] | None = None
     """A class to backtest instead of the file that the setting `strategy` names."""
-    whole_account: bool = False
 
 
 def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Search | None]:
@@ -55,8 +52,6 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     grid = None if request.grid is None else parse_grid(request.grid)
     settings = request.settings
     remarks: list[str] = []
-    if request.whole_account:
-        settings, remarks = lift_limits(settings)
     backtester = Backtester(settings, FillRule(request.fill), request.strategy_class)
     data = backtester.data
     if data.understood:
@@ -91,9 +86,6 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
         outcome = replace(outcome, warnings=(*outcome.warnings, *check.warnings(outcome)), samples=())
     if found is not None and found.failed and found.failed[0].traceback:
         console.print(found.failed[0].traceback, soft_wrap=True)
-    if request.whole_account:
-        outcome = mark_whole_account(outcome)
-    outcome = with_advice(outcome, settings)
     traded = set(outcome.orders["instrument"][outcome.orders["filled_lots"] != 0].tolist())
     if warning := unaffordable(outcome.data, settings.starting_cash, traded):
         remarks.append(warning)
@@ -107,8 +99,6 @@ def _check(request: Request) -> None:
     """Raise ConfigError for invalid flags and output paths, before the slow loading of the data."""
     if request.fill not in tuple(FillRule):
         raise ConfigError(f"--fill {request.fill!r} is unknown; choose {' or '.join(FillRule)}")
-    if request.whole_account not in (True, False):
-        raise ConfigError(f"whole_account must be True or False, not {request.whole_account!r}")
     for flag, text in (("--from", request.start), ("--until", request.until)):
         if text:
             parse_time(flag, text)

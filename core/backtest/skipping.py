@@ -69,6 +69,8 @@ class Skipper:
 
     def __init__(self, data: MarketData, settings: Settings, limits: Limits, cuts: Counter[int]) -> None:
         self._data, self._settings, self._limits, self._cuts = data, settings, limits, cuts
+        self._on_default_sizes = settings.risk_limits(are_sizes_stated=False)
+        self._on_stated_sizes = settings.risk_limits(are_sizes_stated=True)
         self._scanned: tuple[NDArray[np.int64], dict[Cut, NDArray[np.bool_]]] | None = None
         """The targets and cuts, [bars, instruments], that the last scan of the band found."""
         self._pause = self._scan_from = 0
@@ -113,8 +115,15 @@ class Skipper:
     ) -> Any:
         """Return for each bar whether a limit may bind, or `Orders.aim` and `Orders.rebalance` may give an order."""
         limits, lots, sizes = self._limits, np.array(held.lots), windows.sizes[bars]
+        risk_limits = self._on_default_sizes
+        is_stated = np.zeros(len(lots), np.bool_)
         if said.sizes is not None:
-            sizes = np.where(np.isnan(said.sizes.T), sizes, said.sizes.T)
+            is_default = np.isnan(said.sizes[:, 0])
+            sizes = np.where(is_default, sizes, said.sizes.T)
+            if not said.votes[is_default].any():
+                risk_limits = self._on_stated_sizes
+            if self._settings.default_limits == "none":
+                is_stated = ~is_default
         equity = (closes.dot(lots) + held.cash).astype(np.float64)[:, None]
         weights, longest = sizes * plan.signals, HEADROOM * limits.position_notional_max
         gross, value = np.abs(weights).sum(axis=1) * (1 + _MARGIN), weights * equity
@@ -126,15 +135,16 @@ class Skipper:
         gap, size = np.abs(targets - lots), np.abs(wanted)
         is_due = (gap > width) & (gap - np.rint(width) >= np.rint(OWN_DECISION.order_fraction_min * full))
         sides = np.sign(targets)
+        is_due |= is_stated & ((gap > width) | ((lots == 0) & (gap > 0)))
         is_due |= (allowed != value) | (sides != np.sign(plan.targets)) | (sides * lots < np.abs(lots))
         is_rounded = np.abs(wanted - targets) > ROUNDING_REPORTED_FRACTION * size
         self._scanned = targets, {Cut.LOT_SIZE: is_rounded, Cut.BAND: gap >= self._data.spec.order_lots}
         volatility_max: Any = gross * windows.volatility_max[bars]  # `is_far_below` also works element by element.
         return (
             is_due.any(axis=1)
-            | (gross > self._settings.target_gross_fraction_max)
+            | (gross > risk_limits.target_gross_max)
             | (gross * equity[:, 0] > HEADROOM * limits.gross_exposure_max)
-            | np.logical_not(is_far_below(self._settings.target_var_fraction_max, volatility_max))
+            | np.logical_not(is_far_below(risk_limits.target_var_max, volatility_max))
         )
 
     def skip(self, held: Holdings, row: int) -> Holdings:

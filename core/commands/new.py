@@ -35,15 +35,16 @@ class {name}(Strategy):
         """
 
     def signals(self, market: Market) -> Targets:
-        """Return a signal from -1 (short) to +1 (long) for each instrument; 0 holds nothing.
+        """Return a signal from 0 (hold nothing) to 1 (a full position) for each instrument.
 
-        `Targets` also takes sizes, limit prices and other exits.
+        A negative signal sells short, which needs `--account margin`.
+        A full position is small, unless you give `Targets` its `sizes`. It also takes limit prices and other exits.
         To keep a value for later steps, declare it in the class with `remembered`.
         """
         closes = market.closes  # one row per instrument; the last column is the current step
         with self.span("mean"):  # times these lines in the monitor and in reports
             mean = closes[:, -self.steps :].mean(axis=1)
-        signals = dict(zip(market.symbols, np.where(closes[:, -1] > mean, 1.0, -1.0).tolist()))
+        signals = dict(zip(market.symbols, np.where(closes[:, -1] > mean, 1.0, 0.0).tolist()))
         # Close a position as soon as it has lost 5 %.
         return Targets(signals, stop_loss=0.05)
 '''
@@ -57,12 +58,12 @@ from tradetui import Market
 from {module} import {name}
 
 
-def test_it_buys_what_rises_and_sells_what_falls() -> None:
+def test_it_holds_only_what_rises() -> None:
     up = np.linspace(100.0, 130.0, 100)
     market = Market([up, up[::-1]], ["UP", "DOWN"])
     strategy = {name}()
     strategy.start(market)
-    assert strategy.signals(market).signals == {{"UP": 1.0, "DOWN": -1.0}}
+    assert strategy.signals(market).signals == {{"UP": 1.0, "DOWN": 0.0}}
 '''
 
 

@@ -98,8 +98,13 @@ def refuse_shared_account(
 
 
 def check_restart(session: Session, settings: Settings, console: Console) -> None:
-    """Check that a stored session's key belongs to its account, and call `refuse_shared_account`."""
+    """Check that a stored session's key belongs to its account, and call `refuse_shared_account`.
+
+    Also remind the user of cautious limits that the session's command did not ask for.
+    """
     from core.launch.start import reads_account
+    from core.runtime.session.request import read_request
+    from core.takeover.cautious_limits import KEPT_NOTICE, has_cautious_strategy
 
     if reads_account(settings):
         # Imported late, because it loads the code of the nodes and the gateway.
@@ -109,6 +114,8 @@ def check_restart(session: Session, settings: Settings, console: Console) -> Non
     instruments = session.instruments() if settings.venue_address else None
     symbols = () if instruments is None else instruments.symbols
     refuse_shared_account(settings, symbols, console, own=session)
+    if has_cautious_strategy(settings) and "default_limits" not in (read_request(session) or {}):
+        _warn(KEPT_NOTICE, console)
 
 
 def _warn(text: str, console: Console) -> None:

@@ -16,6 +16,7 @@ TRADING_FLAGS = (
     "venue_fee_bps",
     "venue_spread_bps",
     "venue_depth_notional",
+    "default_limits",
     "order_notional_max",
     "position_notional_max",
     "gross_exposure_max",
@@ -80,6 +81,8 @@ def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = S
         description = argparse.SUPPRESS if name in RETIRED_SETTINGS else (field.description or "").replace("%", "%%")
         if name == "account":
             options["metavar"] = "{margin,spot}"
+        elif name == "default_limits":
+            options["metavar"] = "{cautious,none}"
         elif name in TRADING_FLAGS:
             options["metavar"] = "NUMBER"
         group.add_argument(*flags_of(name), dest=name, default=None, help=description, **options)

@@ -71,7 +71,6 @@ def backtest(
     json: str | Path | None = None,
     orders: str | Path | None = None,
     html: str | Path | None = None,
-    whole_account: bool = False,
     **settings: Any,
 ) -> BacktestResult:
     """Run [`tradetui backtest`](../guides/backtest.md) in this process: `backtest(MyStrategy, prices, fill="close")`.
@@ -84,7 +83,7 @@ def backtest(
     """
     costs = {"venue_fee_bps": fee_bps, "venue_spread_bps": spread_bps}
     given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
-    flags = {"start": start, "until": until, "fill": fill, "whole_account": whole_account}
+    flags = {"start": start, "until": until, "fill": fill}
     search = {"grid": grid, "train_fraction": train_fraction, "processes": processes}
     files = {"json": json, "orders": orders, "html": html}
     api = _api_module()

@@ -7,6 +7,7 @@ portfolio and the given marks. The leader may be Byzantine, so every field is va
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import astuple, dataclass, fields
 from typing import Any, Final, Protocol
@@ -18,6 +19,8 @@ from core.model.proposals import ProposalRow, Veto, is_absent, unpack_proposals
 
 _VALUE_MAX: Final = 1 << 52
 """A larger notional is refused, so that sums of notionals stay within int64."""
+NO_LIMIT: Final = _VALUE_MAX - 1
+"""The largest amount that the log can hold. A limit of this size counts as none."""
 _NONE, _DUPLICATE, _PRICE_BAND, _SHORT_SALE, _NOTIONAL_LIMIT, _POSITION_LIMIT, _EXPOSURE_LIMIT = (
     *map(int, (Veto.NONE, Veto.DUPLICATE, Veto.PRICE_BAND, Veto.SHORT_SALE)),
     *map(int, (Veto.NOTIONAL_LIMIT, Veto.POSITION_LIMIT, Veto.EXPOSURE_LIMIT)),
@@ -131,6 +134,23 @@ def limit_values(limits: Limits) -> tuple[int, ...]:
     while length > LIMITS_OF_RELEASE_0_1 and values[length - 1] == defaults[length - 1]:
         length -= 1
     return values[:length]
+
+
+def limit_in_money(name: str, units: int, quantum: float) -> float:
+    """Convert a field of `Limits` to the quote currency, unless it is in basis points. No limit is infinity."""
+    if name.endswith("_bps"):
+        return units
+    return math.inf if units == NO_LIMIT else units * quantum
+
+
+def limit_in_units(name: str, value: float, quantum: float) -> int:
+    """Invert `limit_in_money`. An amount that the log cannot hold becomes `NO_LIMIT`."""
+    return round(min(value if name.endswith("_bps") else value / quantum, NO_LIMIT))
+
+
+def limit_text(value: float) -> str:
+    """Format a result of `limit_in_money`."""
+    return "none" if value == math.inf else f"{value:,.10g}"
 
 
 def limits_for_equity(

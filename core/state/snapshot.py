@@ -37,7 +37,7 @@ from core.state.condition import InjectedCondition
 from core.state.entries import OpenDecision
 from core.state.exits import UnfinishedExits
 from core.state.generations import Generations
-from core.state.limits import Limits, limit_values, limits_for_equity
+from core.state.limits import NO_LIMIT, Limits, limit_in_units, limit_values, limits_for_equity
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill, Portfolio, TradingResults, cash_quanta
 from core.state.position_tracks import PositionTracks
@@ -64,8 +64,6 @@ from net.wire.codec import WireError, decode, encode
 from net.wire.kinds import CodecKind
 
 FORMAT: Final = 5
-LIMIT_MAX: Final = (1 << 52) - 1
-"""The largest amount that `Limits` accepts, in quanta."""
 
 
 def take_snapshot(state: SwarmState) -> bytes:
@@ -388,15 +386,17 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
 
 
 def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits:
-    """Return the initial limits. Those that the settings omit are fractions of `equity`, which is in quanta."""
+    """Return the initial limits. The cautious defaults are fractions of `equity`, which is in quanta."""
+    names = ("order_notional_max", "position_notional_max", "gross_exposure_max")
     amounts = {
-        # No amount in the log can exceed LIMIT_MAX, so the cap changes nothing.
-        name: max(1, round(min(amount / spec.quantum, LIMIT_MAX)))
-        for name in ("order_notional_max", "position_notional_max", "gross_exposure_max")
+        name: max(1, limit_in_units(name, amount, spec.quantum))
+        for name in names
         if (amount := getattr(settings, name))
     }
     if "gross_exposure_max" in amounts:
         amounts["gross_exposure_soft"] = max(1, amounts["gross_exposure_max"] * 3 // 4)  # the ratio of the defaults
+    if settings.default_limits == "none":
+        amounts = dict.fromkeys(names, NO_LIMIT) | amounts
     limits = limits_for_equity(equity, price_band_bps=settings.price_band_bps)
     return replace(limits, **amounts, short_max_bps=0 if settings.account == "spot" else settings.short_max_bps)
 

@@ -1,7 +1,7 @@
 """Decides which limits and parameters of earlier sessions a new session starts with. No I/O.
 
 Each lasts until the user edits its setting. A limit that nobody has set follows from the starting equity, so it is also
-derived again when the user changes what the bot may use, or merges two bots.
+derived again when the user changes what the bot may use or `default_limits`, or merges two bots.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ from typing import Final
 
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import parse_parameters
-from core.state.limits import Limits
-from core.state.snapshot import LIMIT_MAX
+from core.state.limits import NO_LIMIT, Limits, limit_in_money, limit_in_units, limit_text
 
 _SETTINGS_OF_LIMIT: Final = {
     "gross_exposure_soft": ("gross_exposure_max",),
@@ -55,8 +54,8 @@ class CarriedControls:
         for session, controls in earlier.items():
             self._take_operator_changes(session, controls)
         defaults = {}
-        if earlier and not is_resized:
-            newest = next(iter(earlier.values()))
+        newest = next(iter(earlier.values()), None)
+        if newest is not None and newest.settings.default_limits == settings.default_limits and not is_resized:
             names = (name for name in newest.limits if name not in newest.operator_limits)
             defaults = {name: self._in_units(name, newest) for name in names if not self._is_edited(name, newest)}
         values = defaults | self._operator_limits
@@ -69,7 +68,8 @@ class CarriedControls:
         """The value of `Takeover.default_limits`."""
         names = (each.name for each in fields(Limits) if each.name not in self._operator_limits)
         values = {name: getattr(self.limits, name) for name in names}
-        return {name: value if name.endswith("_bps") else value * self._quantum for name, value in values.items()}
+        # JSON has no infinity, and an absent limit always follows from the settings.
+        return {name: limit_in_money(name, value, self._quantum) for name, value in values.items() if value != NO_LIMIT}
 
     def _take_operator_changes(self, session: str, controls: Controls) -> None:
         kept: dict[str, float] = {}
@@ -103,9 +103,9 @@ class CarriedControls:
         return any(getattr(self._settings, name) != getattr(controls.settings, name) for name in names)
 
     def _in_units(self, name: str, controls: Controls) -> int:
-        value = controls.limits[name]
-        return round(value) if name.endswith("_bps") else max(1, round(min(value / self._quantum, LIMIT_MAX)))
+        units = limit_in_units(name, controls.limits[name], self._quantum)
+        return units if name.endswith("_bps") else max(1, units)
 
 
 def _listed(values: Mapping[str, float]) -> str:
-    return ", ".join(f"{name} = {value:,.10g}" for name, value in values.items())
+    return ", ".join(f"{name} = {limit_text(value)}" for name, value in values.items())

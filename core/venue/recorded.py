@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from core.market.events import Bars, MarketData
 from core.market.feed import Feed
@@ -12,6 +13,11 @@ from core.venue.exchange import RecordedBook
 from core.venue.liquidity import Level, LiquiditySettings
 from core.venue.settings import ExchangeSettings, FeeSchedule, Halt
 from core.venue.stop_orders import BarPrices, StopBook
+
+_ORDER_QUANTA_MAX: Final = 1 << 53
+"""No order is worth this much, so a price level of this value fills any."""
+_DEPTH_MAX: Final = 9e14
+"""Nearly the largest depth that `LiquiditySettings` accepts."""
 
 
 def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSettings:
@@ -27,11 +33,19 @@ def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSetting
         fees=fee_schedule(settings, FeeSchedule()),
         liquidity=LiquiditySettings(
             spread_bps=settings.venue_spread_bps,
-            depth_per_level=settings.venue_depth_notional,
+            depth_per_level=_depth_per_level(settings, float(scale.quantum.step)),
             spread_ticks_min=0 if settings.beginning.may_lack_spread else 1,
         ),
         halts=tuple(halts),
     )
+
+
+def _depth_per_level(settings: Settings, quantum: float) -> float:
+    if settings.venue_depth_notional:
+        return settings.venue_depth_notional
+    if settings.default_limits == "cautious":
+        return LiquiditySettings().depth_per_level
+    return min(_ORDER_QUANTA_MAX * quantum, _DEPTH_MAX)
 
 
 def fee_schedule(settings: Settings, default: FeeSchedule) -> FeeSchedule:

@@ -1,6 +1,6 @@
 """A small neural network that forecasts each instrument's next return, and is trained again every 250 bars.
 
-It needs PyTorch. It shows how to run and time a model; do not expect it to earn money.
+It needs PyTorch and `--account margin`. It shows how to run and time a model; do not expect it to earn money.
 `tradetui experiment t`, or `a` in the monitor, compares one call of the network per instrument with one batch.
 """
 

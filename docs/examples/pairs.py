@@ -1,4 +1,4 @@
-"""Trade historically correlated pairs: sell the outperformer and buy the underperformer."""
+"""Trade historically correlated pairs: sell the outperformer and buy the underperformer. Needs `--account margin`."""
 
 import numpy as np
 from numpy.typing import NDArray

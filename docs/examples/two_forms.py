@@ -14,7 +14,7 @@ class RelativeStrength(Strategy):
         """Go long in instruments whose returns beat the others' more than half the time, and short in the rest."""
         returns = np.diff(market.closes[:, -STEPS - 1 :]) / market.closes[:, -STEPS - 1 : -1]
         wins = by_numpy(returns) if self.fast else by_loop(returns)
-        return np.where(wins > 0.5, 1.0, -1.0)
+        return np.where(wins > 0.5, 1.0, 0.0)
 
 
 def by_numpy(returns: NDArray[np.float64]) -> NDArray[np.float64]:

@@ -29,7 +29,7 @@ NODES = 4
 TIMEOUT_S = 900
 """Ends a recording that hangs. In a test, pytest's shorter timeout applies first."""
 SWEEP_FILE = 'cycles = 12\nreplicates = 2\n[settings]\ntoggles = "optimised"\n[factors]\nbatch_max = [20, 256]\n'
-BACKTEST = "backtest --strategy trend.py --from 2020-01-01 --until 2020-06-01"
+BACKTEST = "backtest --strategy trend.py --account margin --from 2020-01-01 --until 2020-06-01"
 
 # Each table maps a result's name to the command that writes it. Later commands read the sessions of earlier ones.
 ON_A_SESSION = {

@@ -25,7 +25,7 @@ PAGE_SETTINGS: Final = frozenset(
         *("gateways", "order_lifetime_s"),
         *("restart_delay_ms", "venue_fee_bps", "order_notional_max", "position_notional_max", "gross_exposure_max"),
         *("price_band_bps", "short_max_bps", "target_gross_fraction_max", "target_var_fraction_max"),
-        "memory_veto",
+        *("default_limits", "memory_veto"),
     }
 )
 """The settings that a page may see and edit. A new setting is withheld until it is listed here. List none that can

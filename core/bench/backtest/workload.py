@@ -16,7 +16,7 @@ from core.strategy.api import Market, Strategy, Targets
 FAST: Final = 20
 SLOW: Final = 60
 SIZE: Final = 0.04
-"""Fraction of equity per position: small enough that no default limit binds with 20 instruments."""
+"""Fraction of equity per position: small enough that 20 instruments need no credit."""
 
 
 class RebalancedCross(Strategy):
@@ -52,7 +52,7 @@ def moving_average(closes: NDArray[np.float64], bars: int) -> NDArray[np.float64
 
 def settings_for(file: Path) -> Settings:
     """Return settings without fees or spread, because these would use up the account over years of minute bars."""
-    return Settings(data=str(file), lot_sizes="1", venue_fee_bps=0.0, venue_spread_bps=0.0)
+    return Settings(data=str(file), account="margin", lot_sizes="1", venue_fee_bps=0.0, venue_spread_bps=0.0)
 
 
 def write_minute_bars(file: Path, bars: int, instruments: int = 1, seed: int = 1) -> None:

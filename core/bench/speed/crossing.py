@@ -1,4 +1,4 @@
-"""The strategy with which `tradetui bench against` times a backtest: the strategy template without its stop."""
+"""The strategy with which `tradetui bench against` times a backtest."""
 
 import numpy as np
 from numpy.typing import NDArray

@@ -70,7 +70,7 @@ def measure_backtest(installation: Installation) -> dict[str, float]:
 
     Return the seconds until it has printed its result (`result`), and until it has also shut down (`command`).
     """
-    command = installation.command("tui.entry", "backtest", f"--strategy={BACKTEST_STRATEGY}")
+    command = installation.command("tui.entry", "backtest", f"--strategy={BACKTEST_STRATEGY}", "--account=margin")
     return asyncio.run(_time_output(command))
 
 

@@ -49,13 +49,6 @@ def add_backtest_command(commands: Commands) -> None:
         default="next-open",
         help="when the backtest fills an order: at the next bar's open, or at the current bar's close as a swarm does",
     )
-    backtest.add_argument(
-        "--whole-account",
-        action="store_true",
-        help="lift the swarm's limits on size, its default daily loss limit and the modelled depth, so that the "
-        "backtest trades the strategy's weights or sizes in full, as other backtesters do; fees and spread still "
-        "apply",
-    )
     add_json_flag(backtest)
     backtest.add_argument(
         "--orders", type=output_file, metavar="FILE", help="write every order of the backtest to this file as CSV"
@@ -114,7 +107,6 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
         train_fraction=arguments.train_fraction,
         processes=arguments.processes,
         scheduler=arguments.scheduler,
-        whole_account=arguments.whole_account,
     )
     try:
         outcome, search = carry_out(request, remarks(console))

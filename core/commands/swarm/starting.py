@@ -35,6 +35,7 @@ from core.runtime.session.request import changes_since, read_request, request_of
 from core.runtime.session.takeover import read_handed_over
 from core.runtime.settings import Settings
 from core.strategy.trial.patience import Patience
+from core.takeover.cautious_limits import KEPT_NOTICE, keeps_cautious_limits, with_cautious_limits
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
@@ -150,9 +151,13 @@ def start_new_swarm(
             )
         else:
             refuse_shared_account(settings, instruments.symbols, console)
+            taken = settings
             if predecessor is not None:
                 _refuse_to_abandon(predecessor)
-            session = _create_first(settings, traded, directory, console, readiness=readiness)
+                if keeps_cautious_limits(settings, [predecessor.session.settings()]):
+                    taken = with_cautious_limits(settings)
+                    say(KEPT_NOTICE, style="yellow")
+            session = _create_first(taken, traded, directory, console, readiness=readiness)
         if settings.strategy and not start.reads_account(settings) and (settings.market or settings.venue_address):
             say("no stop order rests at this venue, so any stops need a running swarm")
         if succession is not None:

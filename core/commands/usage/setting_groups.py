@@ -11,8 +11,8 @@ _PATTERNS = {
     "Market data": "data* market* step lot_sizes headlines",
     "Strategy": "strategy* pattern* window_steps warping_window_fraction gpu memory_veto",
     "Account": "account starting_* existing_holdings capital",
-    "Risk limits": "*_notional_max gross_exposure_max price_band_bps short_max_bps target_* var_* daily_loss_* "
-    "order_rate_max_s clock_skew_max_ms kill_after_*",
+    "Risk limits": "default_limits *_notional_max gross_exposure_max price_band_bps short_max_bps target_* var_* "
+    "daily_loss_* order_rate_max_s clock_skew_max_ms kill_after_*",
     "Consensus and network": "batch_* durability election_* checkpoint_* rules quic congestion_control",
     "Orders and venue": "orders_in_flight order_lifetime_s reconcile_* gateway_protocol venue_address venue_keys "
     "venue_*_bps venue_depth_* venue_cancel_* venue_rules_*",

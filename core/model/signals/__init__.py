@@ -106,13 +106,14 @@ class Gauge:
     kind: GaugeKind
     value: float | None
     """None without equity. The daily loss is negative after a gain."""
-    limit: float
+    limit: float | None
+    """None if there is no limit."""
     symbol: str = ""
     """The instrument of the largest position."""
 
     @property
     def used_fraction(self) -> float | None:
-        return None if self.value is None else max(self.value, 0.0) / self.limit
+        return None if self.value is None or self.limit is None else max(self.value, 0.0) / self.limit
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,6 +83,7 @@ STORED_DEFAULTS: Final[Mapping[str, object]] = {
     "kept_sessions": 10,
     "serve_proxies": "",
     "venue_fee_bps": -1.0,
+    "default_limits": "cautious",
     "order_notional_max": 0.0,
     "position_notional_max": 0.0,
     "gross_exposure_max": 0.0,

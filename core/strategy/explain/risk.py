@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from operator import mul
 
 import numpy as np
@@ -10,7 +11,9 @@ from core.market.spec import MarketSpec
 from core.model.signals import Gauge, GaugeKind
 from core.model.signals.stored import VAR_LEVEL
 from core.runtime.settings import Settings
+from core.state.limits import limit_in_money
 from core.strategy.explain.facts import StepFacts
+from core.strategy.planner import Wishes
 from core.strategy.sizing import value_at_risk_or_floor
 
 
@@ -23,13 +26,23 @@ def gauges(facts: StepFacts, spec: MarketSpec, settings: Settings) -> tuple[Gaug
     symbol = spec.symbols[values.index(largest)] if largest else ""
     loss = 1.0 - books.equity / facts.day_equity_quanta if facts.day_equity_quanta > 0 else None
     of_targets = _value_at_risk(facts, facts.plan.targets)
+    if isinstance(facts.intent, Wishes):
+        risk_limits = facts.intent.risk_limits
+    else:
+        risk_limits = settings.risk_limits(are_sizes_stated=False)
+    gross_max = limit_in_money("gross_exposure_max", limits.gross_exposure_max, spec.quantum)
+    position_max = limit_in_money("position_notional_max", limits.position_notional_max, spec.quantum)
     return (
-        Gauge(GaugeKind.TARGET_VALUE_AT_RISK, of_targets, settings.target_var_fraction_max),
-        Gauge(GaugeKind.VALUE_AT_RISK, _value_at_risk(facts, books.held_lots), settings.var_budget_fraction),
-        Gauge(GaugeKind.EXPOSURE, sum(values) * spec.quantum, limits.gross_exposure_max * spec.quantum),
-        Gauge(GaugeKind.LARGEST_POSITION, largest * spec.quantum, limits.position_notional_max * spec.quantum, symbol),
+        Gauge(GaugeKind.TARGET_VALUE_AT_RISK, of_targets, _if_finite(risk_limits.target_var_max)),
+        Gauge(GaugeKind.VALUE_AT_RISK, _value_at_risk(facts, books.held_lots), _if_finite(risk_limits.var_budget)),
+        Gauge(GaugeKind.EXPOSURE, sum(values) * spec.quantum, _if_finite(gross_max)),
+        Gauge(GaugeKind.LARGEST_POSITION, largest * spec.quantum, _if_finite(position_max), symbol),
         Gauge(GaugeKind.DAILY_LOSS, loss, settings.daily_loss_fraction_max),
     )
+
+
+def _if_finite(limit: float) -> float | None:
+    return limit if math.isfinite(limit) else None
 
 
 def _value_at_risk(facts: StepFacts, lots: list[int]) -> float | None:

@@ -20,14 +20,6 @@ from tests.support.market.backtests import orders_of, run, write_walk
 pytestmark = [pytest.mark.prove, pytest.mark.peers]
 CASH = 1e6
 FEE_BPS = 10
-NO_LIMITS = {
-    **dict.fromkeys(
-        ("order_notional_max", "position_notional_max", "gross_exposure_max", "venue_depth_notional"), 1e12
-    ),
-    "target_var_fraction_max": 10,
-    "var_budget_fraction": 10,
-    "daily_loss_fraction_max": 1,
-}
 POSITION_VALUE = 5_000.0
 
 
@@ -61,7 +53,7 @@ def assert_same(ours: BacktestOutcome, theirs: list[PeerResult]) -> None:
 @pytest.mark.parametrize("fill", FillRule)
 def test_the_shipped_stocks_trade_as_in_backtesting_py(fill: FillRule) -> None:
     pytest.importorskip("backtesting")
-    ours = run(FixedValue, "us-stocks", fill, venue_fee_bps=FEE_BPS, **NO_LIMITS)
+    ours = run(FixedValue, "us-stocks", fill, venue_fee_bps=FEE_BPS)
     frames = frames_of(ours.data, ours.period.first)
     assert_same(
         ours, [run_peer(each, lambda _, close: int(POSITION_VALUE // close), fill, CASH, FEE_BPS) for each in frames]
@@ -71,7 +63,7 @@ def test_the_shipped_stocks_trade_as_in_backtesting_py(fill: FillRule) -> None:
 @pytest.mark.parametrize("fill", FillRule)
 def test_an_ohlc_file_trades_as_in_backtesting_py(fill: FillRule, tmp_path: Path) -> None:
     pytest.importorskip("backtesting")
-    ours = run(HalfOfEquity, write_walk(tmp_path / "a.csv", rows=3_000), fill, venue_fee_bps=FEE_BPS, **NO_LIMITS)
+    ours = run(HalfOfEquity, write_walk(tmp_path / "a.csv", rows=3_000), fill, venue_fee_bps=FEE_BPS)
     (frame,) = frames_of(ours.data, ours.period.first)
     theirs = run_peer(frame, lambda equity, close: int(0.5 * equity / close), fill, CASH, FEE_BPS)
     assert_same(ours, [theirs])

@@ -27,7 +27,7 @@ def ours(bars: Any, stop_loss: float, fill: str, fee_bps: int) -> Any:
     def signals(market: Market) -> Targets:
         return Targets([side_of(market.closes[0])], sizes=SIZE, stop_loss=stop_loss, rebalance=False)
 
-    account: dict[str, Any] = {"whole_account": True, "starting_cash": CASH, "lot_sizes": 1}
+    account: dict[str, Any] = {"account": "margin", "starting_cash": CASH, "lot_sizes": 1}
     return backtest(strategy_of(signals), bars, fill=fill, fee_bps=fee_bps, spread_bps=0, **account)
 
 

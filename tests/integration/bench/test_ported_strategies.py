@@ -1,6 +1,6 @@
 """Five common strategies end within 0.5 % of bt or backtesting.py, on real daily prices.
 
-Each is written once for each side, in that side's own idiom. Ours get only `whole_account` and the arguments for cash,
+Each is written once for each side, in that side's own idiom. Ours get only the arguments for the account, cash,
 costs, period and fill time. `pytest -s` prints the differences, which docs/internals/benchmarking.md explains.
 """
 
@@ -93,7 +93,8 @@ class LongShort(Monthly):
 
 def ours(strategy: type[Strategy], prices: Any, fee_bps: int) -> Any:
     costs: dict[str, Any] = {"fee_bps": fee_bps, "spread_bps": 0}
-    return backtest(strategy, prices, whole_account=True, starting_cash=CASH, start=START, fill="close", **costs)
+    account = "margin" if strategy is LongShort else None
+    return backtest(strategy, prices, account=account, starting_cash=CASH, start=START, fill="close", **costs)
 
 
 def monthly_in_bt(bt: Any, prices: Any, fee_bps: int, *algos: Any) -> float:

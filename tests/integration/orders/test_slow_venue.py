@@ -125,7 +125,7 @@ def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action, statemen
     settings = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path, statement), "venue_latency_ms": 150}
 
     async def work():
-        async with virtual_swarm(tmp_path, toggles="b,c", **settings) as swarm:
+        async with virtual_swarm(tmp_path, toggles="b,c", account="margin", **settings) as swarm:
             await until(lambda: swarm.snapshot().orders_filled_total > 42, what="the second cycle's first fills")
             pressed_ms = time.time() * 1e3
             if action == "halt":

@@ -116,7 +116,7 @@ def test_a_refitted_model_trades_like_its_backtest(tmp_path: Path, library: str)
     pytest.importorskip(library, reason="make prove-peers installs it")
     strategy = tmp_path / "model.py"
     strategy.write_text(strategy_text(library), encoding="utf-8")
-    settings = {"strategy": str(strategy)}
+    settings = {"strategy": str(strategy), "account": "margin"}
     expected = backtest_orders(settings, STEPS, has_stops=False)
     assert len({step for step, *_ in expected}) > STEPS * 0.9
 

@@ -41,7 +41,9 @@ def test_an_operator_turns_the_strategies_of_a_trading_swarm(tmp_path: Path) -> 
     async def turn() -> Session:
         strategies = ",".join(map(str, files))
         given = "short.weight=0"
-        async with running_swarm(tmp_path, strategy=strategies, strategy_parameters=given, toggles="b,p") as swarm:
+        async with running_swarm(
+            tmp_path, strategy=strategies, strategy_parameters=given, account="margin", toggles="b,p"
+        ) as swarm:
 
             def all_are(sign: int) -> bool:
                 return all(row.quantity * sign > 0 for row in swarm.snapshot().positions)

@@ -29,7 +29,7 @@ class Cross(Strategy):
 
     def signals(self, market):
         above = market.closes[:, -self.fast :].mean(axis=1) > market.closes[:, -self.slow :].mean(axis=1)
-        return Targets(np.where(above, 1.0, -1.0), sizes=0.05, rebalance=False)
+        return Targets(np.where(above, 1.0, 0.0), sizes=0.05, rebalance=False)
 """
 
 
@@ -67,8 +67,9 @@ def vectorised(function: Callable[[Market], Any]) -> type[Strategy]:
 def run(
     strategy: type[Strategy], data: Path | str, fill: str = "next-open", start: str = "", until: str = "", **flags: Any
 ) -> BacktestOutcome:
-    """Backtest in whole lots, without costs unless `flags` set them."""
-    settings = load_settings(**{"data": data, "lot_sizes": 1, "venue_fee_bps": 0, "venue_spread_bps": 0} | flags)
+    """Backtest in whole lots, long and short, without costs, unless `flags` say otherwise."""
+    usual = {"data": data, "account": "margin", "lot_sizes": 1, "venue_fee_bps": 0, "venue_spread_bps": 0}
+    settings = load_settings(**usual | flags)
     backtester = Backtester(settings, FillRule(fill), strategy)
     return backtester.run(backtester.period(start, until))
 

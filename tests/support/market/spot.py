@@ -10,15 +10,7 @@ from numpy.typing import NDArray
 
 from tests.support.market.backtests import day
 
-WHOLE_SPOT_ACCOUNT: dict[str, Any] = {
-    "account": "spot",
-    "order_notional_max": 1e8,
-    "position_notional_max": 1e8,
-    "gross_exposure_max": 1e8,
-    "target_var_fraction_max": 1,
-    "var_budget_fraction": 1,
-    "daily_loss_fraction_max": 1,
-}
+WHOLE_SPOT_ACCOUNT: dict[str, Any] = {"account": "spot", "default_limits": "none", "daily_loss_fraction_max": 1}
 
 
 def write_market(path: Path, closes: NDArray[np.float64], opens: NDArray[np.float64] | None = None) -> Path:

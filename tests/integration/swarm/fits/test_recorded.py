@@ -35,7 +35,7 @@ def written(folder: Path, ending: str = "") -> dict[str, Any]:
     first = datetime.date(2020, 1, 1)
     rows = [[first + datetime.timedelta(day), *closes] for day, closes in enumerate(random_walks(400, 4).tolist())]
     data = Sheet(["date", "AA", "BB", "CC", "DD"], rows).write(folder / "walks.csv")
-    return {"data": str(data), "strategy": write_forecaster(folder, every=EVERY, ending=ending)}
+    return {"data": str(data), "account": "margin", "strategy": write_forecaster(folder, every=EVERY, ending=ending)}
 
 
 async def until_fit(swarm: RunningSwarm, after_cycle: int) -> None:

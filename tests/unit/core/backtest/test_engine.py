@@ -90,7 +90,8 @@ def test_the_final_close_sells_more_than_the_book_holds(gap: Path) -> None:
 
 
 def test_a_limit_that_binds_is_named(gap: Path) -> None:
-    outcome = run(strategy_of(lambda market: Targets([1.0], sizes=1.0, rebalance=False)), gap, "close")
+    strategy = strategy_of(lambda market: Targets([1.0], sizes=1.0, rebalance=False))
+    outcome = run(strategy, gap, "close", position_notional_max=250_000)
     assert ("cut", "position limit") in changes_of(outcome)
     assert outcome.to_dict()["changes"]["cut"] >= 1
 

@@ -28,4 +28,4 @@ def test_an_example_gives_the_result_that_the_page_states(
     assert said(capsys, monkeypatch, *words, "--json", "r.json")[0] == 0
     result = json.loads(Path("r.json").read_text(encoding="utf-8"))
     assert stated == f"returns {100 * result['return']:+.0f} %"
-    assert (result["changes"]["reasons"], result["warnings"], result["low_investment"]) == ([], [], None)
+    assert result["warnings"] == []

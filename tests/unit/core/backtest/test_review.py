@@ -18,7 +18,7 @@ QUIET = [(100, 100.1, 99.9, 100)] * 35
 
 
 def result_of(signals: Callable[[Market], Any], data: Path | str, **flags: Any) -> Any:
-    return backtest(strategy_of(signals), data, **{"fee_bps": 0, "spread_bps": 0} | flags)
+    return backtest(strategy_of(signals), data, **{"account": "margin", "fee_bps": 0, "spread_bps": 0} | flags)
 
 
 def write_ohlc(folder: Path, bars: Any) -> Path:
@@ -45,8 +45,6 @@ def test_levels_passed_within_a_bar_are_counted(tmp_path: Path, side: int, optio
     result = result_of(lambda _: Targets([side], sizes=0.1, rebalance=False, within_bar=False, **options), data)
     assert tuple(result["passed_within_bar"].values()) == passed
     warnings = result["warnings"]
-    if "limit_prices" in options:
-        assert warnings.pop(0).startswith("nothing was traded")
     assert ["high or low passed" in text for text in warnings] == [True] * sum(passed[1:])
 
 
@@ -138,27 +136,26 @@ def test_a_search_prefers_any_combination_to_a_bankrupt_one(tmp_path: Path) -> N
     data = write_bars(tmp_path / "a.csv", [100] * 35 + [300, 900, 2_000] + [1_900] * 20)
     short = strategy_of(list, side=parameter(-1))
     short.signals = lambda self, _: Targets([self.side], sizes=0.1, rebalance=False)
-    result = backtest(short, data, grid="side=-1/0")
+    result = backtest(short, data, grid="side=-1/0", account="margin")
     assert [trial["bankrupt"] for trial in result["grid"]["trials"]] == [False, True]
     assert "1 of 2 combinations went bankrupt" in result.text
 
 
 @pytest.mark.parametrize(
-    ("account", "side", "size", "credit", "words"),
+    ("account", "side", "size", "credit"),
     [
-        ("margin", 1, 0.9, None, ""),
-        ("margin", 1, 1.2, "borrowed", "borrowed cash"),
-        ("margin", -1, 0.1, "short", "sold short"),
-        ("spot", 1, 1.2, None, ""),
-        ("spot", -1, 0.1, None, ""),
+        ("margin", 1, 0.9, None),
+        ("margin", 1, 1.2, "borrowed"),
+        ("margin", -1, 0.1, "short"),
+        ("spot", 1, 1.2, None),
+        ("spot", -1, 0.1, None),
     ],
 )
-def test_every_output_names_the_account_and_its_use_of_credit(
-    tmp_path: Path, account: str, side: int, size: float, credit: str | None, words: str
+def test_every_output_names_the_account_and_the_json_its_use_of_credit(
+    tmp_path: Path, account: str, side: int, size: float, credit: str | None
 ) -> None:
     data = write_ohlc(tmp_path, QUIET)
-    result = result_of(lambda _: Targets([side], sizes=size), data, account=account, whole_account=True)
+    result = result_of(lambda _: Targets([side], sizes=size), data, account=account)
     assert (result["account"], result["credit_used"]) == (account, credit)
     for shown in (repr(result), result._repr_html_()):
         assert f"bars; {account} account; fills" in shown
-        assert (f"{words}, so its result would differ on a spot account" in shown) == bool(credit)

@@ -17,7 +17,7 @@ from tests.support.market.recordings import Sheet
 
 pytestmark = pytest.mark.slow
 ROWS = 300
-OPTIONS = {"sizes": (0.05, 0.3), "stop_loss": (0.004,), "take_profit": (0.01,), "trailing_stop": (0.006,)}
+OPTIONS = {"sizes": (0.05, 0.3, 1.0), "stop_loss": (0.004,), "take_profit": (0.01,), "trailing_stop": (0.006,)}
 FLAGS = {
     "gross_exposure_max": (160_000, 400_000),
     "position_notional_max": (157_900,),
@@ -29,6 +29,8 @@ FLAGS = {
     "starting_cash": (10_000,),
     "venue_fee_bps": (5,),
     "fill": ("close",),
+    "account": ("spot",),
+    "default_limits": ("cautious",),
 }
 
 
@@ -56,6 +58,10 @@ def compare(file: Path, seed: int) -> None:
         {name: random.choice(values).item() for name, values in each.items() if random.random() < 0.3}
         for each in (OPTIONS, FLAGS)
     )
+    if flags.get("short_max_bps"):
+        flags.setdefault("position_notional_max", 250_000)
+    if "sizes" in options and seed % 4 == 1:
+        options["sizes"] = [options["sizes"], *[np.nan] * (n - 1)]
     options["rebalance"] = (random.random(n) < 0.5) if seed % 7 == 0 else bool(seed % 2)
     seen: list[bytes] = []
 

@@ -146,7 +146,7 @@ def test_several_strategies_keep_their_schedules_in_a_search(tmp_path: Path) -> 
     files: Any = [tmp_path / f"{name}.py" for name in "abc"]
     for file, every in zip(files, (20, 10, 0), strict=True):
         file.write_text(CROSS.replace(", rebalance=False", "") + f"    refit_every = {every}\n", encoding="utf-8")
-    result = backtest(files, write_walk(tmp_path / "a.csv", ROWS), grid="a.fast=2/3", processes=1)
+    result = backtest(files, write_walk(tmp_path / "a.csv", ROWS), grid="a.fast=2/3", processes=1, account="margin")
     assert (result["from"], result["fits"]["count"]) == (day(95), 3 + 4)
 
 

@@ -20,12 +20,6 @@ from tests.support.market.recordings import Sheet
 
 pytestmark = pytest.mark.slow
 
-UNLIMITED: dict[str, Any] = {
-    **dict.fromkeys(("order_notional_max", "position_notional_max", "gross_exposure_max"), 1e12),
-    "venue_depth_notional": 1e10,
-    "target_var_fraction_max": 1,
-    "var_budget_fraction": 1,
-}
 STEPS = 40
 
 
@@ -69,20 +63,20 @@ def test_ten_equal_weights_buy_all_ten_on_a_spot_account_however_they_were_round
 
 def test_new_weights_are_reached_in_one_step(tmp_path: Path) -> None:
     strategy = strategy_of(lambda market: Weights([0.6, 0.4] if market.step < 10 else {"s1": 0.71, "S0": 0.29}))
-    outcome = run(strategy, write(tmp_path, flat(2)), **UNLIMITED)
+    outcome = run(strategy, write(tmp_path, flat(2)))
     assert trades(outcome) == [(0, 0, 6_000), (0, 1, 4_000), (10, 0, -3_100), (10, 1, 3_100)]
 
 
 def test_a_change_between_two_leveraged_weights_is_noticed(tmp_path: Path) -> None:
     strategy = strategy_of(lambda market: Weights([1.2 if market.step < 10 else 1.4]))
-    assert trades(run(strategy, write(tmp_path, flat(1)), **UNLIMITED)) == [(0, 0, 12_000), (10, 0, 2_000)]
+    assert trades(run(strategy, write(tmp_path, flat(1)))) == [(0, 0, 12_000), (10, 0, 2_000)]
 
 
 def test_the_weight_of_a_late_listing_waits_in_cash(tmp_path: Path) -> None:
     closes = flat(2)
     closes[5:, 0] = 125
     closes[:10, 1] = np.nan
-    outcome = run(strategy_of(lambda _: Weights([0.5, 0.5])), write(tmp_path, closes), "close", **UNLIMITED)
+    outcome = run(strategy_of(lambda _: Weights([0.5, 0.5])), write(tmp_path, closes), "close")
     assert trades(outcome) == [(0, 0, 5_000), (10, 0, -500), (10, 1, 5_625)]
 
 
@@ -90,7 +84,7 @@ def test_a_rotation_out_of_a_halted_share_does_not_borrow(tmp_path: Path) -> Non
     closes = flat(2)
     closes[8:12, 0] = np.nan
     strategy = strategy_of(lambda market: Weights([0.7, 0.0] if market.step < 10 else [0.0, 1.0]))
-    outcome = run(strategy, write(tmp_path, closes), "close", **UNLIMITED)
+    outcome = run(strategy, write(tmp_path, closes), "close")
     assert trades(outcome) == [(0, 0, 7_000), (10, 1, 3_000), (12, 0, -7_000), (12, 1, 7_000)]
 
 
@@ -100,7 +94,7 @@ def test_a_purchase_outlasts_the_halt_of_the_share_whose_sale_pays_for_it(tmp_pa
     closes[11:15, 0] = np.nan
     weights = [[0.7, 0.0]] * 10 + [[0.0, 1.0]] * 2 + [[0.0, last]] * STEPS
     strategy = strategy_of(lambda market: Weights(weights[market.step]))
-    outcome = run(strategy, write(tmp_path, closes), account="spot", **UNLIMITED)
+    outcome = run(strategy, write(tmp_path, closes), account="spot")
     assert sum(shares for _, at, shares in trades(outcome) if at == 1) == last * 10_000
 
 
@@ -108,14 +102,14 @@ def test_a_position_without_a_bar_still_counts_towards_the_leverage_limit(tmp_pa
     closes = flat(2)
     closes[8:12, 0] = np.nan
     strategy = strategy_of(lambda _: Weights([0.5, 0.5], tolerance=0.05))
-    outcome = run(strategy, write(tmp_path, closes), "close", target_gross_fraction_max=0.5, **UNLIMITED)
+    outcome = run(strategy, write(tmp_path, closes), "close", target_gross_fraction_max=0.5)
     assert trades(outcome) == [(0, 0, 2_500), (0, 1, 2_500)]
 
 
 @pytest.mark.parametrize("shares", [1, 3])
 def test_a_slight_lack_of_cash_costs_one_lot_and_not_one_of_each_instrument(tmp_path: Path, shares: int) -> None:
     strategy = strategy_of(lambda _: Weights([0.1] * 10))
-    flags = UNLIMITED | {"account": "spot", "starting_cash": 1_000 * shares}
+    flags = {"account": "spot", "starting_cash": 1_000 * shares}
     outcome = run(strategy, write(tmp_path, flat(10)), "close", **flags)
     assert sum(bought for _, _, bought in trades(outcome)) == 10 * shares - 1
 
@@ -174,7 +168,7 @@ def test_both_forms_give_the_result_of_planning_every_bar(tmp_path: Path, seed: 
     options: dict[str, Any] = {name: 0.03 for name in ("tolerance", "trailing_stop") if random.random() < 0.4}
     choices = {"account": "spot", "fill": "close", "starting_cash": 10_000, "venue_fee_bps": 10}
     flags: dict[str, Any] = {name: value for name, value in choices.items() if random.random() < 0.5}
-    flags |= UNLIMITED if seed % 3 else {}
+    flags |= {} if seed % 3 else {"default_limits": "cautious"}
     whole = vectorised(lambda market: Weights(table[:, rows_of(market)], rows_of(market) % 25 == 0, **options))
     file = write(tmp_path, closes)
     expected = run(strategy_of(whole().signals, needs=("book",)), file, **flags)  # `needs` turns skipping off

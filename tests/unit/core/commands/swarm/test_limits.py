@@ -18,7 +18,7 @@ from core.model.proposals import Side, Veto
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
 from core.runtime.settings import load_settings
 from core.state.entries import decode, encode_limits_change
-from core.state.limits import Limits
+from core.state.limits import NO_LIMIT, Limits, limit_in_money
 from core.state.signed_changes import LimitsChange, decode_limits, encode_change, sign_limits
 from core.state.snapshot import restore_snapshot, take_snapshot
 from core.state.vote_check import ContentVerdict, judge_content, still_matters
@@ -32,6 +32,16 @@ def signed(
     limits: Limits = NARROW, signed_ns: int = 5, signer: int = OPERATOR_ID, key: SigningKey = OPERATOR
 ) -> LimitsChange:
     return sign_limits(limits, signed_ns, signer, lambda data: key.sign(data).signature)
+
+
+def test_a_limit_can_be_lifted_and_stays_lifted_through_later_changes() -> None:
+    quantum = 1e-7
+    lifted = changed(NARROW, parse_changes(["position_notional_max=none"]), quantum)
+    assert lifted == replace(NARROW, position_notional_max=NO_LIMIT)
+    reported = {name: limit_in_money(name, getattr(lifted, name), quantum) for name in limit_names()}
+    assert known_limits(reported, quantum) == lifted
+    with pytest.raises(SessionError, match="short_max_bps is a part of position_notional_max"):
+        changed(lifted, {"short_max_bps": 5_000}, quantum)
 
 
 def test_a_change_survives_its_encoding_and_a_changed_value_does_not() -> None:

@@ -141,7 +141,7 @@ def test_the_template_and_the_manuals_strategies_get_no_warning(name, tmp_path):
     file, _ = new_strategy("mine", tmp_path)
     if name != "template":
         file.write_text(manual_strategies()[name], encoding="utf-8")
-    assert findings(file) == []
+    assert findings(file, account="margin") == []
 
 
 def test_a_class_from_a_notebook_is_checked_too():

@@ -45,7 +45,7 @@ def test_a_take_profit_like_a_price(tmp_path: Path, close: float, take_profit: f
 def test_an_average_longer_than_the_history(tmp_path: Path, slope: int, history: int, warnings: int) -> None:
     file = write_bars(tmp_path / "a.csv", [500 + slope * row for row in range(400)])
     strategy = type("Tested", (Slow,), {"history": history})
-    result = run_backtest(strategy, file, {}, {}, start="", until="", grid=None, processes=None)
+    result = run_backtest(strategy, file, {"account": "margin"}, {}, start="", until="", grid=None, processes=None)
     assert sum("set `history = 301`" in text for text in result["summary"]["warnings"]) == warnings
 
 
