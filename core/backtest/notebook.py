@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 
@@ -25,6 +25,8 @@ from core.runtime.settings import ConfigError, load_settings
 from core.strategy import api
 from core.strategy.load import StrategyError
 from core.strategy.user.tracebacks import user_traceback
+
+_RESULT_TYPES: Final = {"Targets": api.Targets, "Weights": api.Weights}
 
 
 def run_backtest(
@@ -128,8 +130,8 @@ def _adopted(strategy: type) -> type[api.Strategy]:
 
     def signals(self: Any, market: api.Market) -> Any:
         answer = strategy.signals(self, market)  # type: ignore[attr-defined]
-        kind = type(answer).__name__
-        return getattr(api, kind)(*answer) if kind in ("Targets", "Weights") else answer
+        kind = _RESULT_TYPES.get(type(answer).__name__)
+        return answer if kind is None else tuple.__new__(kind, answer)
 
     signals.__wrapped__ = strategy.signals  # type: ignore[attr-defined]
     is_default = _is_installed_api(next(base for base in strategy.__mro__ if "signals" in vars(base)), "Strategy")

@@ -7,9 +7,12 @@ import io
 import sys
 from collections.abc import Callable
 from operator import attrgetter
+from types import FunctionType, SimpleNamespace
 from typing import Any, Final
 
 import cloudpickle
+
+from core.strategy.user.variables import names_in
 
 _CACHED_FUNCTION: Final = type(functools.cache(len))
 
@@ -21,8 +24,22 @@ def pickled_class(kind: type) -> bytes:
     return file.getvalue()
 
 
+def named_globals(kind: type, namespace: dict[str, Any]) -> set[str]:
+    """Return every name that is used by the functions of `namespace` that the class's pickle would hold."""
+    pickler = _Pickler(SimpleNamespace(write=id))
+    pickler.dump(kind)
+    return {name for each in pickler.functions if each.__globals__ is namespace for name in names_in(each.__code__)}
+
+
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    def __init__(self, file: object) -> None:
+        super().__init__(file)
+        self.functions: list[FunctionType] = []
+        """The functions that have been pickled."""
+
     def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, FunctionType):
+            self.functions.append(value)
         if type(value) is _CACHED_FUNCTION and not _is_importable(value):
             return _cached, (value.__wrapped__, value.cache_parameters())
         if type(value) is functools.cached_property:  # Before Python 3.12, it holds a lock.

@@ -66,6 +66,7 @@ class CallSampler:
         """The fingerprint of the last sampled result, while its change is awaited."""
         self._has_changed = False
         self._variables_s = 0.0
+        self._unused_globals: set[str] | None = None
         self.calls: list[Call] = []
 
     def call(self, runner: StrategyRunner, market: Market, signals: Callable[[Market], Any]) -> Any:
@@ -107,7 +108,9 @@ class CallSampler:
             return None
         assert runner.strategy is not None
         began_s = time.thread_time()
-        found = variables(runner.strategy, namespace_of(runner))
+        if self._unused_globals is None:
+            self._unused_globals = _unused_globals(runner)
+        found = variables(runner.strategy, namespace_of(runner), self._unused_globals)
         earlier = (self.calls[-1].variables if self.calls else None) or {}
         # A model that has not changed is held, and later pickled, only once.
         found |= {name: value for name, value in earlier.items() if found.get(name) == value}
@@ -118,6 +121,18 @@ class CallSampler:
 def namespace_of(runner: StrategyRunner) -> dict[str, Any]:
     """Return the globals of the strategy's own code."""
     return getattr(signals_method(runner.kind), "__globals__", {})
+
+
+def _unused_globals(runner: StrategyRunner) -> set[str]:
+    """Return the globals of a notebook, such as its DataFrames, that a child would not get with the class."""
+    namespace = namespace_of(runner)
+    if namespace.get("__name__") != "__main__":
+        return set()
+    from core.strategy.repeat.pickling import named_globals  # Only a notebook needs cloudpickle.
+
+    with contextlib.suppress(Exception):  # The check reports a class that cannot be pickled.
+        return namespace.keys() - named_globals(runner.kind, namespace)
+    return set()
 
 
 class Held:

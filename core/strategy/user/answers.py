@@ -23,6 +23,7 @@ _PLAIN: Final = (np.ndarray, float, int, list, tuple)
 """Result types that have no symbols as labels, and so need no alignment."""
 _NAN_HINT: Final = "; if a window is longer than the history, set `history` in the class"
 _SCALARS: Final = frozenset((float, int, bool))
+_NUMBERS: Final = _SCALARS | {np.float64, np.bool_}
 _BOOLEAN_FIELDS: Final = frozenset(("rebalance", "within_bar"))
 LEVERAGE_MAX: Final = 4.0
 """Largest sum of absolute weights on a margin account, which is what the embedded venue lends."""
@@ -113,6 +114,8 @@ def fingerprint(result: Any) -> object:
         return result.tobytes(), result.dtype, result.shape
     if kind is Targets and _SCALARS.issuperset(map(type, others := result[1:])):
         return fingerprint(result[0]), others
+    if kind is list and _NUMBERS.issuperset(map(type, result)):
+        return kind, *result
     if kind in (Targets, list, tuple, Weights):
         return kind, *map(fingerprint, result)
     if kind is dict:

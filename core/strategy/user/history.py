@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final
 
@@ -202,6 +202,14 @@ class _Window(np.ndarray[Any, Any]):
         except IndexError as error:
             is_ahead = isinstance(last, _INTEGERS) and last >= length
             raise IndexError(f"{error}{AHEAD if is_ahead else ''}") from None
+
+    def __iter__(self) -> Iterator[Any]:
+        """Iterate without `__getitem__`, which is several times slower, and ends each loop with an IndexError."""
+        plain = self.view(np.ndarray) if self.plain is None else self.plain
+        if self.length and plain.ndim > 1:
+            # An array's own iterator also formats an IndexError at its end.
+            return map(strict_window, map(plain.__getitem__, range(len(plain))))
+        return iter(plain)
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
         plain = array.view(np.ndarray)

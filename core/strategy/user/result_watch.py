@@ -17,6 +17,7 @@ from core.strategy.user.answers import LEVERAGE_MAX, Answer, checked_answer, uns
 from core.strategy.user.history import strict_window
 from core.strategy.user.listings import LateListings
 from core.strategy.user.side_effects import signals_have_effects, silenced
+from core.strategy.user.variables import names_in
 
 HISTORY_CHECK_STEPS: Final = frozenset(32 << doublings for doublings in range(7))
 """The numbers of steps after which a node checks the history of a strategy whose signals have never changed."""
@@ -156,13 +157,6 @@ def _parts_of(value: object, modules: set[str]) -> Iterable[object]:
     if isinstance(value, (staticmethod, classmethod)):
         return (value.__func__,)
     if inspect.isfunction(value) and value.__module__ in modules:
-        used = [value.__globals__.get(name) for name in _names_in(value.__code__)]
+        used = [value.__globals__.get(name) for name in names_in(value.__code__)]
         return (value.__code__, *(value.__defaults__ or ()), *used)
     return ()
-
-
-def _names_in(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _names_in(constant)

@@ -7,7 +7,8 @@ import inspect
 import io
 import pickle
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
+from types import CodeType
 from typing import Any, Final
 
 from core.runtime.project.importing import project_modules
@@ -27,13 +28,13 @@ def attributes(strategy: Strategy) -> dict[str, bytes]:
     return _pickled(_owners(strategy), _TorchPickler if "torch.nn" in sys.modules else pickle.Pickler)
 
 
-def variables(strategy: Strategy, namespace: dict[str, Any]) -> dict[str, bytes]:
+def variables(strategy: Strategy, namespace: dict[str, Any], skipped: Container[str] = ()) -> dict[str, bytes]:
     """Return the pickled attributes, and the globals of the strategy's own `namespace` and of its project's modules.
 
     The keys are the names as the user would write them, such as `self.count` or `helpers.CACHE`. A pickle that is too
-    large or fails is cut off.
+    large or fails is cut off. The keys in `skipped` are left out.
     """
-    return _pickled(_owners(strategy, namespace), pickle.Pickler)
+    return _pickled(_owners(strategy, namespace), pickle.Pickler, skipped)
 
 
 def set_variables(strategy: Strategy, namespace: dict[str, Any], values: Mapping[str, bytes | None]) -> None:
@@ -47,6 +48,14 @@ def set_variables(strategy: Strategy, namespace: dict[str, Any], values: Mapping
                 delattr(owner, name)
             else:
                 setattr(owner, name, pickle.loads(value))
+
+
+def names_in(code: CodeType) -> Iterator[str]:
+    """Yield the names of the globals and attributes that `code` uses, including its nested functions."""
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from names_in(constant)
 
 
 class _Globals:
@@ -65,12 +74,15 @@ def _owners(strategy: Strategy, namespace: dict[str, Any] | None = None) -> Iter
     yield "self.", strategy
 
 
-def _pickled(owners: Iterator[tuple[str, object]], kind: type[pickle.Pickler]) -> dict[str, bytes]:
+def _pickled(
+    owners: Iterator[tuple[str, object]], kind: type[pickle.Pickler], skipped: Container[str] = ()
+) -> dict[str, bytes]:
     return {
         prefix + name: _pickle_of(value, kind)
         for prefix, owner in owners
         for name, value in list(vars(owner).items())
         if not (name.startswith(_OURS) or inspect.ismodule(value) or hasattr(type(value), "__get__"))
+        and prefix + name not in skipped
     }
 
 

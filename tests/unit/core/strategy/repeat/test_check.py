@@ -234,6 +234,10 @@ import numpy as np
 @functools.cache
 def weights(count):
     return np.ones(count) / count
+SEEN = []
+def is_due():
+    SEEN.append(1)
+    return len(SEEN) % 3 == 0
 class Cell(Strategy):
     @functools.cached_property
     def length(self):
@@ -257,8 +261,13 @@ def class_in_a_cell(signals=""):
 
 @pytest.mark.parametrize(
     ("signals", "causes"),
-    [("", []), ("rises &= time.gmtime().tm_wday < 5", ["the computer's clock"]), (NEW_ATTRIBUTE, ["Cell.count"])],
-    ids=["pure", "clock", "class attribute"],
+    [
+        ("", []),
+        ("rises &= time.gmtime().tm_wday < 5", ["the computer's clock"]),
+        (NEW_ATTRIBUTE, ["Cell.count"]),
+        ("rises &= is_due()", ["SEEN"]),
+    ],
+    ids=["pure", "clock", "class attribute", "a helper's global"],
 )
 def test_a_class_with_cached_helpers_is_judged_like_any_other(signals, causes):
     assert [re.match(r"Cell depends on ([^:,]+)", text)[1] for text in findings(class_in_a_cell(signals))] == causes
