@@ -21,6 +21,7 @@ from core.model.records import Severity
 from core.runtime.session import GATEWAY_ID, Session, SessionError, create_session
 from core.runtime.settings import load_settings
 from net.identity import Identity, Roster, RosterEntry
+from tests.support.sessions.bots import bot_session
 from tests.support.sessions.running import session_that_runs
 from tests.support.tui.fixtures import FakeSession
 from tui.cli.commands import build_parser
@@ -109,6 +110,27 @@ def test_only_another_market_or_account_gets_a_dialog(
     shown.command("--venue-address", "ws://127.0.0.1:9")
     assert "session one at the embedded venue" in shown.monitor["mismatch"]
     assert "These differ: venue_address." in shown.monitor["mismatch"]
+
+
+@pytest.mark.slow
+def test_a_repeated_command_resumes_its_own_bot_beside_another_swarm_and_then_only_shows_it(
+    shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    words = ("--market", "binance:AAAUSDT", "--market-address", "http://127.0.0.1:9")
+    bot = bot_session("bot", market=words[1], market_address=words[3], cycles=5)
+    session_that_runs(session.directory, monkeypatch)
+    for more in ((), ("--session", bot.directory)):
+        shown.started.clear()
+        shown.command(*words, *more)
+        assert shown.started == [bot.directory]
+        assert (shown.monitor["owns_swarm"], shown.monitor["is_new"], shown.monitor["notice"]) == (True, False, "")
+    assert bot.settings().cycles == 0
+
+    session_that_runs(bot.directory, monkeypatch)
+    shown.command(*words)
+    assert shown.started == [bot.directory]
+    assert shown.monitor["directory"] == bot.directory
+    assert (shown.monitor["owns_swarm"], shown.monitor["notice"]) == (False, "")
 
 
 @pytest.mark.slow

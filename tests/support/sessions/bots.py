@@ -1,0 +1,21 @@
+"""A stopped session on a live market, made without an exchange."""
+
+from __future__ import annotations
+
+from core.market.live.live_market import parse_market
+from core.market.spec import Instruments
+from core.runtime.registry.index import register
+from core.runtime.session import Session, create_session, sessions_root
+from core.runtime.session.request import write_request
+from core.runtime.settings import load_settings
+
+
+def bot_session(name: str, **flags: object) -> Session:
+    """Return a session below the home directory that passes for the newest one of a command with `flags`."""
+    settings = load_settings(**flags)
+    instruments = Instruments(parse_market(settings.market).symbols, 0.01, 1.0)
+    session = create_session(settings, sessions_root() / name, instruments)
+    write_request(session, settings)
+    register(session)
+    (session.folder("node-0") / "log").touch()
+    return session
