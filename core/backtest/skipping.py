@@ -83,7 +83,8 @@ class Skipper:
         if rebalancing is not None and (rebalancing.is_requested or rebalancing.tolerances is not None):
             return row
         is_fixed = (options is not None and not any(options.rebalance.tolist())) or not any(plan.signals)
-        has_exits = options and not options.stop_loss is options.take_profit is options.trailing_stop is unset(n)
+        sets_exits = options and not options.stop_loss is options.take_profit is options.trailing_stop is unset(n)
+        has_exits = sets_exits and any(held.lots)
         if is_fixed:
             if plan.targets != held.lots or plan.targets.count(0) != plan.signals.count(0):
                 return row
@@ -165,7 +166,8 @@ def _reaches_exit(held: Holdings, options: Options, closes: NDArray[np.int64]) -
     prices = closes * sides
     entry = np.where(sides, held.entry_prices, np.nan)
     is_reached = prices <= sides * level_ticks(-sides, entry, options.stop_loss)
-    is_reached |= prices >= sides * level_ticks(sides, entry, options.take_profit)
+    if options.take_profit is not unset(len(sides)):
+        is_reached |= prices >= sides * level_ticks(sides, entry, options.take_profit)
     if options.trailing_stop is not unset(len(sides)):
         earlier = [held.tracks.best_close(at, side) or entry[at] for at, side in enumerate(sides.tolist())]
         best = np.maximum(np.maximum.accumulate(prices), np.maximum(sides * earlier, sides * entry))

@@ -338,7 +338,10 @@ class Market:
     @property
     def equity(self) -> float:
         """Cash plus the value of all positions at the latest closes."""
-        return self.cash + float(self.positions @ self.closes[:, -1])
+        value = float(self.positions @ self.closes[:, -1])
+        if math.isnan(value):  # An instrument is not listed yet.
+            value = float(self.positions @ np.nan_to_num(self.closes[:, -1]))
+        return self.cash + value
 
 
 def _borrowed_names() -> AbstractContextManager[None]:

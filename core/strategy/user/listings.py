@@ -9,6 +9,7 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import fields
 from functools import cached_property
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
@@ -138,9 +139,12 @@ class _BlankedMarket(Market):
     def bars(self) -> Bars:
         return Bars._make(map(self._window, self._whole.bars))
 
-    @property
-    def equity(self) -> float:
-        return self._whole.equity
+    # The market of `all_signals` refuses these.
+    positions = property(attrgetter("_whole.positions"))
+    cash = property(attrgetter("_whole.cash"))
+
+    def _position_fact(self, index: int) -> NDArray[np.float64]:
+        return self._whole._position_fact(index)
 
     @cached_property
     def inputs(self) -> AgentInputs:

@@ -78,6 +78,11 @@ def test_a_signal_before_the_listing_is_reported(file: Path, strategy: type[Stra
     assert [IGNORED in text for text in outcome.warnings] == [True]
 
 
+def test_all_signals_cannot_read_the_account_before_a_listing(file: Path) -> None:
+    with pytest.raises(StrategyError, match="cannot read positions"):
+        run(vectorised(lambda market: (market.closes > 0) * (market.cash > 0)), file, until=day(90))
+
+
 def test_nan_that_spreads_to_other_instruments_is_explained(file: Path) -> None:
     with pytest.raises(StrategyError, match="nan for BB, perhaps because another instrument's bars are NaN"):
         run(strategy_of(lambda market: np.sign(market.closes[:, -1] - market.closes[:, -1].mean())), file)
