@@ -44,6 +44,8 @@ class {name}(Strategy):
         closes = market.closes  # one row per instrument; the last column is the current step
         with self.span("mean"):  # times these lines in the monitor and in reports
             mean = closes[:, -self.steps :].mean(axis=1)
+            # For other indicators, `pip install TA-Lib` and `import talib`:
+            # mean = np.array([talib.EMA(row, timeperiod=self.steps)[-1] for row in closes])
         signals = dict(zip(market.symbols, np.where(closes[:, -1] > mean, 1.0, 0.0).tolist()))
         # Close a position as soon as it has lost 5 %.
         return Targets(signals, stop_loss=0.05)

@@ -126,14 +126,14 @@ def test_no_false_alarm(case):
 
 
 def manual_strategies():
-    """Return the code of each strategy in the manual that needs neither PyTorch nor a project."""
+    """Return the code of each strategy in the manual that needs neither PyTorch, TA-Lib nor a project."""
     docs = REPOSITORY / "docs"
     found = {file.stem: file.read_text(encoding="utf-8") for file in sorted(docs.glob("examples/*.py"))}
     for page in (*sorted(docs.glob("guides/*.md")), docs / "reference/strategies.md"):
         for block in re.findall(r"```python\n(.*?)```", page.read_text(encoding="utf-8"), re.DOTALL):
             if name := re.search(r"^class (\w+)\(Strategy\)", block, re.MULTILINE):
                 found[f"{page.stem}-{name[1]}"] = block
-    return {name: code for name, code in found.items() if "import torch" not in code and "from .." not in code}
+    return {name: code for name, code in found.items() if not re.search(r"import torch|import talib|from \.\.", code)}
 
 
 @pytest.mark.parametrize("name", ["template", *manual_strategies()])
