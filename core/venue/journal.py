@@ -26,6 +26,10 @@ from core.venue.events import VenueEvent, pack_events, unpack_events
 from net.storage.compressed import SUFFIX, DamagedFileError, read_compressed, write_compressed
 from net.storage.files import DamageError, sync_file, sync_folder, take_lock
 
+TRADER: Final = 1
+"""Owner id of the swarm's account."""
+JOURNAL_NAME: Final = "venue.journal"
+
 MAGIC: Final = b"TTVENUE1"
 CONTINUED_MAGIC: Final = b"TTVENUE2"
 SEGMENT_BYTES: Final = 4_000_000
@@ -177,6 +181,10 @@ class VenueJournal:
         if self._compressing is not None:
             self._compressing.join()
         os.close(self._file)
+
+
+def journal_path(directory: Path) -> Path:
+    return directory / JOURNAL_NAME
 
 
 def read_events(path: Path) -> Iterator[VenueEvent]:

@@ -31,8 +31,7 @@ from core.runtime.session.takeover import SettledOrder, read_takeover
 from core.runtime.settings import Settings
 from core.state.portfolio import Portfolio
 from core.state.snapshot import starting_portfolio
-from core.venue.journal import JournalError, read_events
-from core.venue.process import journal_path
+from core.venue.journal import JournalError, journal_path, read_events
 
 ALL_BARS: Final = sys.maxsize
 """The `last_step` that stands for the last live bar in the session's market file."""
@@ -58,8 +57,11 @@ def read_record(
     why_unknown = ""
     if last_step is None:
         last_step, why_unknown = _last_recorded_step(session)
+    if data.spec.is_live and (why_unknown or last_step == ALL_BARS):
+        last_step = len(data.ts_ns) - data.layout.first_trading_row - 1
+        why_unknown = ""
     elif last_step == ALL_BARS:
-        last_step = len(data.ts_ns) - data.layout.first_trading_row - 1 if data.spec.is_live else -1
+        last_step = -1
     start = starting_portfolio(settings, data.spec)
     writer = EntryWriter(data, last_step)
     _write_opening(writer, start, inherited)

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from operator import itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -256,6 +257,20 @@ class OrderSources:
                 text = f"{self.journals[before.source].name} and the nodes' logs hold different reports"
                 self._note(self.conflicts, f"report {report.sequence}", text)
 
+    def reports_from_any_copy(self) -> Iterator[Report]:
+        """Yield the same as `reports`, but read the other copies only if the first journal lacks a report."""
+        last = 0
+        if len(self.journals) == 1:
+            for report in islice(self._journal_reports(0), 1, None):
+                if report.sequence != last + 1:
+                    break
+                last += 1
+                yield report
+            else:
+                if self.longest is not None and last >= self.longest.state.last_report:
+                    return
+        yield from (report for report in self.reports() if report.sequence > last)
+
     def _journal_reports(self, source: int) -> Iterator[Report]:
         journal = self.journals[source]
         # `merge` reads one item from every source at the start. This placeholder avoids loading a page of each journal.
@@ -319,7 +334,7 @@ def complete_reports(sources: OrderSources) -> Iterator[Report]:
     """
     remedy = "copy the missing `gateway*` or `node-*/history` folders into the session"
     last = 0
-    for report in sources.reports():
+    for report in sources.reports_from_any_copy():
         if report.sequence != last + 1:
             raise ValueError(
                 f"the gateway's order reports {last + 1} to {report.sequence - 1} are missing or damaged; {remedy}"

@@ -32,7 +32,8 @@ from core.bench.swarm import process_ids
 from core.protocols.credentials import load_credentials
 from core.runtime.module_command import KEY_VARIABLES
 from core.runtime.session import Session, SessionError
-from core.venue.process import TRADER, Venue
+from core.venue.journal import TRADER
+from core.venue.process import Venue
 from net.transport.loopback import host_port
 
 BAR_NS: Final = 1_000_000_000

@@ -22,8 +22,7 @@ from core.bench.speed.fills import times_to_fill_ms
 from core.model.records import CycleRecord
 from core.runtime.session import SessionError
 from core.venue.events import VenueEvent
-from core.venue.journal import read_events
-from core.venue.process import journal_path
+from core.venue.journal import journal_path, read_events
 
 LINK_WARM_UP_S: Final = 3.0
 """Wait after the first cycles over slow links, in which the nodes choose how to send votes from round-trip times."""

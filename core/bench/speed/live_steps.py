@@ -19,8 +19,7 @@ from core.node.step_order import batch_in
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import live_market
 from core.venue.events import VenueEvent
-from core.venue.journal import read_events
-from core.venue.process import journal_path
+from core.venue.journal import journal_path, read_events
 from net.consensus.payload_batch import payloads_of
 
 SYMBOLS: Final = 4

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
+import gc
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from rich.console import Console
@@ -44,10 +47,10 @@ def _pnl(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.json and arguments.round_trips and arguments.json.resolve() == arguments.round_trips.resolve():
         raise ConfigError(f"--round-trips {arguments.round_trips} would overwrite the file of --json; name another")
     session = newest_session(arguments.session, console)
-    with gathered(session, trading_parts(session), console, local=arguments.local) as found:
+    with gathered(session, trading_parts(session), console, local=arguments.local) as found, _without_collections():
         found.warn(console)
         earnings = Earnings(read_ledger(found.session, found.last_step))
-    earnings.show(console)
+        earnings.show(console)
     if arguments.json is not None:
         write_json(arguments.json, earnings.to_dict())
     if arguments.round_trips is not None:
@@ -58,15 +61,20 @@ def _pnl(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
+@contextlib.contextmanager
+def _without_collections() -> Iterator[None]:
+    """Pause the garbage collector, which would scan the growing lists of fills again and again."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
 def trading_parts(session: Session) -> tuple[Part, ...]:
     """Return the parts of the members' records from which the ledger is read."""
     settings = session.settings()
     trades = (Part.LOG, Part.JOURNAL if settings.venue_address else Part.VENUE)
     return (*trades, Part.PRICES) if settings.market else trades
-
-
-def show_performance(session: Session, console: Console) -> None:
-    from core.accounting.ledger.chain import read_ledger
-    from core.commands.results.earnings import Earnings
-
-    Earnings(read_ledger(session)).show(console)

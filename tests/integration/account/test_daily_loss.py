@@ -6,12 +6,11 @@ from decimal import Decimal
 
 import pytest
 
-from core.accounting.trading_record import performance_of
+from core.accounting.ledger.chain import read_ledger
 from core.accounting.verify import verify
 from core.gateway.connector import HISTORY_LAG_MS_MAX
 from core.gateway.journal import set_aside
 from core.gateway.transfer_prices import TransferPrices
-from core.runtime.session.market import market_data
 from core.runtime.session.takeover import read_opening
 from core.state.snapshot import session_genesis
 from tests.support.agreement.rig import CASH, LONG_ABOVE_98, STOP_AT_CLOSE, steady, trading
@@ -226,11 +225,9 @@ def test_a_round_trip_by_hand_within_a_session_is_a_loss(tmp_path, monkeypatch, 
 
             session = rig.swarm.session
             await rig.account.stop(rig.swarm)
-            settings = session.settings()
-            data = market_data(session, settings)
-            found, _ = performance_of(session, settings, data)
-            assert (found.transfers, found.transferred) == (0, 0)
-            assert found.drawdown * data.spec.quantum == pytest.approx(lost, rel=0.02)
+            ledger = read_ledger(session)
+            assert ledger.transfers == []
+            assert ledger.statistics.curve.max_drawdown_amount == pytest.approx(lost, rel=0.02)
             assert verify(session).findings == []
 
             rig.account.venue.control.inject("withdraw USDT 1")  # No trade by hand may be booked again with it.

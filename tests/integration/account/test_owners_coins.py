@@ -8,7 +8,8 @@ import pytest
 from core.market.load import load_market
 from core.model.scale import MarketScale
 from core.runtime.settings import ConfigError, load_settings
-from core.venue.process import TRADER, Venue
+from core.venue.journal import TRADER
+from core.venue.process import Venue
 from core.venue.recorded import ReplayedPrices
 from core.venue.settings import VenueSettings
 from tests.support.processes.swarm import running_swarm

@@ -1,16 +1,14 @@
 """The orders screen of a virtual swarm, compared with the exchange's record and with `tradetui pnl`."""
 
 import asyncio
-import io
 import time
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from rich.console import Console
 
+from core.accounting.ledger.chain import read_ledger
 from core.client.flatten import flatten
-from core.commands.results.pnl import show_performance
 from core.model.records import StopState
 from tests.support.agreement.rig import HOLD_WITH_STOP, RAFT, STOP_AT_CLOSE, trading
 from tests.support.status import read_status
@@ -64,15 +62,14 @@ def test_the_shown_stop_sells_and_closed_trades_agree_with_pnl(tmp_path: Path, m
             return swarm
 
     swarm = asyncio.run(trade())
-    output = io.StringIO()
-    show_performance(swarm.session, Console(file=output, width=200))
-    realised = {words[0]: words[3] for words in map(str.split, output.getvalue().splitlines()[1:3])}
+    ledger = read_ledger(swarm.session)
+    realised = {trip.symbol: f"{trip.profit:,.2f}" for trip in ledger.round_trips}
     title, _, flattened, stopped, *_ = shown(swarm, ClosedTradesPanel).splitlines()
     assert stopped.endswith("stop loss")
     assert flattened.endswith("flatten")
     assert realised["AAAUSDT"] in stopped.split()
     assert realised["BBBUSDT"] in flattened.split()
-    assert f"; {title.removeprefix('Closed trades: ').removesuffix(' won')} closed trades won" in output.getvalue()
+    assert title.endswith(f": {ledger.statistics.trips.wins} of {ledger.statistics.trips.count} won")
 
 
 def test_an_inherited_position_is_valued_before_the_first_bar(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

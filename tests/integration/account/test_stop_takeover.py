@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import io
 import shutil
 from collections.abc import AsyncIterator
 from decimal import Decimal
@@ -16,16 +15,15 @@ from unittest import mock
 
 import duckdb
 import pytest
-from rich.console import Console
 
 from core.accounting.orders.export import export_settled_orders
 from core.accounting.verify import verify
-from core.commands.results.pnl import show_performance
 from core.gateway.adapters.binance.connector import BinanceConnector
 from core.runtime.session import Session
 from core.runtime.session.market import market_spec
 from core.runtime.settings import ConfigError
 from core.takeover.settling import OrderLookup
+from tests.support.sessions.pnl import pnl_text
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.waiting import until
 
@@ -76,12 +74,6 @@ async def pass_the_dip(account: VirtualAccount) -> None:
         await asyncio.sleep(1)
 
 
-def pnl(session: Session) -> str:
-    output = io.StringIO()
-    show_performance(session, Console(file=output, width=1_000))
-    return output.getvalue()
-
-
 @pytest.mark.ci_cases("during the takeover")
 @pytest.mark.parametrize("when", ["before the takeover", "during the takeover", "before the gateway"])
 def test_a_fill_that_no_swarm_saw_is_booked_once(tmp_path: Path, when: str, monkeypatch) -> None:
@@ -105,8 +97,8 @@ def test_a_fill_that_no_swarm_saw_is_booked_once(tmp_path: Path, when: str, monk
             assert KEPT <= await account.balance("AAA") < KEPT + 1
 
             seller, other = (first, swarm.session) if when == "before the takeover" else (swarm.session, first)
-            assert pnl(seller).count("stop-loss at 95") == 1
-            assert "stop-loss" not in pnl(other)
+            assert pnl_text(swarm.session).count("stop loss at 95") == 1
+            assert ("stop loss at 95" in pnl_text(first)) == (seller == first)
             for verdict in map(verify, (seller, other)):
                 assert (verdict.findings, verdict.counts.get("transfers")) == ([], None)
             sales = [row for row in await account.request("myTrades", symbol="AAAUSDT") if not row["isBuyer"]]

@@ -18,8 +18,8 @@ import duckdb
 import pytest
 from rich.console import Console
 
+from core.accounting.ledger.chain import read_ledger
 from core.accounting.orders.export import export_settled_orders
-from core.accounting.trading_record import performance_of
 from core.accounting.verify import verify
 from core.commands.other_swarms import check_restart
 from core.gateway.adapters.binance.connector import BinanceConnector
@@ -431,9 +431,7 @@ def check_records(session: Session, bought: Decimal) -> None:
     path = export_settled_orders(session, data.spec.traded, session.directory.parent)
     fills = duckdb.read_parquet(str(path)).project("filled_quantity, filled_quantity * average_price").fetchall()
     assert Decimal(sum(quantity for quantity, _ in fills)) == about(bought)
-    performance, _ = performance_of(session, settings, data)
-    turnover = sum(each.turnover for each in performance.instruments) * data.spec.quantum
-    assert turnover == pytest.approx(sum(value for _, value in fills))
+    assert float(read_ledger(session).turnover) == pytest.approx(sum(value for _, value in fills), rel=1e-3)
 
 
 @pytest.mark.parametrize("is_marked", [False, True], ids=["entry not marked as committed", "history lags"])

@@ -15,7 +15,8 @@ from core.protocols.fix.connection import FixConnection
 from core.protocols.fix.message import Fields, FixMessage
 from core.protocols.fix.session import COMP_ID, FixSession, SessionIdentity, logon_signature
 from core.protocols.fix.store import MessageStore
-from core.venue.process import TRADER, Venue
+from core.venue.journal import TRADER
+from core.venue.process import Venue
 from tests.support.venue.session import HOST, running_venue, venue_settings
 from tests.support.waiting import until
 

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from core.node.node import Node
 from core.recorder.notify.sender import Alerter
 from core.runtime.session.market import live_market
-from core.venue.process import journal_path
+from core.venue.journal import journal_path
 from tests.support.chaos.judge import Account, Order, read_accounts, read_orders
 from tests.support.faulty_leader.evidence import Evidence
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices

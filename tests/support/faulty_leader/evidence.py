@@ -12,7 +12,7 @@ from core.gateway.order_desk import OrderDesk
 from core.node.followers import LogFollower
 from core.node.node import Node
 from core.state.entries import Applied
-from core.venue.process import journal_path
+from core.venue.journal import journal_path
 from net.messages import Committed
 from tests.support.chaos.judge import Order, read_orders
 

@@ -6,7 +6,8 @@ import socket
 from decimal import Decimal
 
 from core.protocols.credentials import load_or_create_credentials
-from core.venue.process import TRADER, Venue
+from core.venue.journal import TRADER
+from core.venue.process import Venue
 from tests.support.month.judge import Fill, StopOrder
 from tests.support.virtual.network import Network, StreamServer, VirtualSocket
 

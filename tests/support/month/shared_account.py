@@ -24,7 +24,7 @@ from core.gateway.connector import ConnectorError
 from core.recorder.notify.sender import Alerter
 from core.runtime.waiting import wait_until
 from core.state.signed_changes import TradingState
-from core.venue.process import journal_path
+from core.venue.journal import journal_path
 from tests.support.agreement.rig import BYZANTINE, HEALTHY_BARS, RAFT, Rig, steady, trading
 from tests.support.month.shared_judge import SharedAccountJudge
 from tests.support.stops.exchange import Requests

@@ -11,8 +11,7 @@ from core.accounting.verify import verify
 from core.gateway.guard import GuardError, requests_in
 from core.runtime.session import Session
 from core.venue.events import OrderAccepted, Traded
-from core.venue.journal import read_events
-from core.venue.process import journal_path
+from core.venue.journal import journal_path, read_events
 from net.consensus.membership import majority
 from net.consensus.payload_batch import payloads_of
 

@@ -13,8 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from core.venue.events import VenueEvent
-from core.venue.journal import read_events
-from core.venue.process import journal_path
+from core.venue.journal import journal_path, read_events
 
 
 @dataclass(frozen=True)

@@ -12,8 +12,7 @@ from core.model.proposals import Reason
 from core.runtime.session import Session
 from core.runtime.settings import load_settings
 from core.venue.events import OrderAccepted, StepAdvanced, Traded
-from core.venue.journal import read_events
-from core.venue.process import journal_path
+from core.venue.journal import journal_path, read_events
 
 TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_lots", "value_quanta", "fee_quanta")
 

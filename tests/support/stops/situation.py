@@ -21,7 +21,7 @@ from rich.console import Console
 
 from core.accounting.verify import verify
 from core.runtime.session import Session
-from core.venue.process import journal_path
+from core.venue.journal import journal_path
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, RAFT, Closes, Rig, trading
 from tests.support.status import read_status
 from tests.support.stops.exchange import JudgedExchange, Requests

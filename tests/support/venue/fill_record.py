@@ -7,8 +7,7 @@ from collections.abc import Sequence
 from core.model.records import CycleRecord
 from core.runtime.session import Session
 from core.venue.events import OrderAccepted, Traded
-from core.venue.journal import read_events
-from core.venue.process import journal_path
+from core.venue.journal import journal_path, read_events
 
 
 def venue_events(session: Session) -> list:

@@ -8,7 +8,8 @@ import pytest
 
 from core.commands.exchange import load_exchange_market, open_exchange
 from core.model.orders.rules import session_steps
-from core.venue.process import TRADER, Venue
+from core.venue.journal import TRADER
+from core.venue.process import Venue
 from tests.support.market.tape import panel
 from tests.support.virtual.account import write_prices
 from tui.cli.commands import build_parser

@@ -19,7 +19,7 @@ from core.market.load import load_market
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
 from core.venue.events import OrderAccepted, StepAdvanced, Traded
-from core.venue.process import TRADER
+from core.venue.journal import TRADER
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import ScriptedExchange
