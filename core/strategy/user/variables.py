@@ -81,8 +81,8 @@ def _pickled(
         prefix + name: _pickle_of(value, kind)
         for prefix, owner in owners
         for name, value in list(vars(owner).items())
-        if not (name.startswith(_OURS) or inspect.ismodule(value) or hasattr(type(value), "__get__"))
-        and prefix + name not in skipped
+        if prefix + name not in skipped
+        and not (name.startswith(_OURS) or inspect.ismodule(value) or hasattr(type(value), "__get__"))
     }
 
 
