@@ -127,6 +127,11 @@ class Calls:
                 f"{name}: the first call of signals() took {took_s:.2f} s, and a node stops a call after "
                 f"{inputs.signals_max_s:g} s; train and compile in start(), or raise strategy_time_max_ms"
             )
+        if inputs.is_spot and not inputs.is_account_chosen and not runner.agents and answer.signals.min() < 0:
+            report.warnings.append(
+                f"{name} gave a negative signal, but the default spot account cannot sell short, and holds nothing "
+                'instead; set account = "margin" to sell short, or account = "spot" if that is what you mean'
+            )
         report.results[index] = np.nan_to_num(np.append(answer.signals, answer.sizes)).tolist()
 
 

@@ -56,6 +56,7 @@ class Sampler:
             cash=settings.starting_cash,
             toggles=parse_toggles(settings.toggles),
             is_spot=settings.account == "spot",
+            is_account_chosen="account" in settings.model_fields_set,
             signals_max_s=settings.strategy_time_max_ms / 1e3,
         )
 

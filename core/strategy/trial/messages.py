@@ -63,6 +63,7 @@ class Inputs(msgspec.Struct, frozen=True, kw_only=True):
     cash: float
     toggles: Toggles
     is_spot: bool
+    is_account_chosen: bool
     signals_max_s: float
 
 

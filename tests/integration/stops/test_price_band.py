@@ -28,7 +28,7 @@ def rises_to_130(bar: int) -> float:
 
 
 async def sell_down_to(swarm: Situation, coins: float, **changes: object) -> None:
-    await swarm.trade(sizes=(coins + 0.02) * 130 / 1.15 / swarm.exchange.equity_at(130), rebalance=True, **changes)
+    await swarm.trade(sizes=(coins + 0.02) * 130 / swarm.exchange.equity_at(130), rebalance=True, **changes)
     swarm.want(rebalance=False)
 
 

@@ -41,6 +41,7 @@ def test_everybody_shows_the_same_equity_drawdown_and_counts(tmp_path: Path, tog
 
     async def trade() -> tuple[Session, SwarmSnapshot]:
         flags = {"cycles": CYCLES, "pace": "30/s", "toggles": toggles, "checkpoint_interval_entries": 32}
+        flags |= {"position_notional_max": 250_000}
         async with running_swarm(tmp_path, strategy=str(strategy), data=str(data), **flags) as swarm:
 
             def has_reached(step: int) -> bool:

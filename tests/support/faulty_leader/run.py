@@ -121,6 +121,7 @@ async def _swarm(scenario: Scenario, folder: Path) -> AsyncIterator[VirtualSwarm
         strategy = folder / "restless.py"
         strategy.write_text(STRATEGY, encoding="utf-8")
         flags["strategy"] = str(strategy)
+        flags["default_limits"] = "cautious"  # The oracle checks that no lie gets an order past the limits.
     closes = {"AAA": lambda bar: 100 if bar < STOP_BAR else 96, "BBB": lambda bar: 50 + bar % 2 / 100}
     prices = str(write_prices(folder / "prices.csv", closes))
     async with contextlib.AsyncExitStack() as stack:

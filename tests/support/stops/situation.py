@@ -43,7 +43,6 @@ MODES = {
     "ccxt": {"toggles": AUTO, "gateway_protocol": "ccxt"},
 }
 TARGETS = {"signals": 0, "sizes": 0.1, "rebalance": False, "stop_loss": 0.05, "within_bar": True}
-NO_TRADE_BAND = 0.15
 STRATEGY = """\
 import json
 from pathlib import Path
@@ -99,9 +98,7 @@ class Situation:
         assert stop.placed_s - entry.ended_s <= PROMPT_S
 
     async def resize(self, coins: float) -> None:
-        """Trade to `coins`. A rebalancing ends at the edge of the no-trade band, so the target lies beyond that."""
-        edge = 1 - NO_TRADE_BAND if coins > self.exchange.owned() else 1 + NO_TRADE_BAND
-        await self.trade(sizes=self.size_of(coins / edge), rebalance=True)
+        await self.trade(sizes=self.size_of(coins), rebalance=True)
 
     async def start_over(self) -> None:
         """Judge what has happened, and end the signal, so that another situation in AAA can follow in this swarm."""
