@@ -14,7 +14,6 @@ from typing import Final
 from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
 from core.market.symbols import plain_symbol
-from core.model.phase import RunState
 from core.runtime.registry.account import Account, stored_account
 from core.runtime.registry.account_keys import same_account
 from core.runtime.registry.overlap import last_stopped_at
@@ -45,7 +44,7 @@ def settled_swarms_on(account: Account, symbols: Collection[str], say: Callable[
     announced = ""
     while True:
         swarms = swarms_on(account)
-        ending = next((each.name for each in swarms if _shared(each, symbols) and _is_ending(each)), None)
+        ending = next((each.name for each in swarms if _shared(each, symbols) and each.is_ending), None)
         if ending is None:
             return swarms
         if ending != announced:
@@ -62,13 +61,6 @@ def settled_swarms_on(account: Account, symbols: Collection[str], say: Callable[
 def _shared(swarm: KnownSwarm, symbols: Collection[str]) -> set[str]:
     """Return those of `symbols` that the swarm may trade."""
     return set(symbols).intersection(swarm.symbols or symbols)
-
-
-def _is_ending(swarm: KnownSwarm) -> bool:
-    if not swarm.processes.supervisors:
-        return bool(swarm.processes.members)  # Members stop when their supervisor dies.
-    status = swarm.session.read_swarm()
-    return status is not None and status.run_state in (RunState.STOPPING, RunState.STOPPED)
 
 
 def _stopped(swarms: list[KnownSwarm]) -> list[Earlier]:
