@@ -35,7 +35,6 @@ from core.runtime.session.request import changes_since, read_request, request_of
 from core.runtime.session.takeover import read_handed_over
 from core.runtime.settings import Settings
 from core.strategy.trial.patience import Patience
-from core.takeover.cautious_limits import KEPT_NOTICE, keeps_cautious_limits, with_cautious_limits
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
@@ -130,7 +129,7 @@ def start_new_swarm(
     predecessor = None if succession is None else succession.predecessor
     is_fresh = succession is not None and succession.is_fresh
     with contextlib.ExitStack() as locks:
-        if start.reads_account(settings) or (predecessor is not None and not settings.venue_address):
+        if start.reads_account(settings) or predecessor is not None:
             # Imported late, because it loads the code of the nodes and the gateway.
             from core.commands.swarm.successor import create_successor
             from core.takeover.account import account_lock
@@ -138,26 +137,21 @@ def start_new_swarm(
 
             if directory is not None:
                 refuse_occupied_folder(directory)
-            paper = None
             if settings.venue_address:
                 locks.enter_context(account_lock(settings, say))
-                recognise_account(settings, instruments)
+                if start.reads_account(settings):
+                    recognise_account(settings, instruments)
                 refuse_shared_account(settings, instruments.symbols, console)
-            elif predecessor is not None:
+            earlier = None
+            if predecessor is not None and not start.reads_account(settings):
                 locks.enter_context(start_lock(predecessor))
-                paper = predecessor.session
+                earlier = predecessor.session
             session = create_successor(
-                settings, traded, directory, console, readiness=readiness, paper=paper, fresh=is_fresh
+                settings, traded, directory, console, readiness=readiness, predecessor=earlier, fresh=is_fresh
             )
         else:
             refuse_shared_account(settings, instruments.symbols, console)
-            taken = settings
-            if predecessor is not None:
-                _refuse_to_abandon(predecessor)
-                if keeps_cautious_limits(settings, [predecessor.session.settings()]):
-                    taken = with_cautious_limits(settings)
-                    say(KEPT_NOTICE, style="yellow")
-            session = _create_first(taken, traded, directory, console, readiness=readiness)
+            session = _create_first(settings, traded, directory, console, readiness=readiness)
         if settings.strategy and not start.reads_account(settings) and (settings.market or settings.venue_address):
             say("no stop order rests at this venue, so any stops need a running swarm")
         if succession is not None:
@@ -184,19 +178,6 @@ def _create_first(
     if settings.venue_address and settings.existing_holdings == "keep":
         say("the swarm sells only what it has bought or starts with, and never short (--existing-holdings keep)")
     return session
-
-
-def _refuse_to_abandon(predecessor: KnownSwarm) -> None:
-    """Raise SessionError if a session over FIX holds a position, which the new session would buy again."""
-    from core.takeover.books import read_books
-
-    books = read_books(predecessor.session)
-    if held := [symbol for symbol in books.positions() if not books.is_flat(symbol)]:
-        raise SessionError(
-            f"session {predecessor.name} holds {', '.join(held)}, and no session can take that over through FIX. Close "
-            f"it with `tradetui start {predecessor.name}`, `tradetui flatten` and `tradetui stop`; or, if you have "
-            "closed it by hand, add --fresh"
-        )
 
 
 def _swarms_at_venue(settings: Settings) -> list[KnownSwarm]:

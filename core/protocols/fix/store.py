@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +23,8 @@ SENT_MAX: Final = 20_000
 older messages gets a gap fill, and must query the orders, trades and positions instead."""
 RESERVED: Final = 1_000
 """Number of outgoing sequence numbers reserved at a time."""
+STORE_NAME: Final = "fix.sqlite"
+"""The store's file in a gateway's folder."""
 _PUT_NUMBER: Final = "INSERT OR REPLACE INTO numbers VALUES (?, ?)"
 
 
@@ -110,3 +113,9 @@ class MessageStore:
     def close(self) -> None:
         self.rest()
         self._db.close()
+
+
+def copy_numbers(source: Path, target: Path) -> None:
+    """Create a store at `target` that continues the session of the closed store `source`. Raises sqlite3.Error."""
+    with closing(sqlite3.connect(source)) as earlier, closing(sqlite3.connect(target)) as later:
+        earlier.backup(later)

@@ -155,10 +155,8 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     """By symbol, the trades in the opening books. For any other symbol, those are all before `account_read_ms`."""
     default_limits: dict[str, float] = {}
     """The inherited limits that no operator has set, as `SwarmState.limits_in_money` gives them."""
-    paper_cash: Decimal | None = None
-    """The `starting_cash` that the user has asked for on paper. The stored setting is the cash that was left."""
-    transferred: Decimal = Decimal(0)
-    """The cash that a changed `capital` or `starting_cash` has added to the earlier books. It is no profit."""
+    stated_cash: Decimal | None = None
+    """The `starting_cash` that the user has stated on paper or over FIX. The stored setting is what was left."""
 
 
 class Claim(msgspec.Struct, frozen=True):

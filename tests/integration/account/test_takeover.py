@@ -23,6 +23,7 @@ from core.accounting.orders.export import export_settled_orders
 from core.accounting.verify import verify
 from core.commands.other_swarms import check_restart
 from core.gateway.adapters.binance.connector import BinanceConnector
+from core.gateway.adapters.fix.connector import FixConnector
 from core.gateway.adapters.preflight import ExchangeLook
 from core.gateway.journal import OrderJournal
 from core.gateway.order_desk import OrderDesk
@@ -33,7 +34,7 @@ from core.runtime.registry.account import account_of
 from core.runtime.registry.overlap import find_overlaps
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_data
-from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening, read_takeover
+from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening
 from core.runtime.settings import ConfigError, parse_holdings
 from core.state.signed_changes import TradingState
 from core.takeover.books import read_books
@@ -174,12 +175,37 @@ def test_a_changed_starting_cash_is_a_transfer_on_paper(tmp_path: Path) -> None:
             await account.trade_bars(first)
             await account.stop(first)
             cash = float(read_books(first.session).cash)
-            for transferred in (5_000, 0):
+            for _ in range(2):
                 session = await account.create(**PAPER | {"starting_cash": 105_000})
-                assert read_takeover(session).transferred == transferred
+                assert read_ledger(session).transferred == pytest.approx(5_000)
                 assert session.settings().starting_cash == pytest.approx(cash + 5_000)
             with pytest.raises(ConfigError, match="raise starting_cash"):
                 await account.create(**PAPER | {"starting_cash": 1_000})
+
+    asyncio.run(trade())
+
+
+def test_a_session_over_fix_passes_on_its_position_and_its_sequence_numbers(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            fix = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{account.venue.fix_port}"}
+            first = await account.start(starting_cash=100_000, **fix)
+            await account.trade_bars(first)
+            coins = await account.balance("AAA")
+            assert coins > KEPT + 90
+            await account.stop(first)
+            with mock.patch.object(FixConnector, "distrust_numbers"):  # No failed Logon may reset them.
+                second = await account.start(starting_cash=100_000, **fix)
+            await account.trade_bars(second)
+            assert await account.balance("AAA") == coins
+            assert held(second) == about(coins - KEPT)
+
+            with mock.patch.object(OrderDesk, "execute"):
+                await second.client.flatten((), "a test")
+                await until(lambda: second.snapshot().results.orders_open, what="an order")
+                await account.crash(second)
+            with pytest.raises(SessionError, match="may have an open order"):
+                await account.create(starting_cash=100_000, **fix)
 
     asyncio.run(trade())
 

@@ -1,7 +1,10 @@
-"""Lets a paper session take over from an earlier one. Their books are the only account that there is."""
+"""Takes over where the settings state the account, because the start cannot read it: on paper, and over FIX."""
 
 from __future__ import annotations
 
+import os
+import sqlite3
+from collections.abc import Iterator
 from dataclasses import replace
 from decimal import Decimal
 
@@ -10,7 +13,10 @@ from core.gateway.adapters.preflight import ExchangeView, holdings_text
 from core.market.live.opening import OpenedMarket
 from core.market.symbol_rules import TRADING, Range, SymbolRules
 from core.market.symbols import plain_symbol
-from core.runtime.session import Session
+from core.protocols.fix.store import STORE_NAME, copy_numbers
+from core.runtime.registry.account import account_of
+from core.runtime.registry.overlap import last_stopped_at
+from core.runtime.session import GATEWAY_ID, Session, SessionError, gateway_name
 from core.runtime.session.market import live_market
 from core.runtime.session.takeover import Cession, must_own_positions, read_takeover
 from core.runtime.settings import ConfigError, Settings
@@ -19,8 +25,8 @@ from core.takeover.earlier import Earlier
 from core.takeover.inheritance import Inheritance
 
 
-class PaperInheritance(Inheritance):
-    """What a paper session starts with. A changed `starting_cash` is a deposit or a withdrawal."""
+class StatedInheritance(Inheritance):
+    """What such a session starts with. A changed `starting_cash` is a deposit or a withdrawal."""
 
     def __init__(self, settings: Settings, opened: OpenedMarket, predecessor: Session) -> None:
         """Read the stopped `predecessor`. Raises ConfigError or SessionError."""
@@ -29,14 +35,20 @@ class PaperInheritance(Inheritance):
         wanted = owned.intersection(map(plain_symbol, opened.market.traded.symbols))
         earlier = Earlier(predecessor, predecessor.directory.name, owned)
         warnings = check_dropped(earlier, owned - wanted, settings, view=None)
-        # The earlier venue has gone with its session, and with it its open orders and the numbers of its trades.
-        legacy = earlier.legacy(wanted, warnings)
-        legacy = replace(legacy, stops=(), trades={}, kept={}, keeps_holdings=False, needs_confirmation=False)
+        legacy = replace(earlier.legacy(wanted, warnings), trades={}, needs_confirmation=False)
+        if not settings.venue_address:  # The earlier venue has gone with its session, and so have its open orders.
+            legacy = replace(legacy, stops=(), kept={})
+        elif earlier.books().open_orders:
+            raise SessionError(
+                f"session {legacy.name} may have an open order, which no other session can look up over FIX, so "
+                f"nothing was started; run `tradetui start {legacy.name}`, and stop it once that order has ended"
+            )
+        self._gateway_folder = earlier.books().gateway_folder
         self.cession: Cession = earlier.cession(owned)
-        self.paper_cash = Decimal(str(settings.starting_cash))
-        self._deposit = self.paper_cash - _paper_cash(predecessor)
+        self.stated_cash = Decimal(str(settings.starting_cash))
+        self._deposit = self.stated_cash - _stated_cash(predecessor)
         super().__init__(settings, _view_of(opened), [legacy])
-        for text in warnings:
+        for text in (*warnings, *_left_with_others(settings, opened, predecessor)):
             self.warn(text)
 
     @property
@@ -47,19 +59,32 @@ class PaperInheritance(Inheritance):
     def _takes_shorts(self) -> bool:
         return True
 
+    def kept(self, symbol: str) -> Decimal | None:
+        return self._kept.get(symbol)
+
+    def pass_on_sequence_numbers(self, successor: Session) -> None:
+        """Let the successor's first gateway continue the FIX session. Raises OSError."""
+        source = self._gateway_folder / STORE_NAME
+        if self.settings.venue_address and source.exists():
+            try:
+                copy_numbers(source, successor.folder(gateway_name(GATEWAY_ID)) / STORE_NAME)
+            except sqlite3.Error as error:
+                self.warn(f"the FIX sequence numbers in {source} cannot be read ({error}), so the Logon resets them")
+
     def _cash(self) -> Decimal:
         (legacy,) = self.legacies
         assert legacy.cash is not None
         cash = legacy.cash + self._deposit
         if cash < 0:
             raise ConfigError(
-                f"the paper account of session {legacy.name} would start with {format_amount(cash)} in cash; raise "
+                f"the account of session {legacy.name} would start with {format_amount(cash)} in cash; raise "
                 "starting_cash by that much, or begin anew with --fresh"
             )
         if self._deposit:
             kind = "deposit" if self._deposit > 0 else "withdrawal"
             self.note(f"the changed starting_cash counts as a {kind} of {format_amount(abs(self._deposit))}")
-        self.note(f"continuing the paper account of session {legacy.name}, with {format_amount(cash)} in cash")
+        account = "books" if self.settings.venue_address else "paper account"
+        self.note(f"continuing the {account} of session {legacy.name}, with {format_amount(cash)} in cash")
         return cash
 
     def _starting_settings(self, cash: Decimal) -> Settings:
@@ -73,11 +98,22 @@ class PaperInheritance(Inheritance):
         return self.settings.model_copy(update=changes)
 
 
-def _paper_cash(session: Session) -> Decimal:
+def _left_with_others(settings: Settings, opened: OpenedMarket, predecessor: Session) -> Iterator[str]:
+    """Name each other session that last traded one of the symbols over FIX, where bots cannot be merged."""
+    account = account_of(settings, os.environ)
+    for swarm in () if account is None else last_stopped_at(account.venue, opened.market.traded.symbols):
+        if swarm.session != predecessor:
+            yield (
+                f"nothing is taken over from session {swarm.name}, because bots cannot be merged over FIX; any "
+                "position of it has no stop and may be bought again"
+            )
+
+
+def _stated_cash(session: Session) -> Decimal:
     takeover = read_takeover(session)
-    if takeover is None or takeover.paper_cash is None:
+    if takeover is None or takeover.stated_cash is None:
         return Decimal(str(session.settings().starting_cash))
-    return takeover.paper_cash
+    return takeover.stated_cash
 
 
 def _view_of(opened: OpenedMarket) -> ExchangeView:
