@@ -11,7 +11,9 @@ from core.market.live.opening import is_traded
 from core.market.live.source import SourceError
 from core.market.symbols import plain_symbol
 from core.runtime.session import SessionError
+from core.runtime.session.takeover import Position
 from core.runtime.settings import Settings
+from core.takeover.books import FinalBooks
 from core.takeover.earlier import Earlier
 from core.takeover.inheritance import figure
 
@@ -34,7 +36,7 @@ def check_dropped(
         if symbol not in symbols or books.is_flat(symbol):
             continue
         name = books.scale.instruments[books.symbols.index(symbol)]
-        if position.amount > 0 and view is not None and not _is_in_account(symbol, view):
+        if view is not None and _has_left(books, symbol, position, view):
             warnings.append(f"the {figure(position.amount)} {name} of session {earlier.name} have left the account")
         elif not _can_be_closed(name, settings):
             warnings.append(
@@ -57,9 +59,14 @@ def _can_be_closed(symbol: str, settings: Settings) -> bool:
         raise SessionError(f"cannot find out whether the exchange still trades {symbol}: {error}") from error
 
 
-def _is_in_account(symbol: str, view: ExchangeView) -> bool:
-    quote = view.symbols[0].quote
-    return any(plain_symbol(asset + quote) == symbol and each.total for asset, each in view.balances.items())
+def _has_left(books: FinalBooks, symbol: str, position: Position, view: ExchangeView) -> bool:
+    """Return whether too little of a position is left for an order, beside the coins that the owner keeps."""
+    if position.amount < 0 or books.open_stops([symbol]):
+        return False
+    rules = view.symbols[0]
+    held = sum(each.total for asset, each in view.balances.items() if plain_symbol(asset + rules.quote) == symbol)
+    left = held - books.kept().get(symbol, Decimal(0))
+    return left < books.scale.order_step(books.symbols.index(symbol)) or left * position.close < rules.notional.least
 
 
 def _refusal(session: str, held: dict[str, Decimal]) -> str:

@@ -37,6 +37,7 @@ def test_a_sale_that_cannot_be_booked_is_not_repeated(tmp_path: Path, monkeypatc
             assert (finding.rule, "is not booked" in finding.text) == ("fills", True)
             # The stop has fired, so a session that took over the position would sell it at once.
             rig.follow(await rig.account.start())
+            await rig.swarm.client.change_trading(TradingState.ACTIVE, "")
             await rig.trade_bars()
             assert await rig.held() == 500
 

@@ -201,7 +201,7 @@ def test_a_session_over_fix_passes_on_its_position_and_its_sequence_numbers(tmp_
             assert held(second) == about(coins - KEPT)
 
             with mock.patch.object(OrderDesk, "execute"):
-                await second.client.flatten((), "a test")
+                await second.client.close_positions((0,), "a test")
                 await until(lambda: second.snapshot().results.orders_open, what="an order")
                 await account.crash(second)
             with pytest.raises(SessionError, match="may have an open order"):
@@ -303,7 +303,7 @@ def test_a_restart_replaces_neither_a_commission_nor_coins_that_have_left(tmp_pa
             await account.create()
             assert "any stop of AAAUSDT is lost" in account.printed
             third = await account.start()
-            await until(lambda: not held(third, "BBBUSDT"), what="the booking of the sale by hand")
+            await until(lambda: held(third, "BBBUSDT") < 1, what="the booking of the sale by hand")
             await account.trade_bars(third)
             assert await account.balance("USDT") == before
             await third.client.change_trading(TradingState.ACTIVE, "")
@@ -534,7 +534,6 @@ def test_no_position_is_left_behind_by_a_dropped_symbol_or_a_larger_lot(tmp_path
                 await account.create()
             assert not read_handed_over(first.session).claims
             await account.trade_by_hand("BBBUSDT", -int(await account.balance("BBB")))
-            account.venue.control.inject(f"withdraw BBB {await account.balance('BBB')}")
 
             second = await account.create(lot_sizes="AAAUSDT=7")
             assert read_handed_over(first.session).symbols == {"AAAUSDT", "BBBUSDT"}
