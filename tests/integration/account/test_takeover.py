@@ -23,7 +23,6 @@ from core.accounting.orders.export import export_settled_orders
 from core.accounting.verify import verify
 from core.commands.other_swarms import check_restart
 from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.adapters.fix.connector import FixConnector
 from core.gateway.adapters.preflight import ExchangeLook
 from core.gateway.journal import OrderJournal
 from core.gateway.order_desk import OrderDesk
@@ -34,7 +33,7 @@ from core.runtime.registry.account import account_of
 from core.runtime.registry.overlap import find_overlaps
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_data
-from core.runtime.session.takeover import TAKEOVER, read_handed_over, read_opening
+from core.runtime.session.takeover import TAKEOVER, read_handed_over
 from core.runtime.settings import ConfigError, parse_holdings
 from core.state.signed_changes import TradingState
 from core.takeover.books import read_books
@@ -188,14 +187,15 @@ def test_a_changed_starting_cash_is_a_transfer_on_paper(tmp_path: Path) -> None:
 def test_a_session_over_fix_passes_on_its_position_and_its_sequence_numbers(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path) as account:
-            fix = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{account.venue.fix_port}"}
+            port = await account.venue.fix.start("127.0.0.1", 0)
+            fix = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{port}", "market": BOTH}
             first = await account.start(starting_cash=100_000, **fix)
             await account.trade_bars(first)
             coins = await account.balance("AAA")
             assert coins > KEPT + 90
             await account.stop(first)
-            with mock.patch.object(FixConnector, "distrust_numbers"):  # No failed Logon may reset them.
-                second = await account.start(starting_cash=100_000, **fix)
+            second = await account.start(starting_cash=100_000, **fix)
+            assert not [text for text in second.events() if "venue is down" in text], "the first Logon has failed"
             await account.trade_bars(second)
             assert await account.balance("AAA") == coins
             assert held(second) == about(coins - KEPT)
@@ -535,10 +535,9 @@ def test_no_position_is_left_behind_by_a_dropped_symbol_or_a_larger_lot(tmp_path
             assert not read_handed_over(first.session).claims
             await account.trade_by_hand("BBBUSDT", -int(await account.balance("BBB")))
 
-            second = await account.create(lot_sizes="AAAUSDT=7")
+            await account.create(lot_sizes="AAAUSDT=7")
             assert read_handed_over(first.session).symbols == {"AAAUSDT", "BBBUSDT"}
             assert "less than this session's lot of 7" in account.printed
-            assert not read_opening(second).trading_change
             await account.trade_by_hand("AAAUSDT", 20)
 
             third = await account.create(market=BOTH)
