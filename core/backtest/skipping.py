@@ -131,7 +131,9 @@ class Skipper:
         allowed = np.minimum(
             np.maximum(value, -min(limits.short_max_bps / 10_000, 1) * longest * (1 - _MARGIN)), longest
         )
-        wanted, full = allowed / closes, np.minimum(sizes * equity, longest) / closes
+        order_lots = np.array(self._data.spec.order_lots)
+        step_prices, lots = closes * order_lots, lots / order_lots  # From here on, quantities are in order steps.
+        wanted, full = allowed / step_prices, np.minimum(sizes * equity, longest) / step_prices
         targets, width = wanted.astype(np.int64), OWN_DECISION.rebalance_fraction * full
         gap, size = np.abs(targets - lots), np.abs(wanted)
         is_due = (gap > width) & (gap - np.rint(width) >= np.rint(OWN_DECISION.order_fraction_min * full))
@@ -139,7 +141,7 @@ class Skipper:
         is_due |= is_stated & ((gap > width) | ((lots == 0) & (gap > 0)))
         is_due |= (allowed != value) | (sides != np.sign(plan.targets)) | (sides * lots < np.abs(lots))
         is_rounded = np.abs(wanted - targets) > ROUNDING_REPORTED_FRACTION * size
-        self._scanned = targets, {Cut.LOT_SIZE: is_rounded, Cut.BAND: gap >= self._data.spec.order_lots}
+        self._scanned = targets * order_lots, {Cut.LOT_SIZE: is_rounded, Cut.BAND: gap >= 1}
         volatility_max: Any = gross * windows.volatility_max[bars]  # `is_far_below` also works element by element.
         return (
             is_due.any(axis=1)
