@@ -11,6 +11,11 @@ def plain_symbol(name: str) -> str:
     return name.strip().replace("/", "").upper()
 
 
+def bare_symbol(name: str) -> str:
+    """Return a symbol in upper case and without any separator, so that a file's `ETH_USDT` equals `ETH/USDT`."""
+    return re.sub("[_-]", "", plain_symbol(name))
+
+
 def resolve_symbol(name: str, symbols: Collection[str]) -> str:
     """Return the member of `symbols` that `name` matches, or `name` itself if it matches none or several."""
     if name in symbols:
@@ -25,7 +30,7 @@ def sorted_symbols(names: Iterable[str]) -> tuple[str, ...]:
 
     A strategy may count rows, so a file with `eth/usdt` or `ETH_USDT` must give the order of a market with `ETHUSDT`.
     """
-    return tuple(sorted(names, key=lambda name: (re.sub("[_-]", "", plain_symbol(name)), name)))
+    return tuple(sorted(names, key=lambda name: (bare_symbol(name), name)))
 
 
 def distinct_symbols(names: Iterable[str]) -> tuple[str, ...]:

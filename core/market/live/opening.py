@@ -112,7 +112,7 @@ async def _open(
         address=address,
         step=step,
         start_ms=(opened_ms - BEHIND_MS) // step_ms * step_ms,
-        traded=_traded(listings, wanted),
+        traded=traded_units(listings, wanted),
         quote=listings[0].quote,
         maker_ppm=max(each.maker_ppm for each in listings),
         taker_ppm=max(each.taker_ppm for each in listings),
@@ -161,7 +161,7 @@ def _padded(bars: NDArray[np.int64], rows: int) -> NDArray[np.int64]:
     return np.concatenate([padding, bars])
 
 
-def _traded(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
+def traded_units(listings: Sequence[Listing], wanted: Wanted) -> Instruments:
     """Derive the instruments' units from the exchange's tick and lot sizes.
 
     Raises ValueError if the symbols have different quote currencies, or if none of them is trading.

@@ -31,7 +31,7 @@ from core.market.live.quiet_period import QUIET
 from core.market.live.renewal import StreamLink
 from core.market.live.request_budget import DOCUMENTED_LIMITS, WEIGHTS, RequestBudget
 from core.market.live.responses import MALFORMED, check_value_count, describe_web_page, read_body
-from core.market.live.source import SourceError
+from core.market.live.source import RegionError, SourceError
 from net.bounded import parse_json, shorten, size_text
 from net.tasks import cancel_all
 from net.transport.proxy import proxy_failure
@@ -111,7 +111,7 @@ class PublicClient:
     def _check_status(self, status: int, headers: Mapping[str, str]) -> None:
         """Raise SourceError for a refusal. After a rate limit, also pause all requests to avoid a ban."""
         if status == REGION_BLOCKED:
-            raise SourceError(REGION_BLOCKED_TEXT, PAUSE_S)
+            raise RegionError(REGION_BLOCKED_TEXT, PAUSE_S)
         if status not in _REFUSALS:
             return
         wait_s = retry_after_s(headers.get("Retry-After", ""), PAUSE_S)

@@ -37,6 +37,10 @@ class SourceError(RuntimeError):
         self.wait_s = wait_s
 
 
+class RegionError(SourceError):
+    """The exchange does not serve this IP address."""
+
+
 class UnknownSymbolError(SourceError):
     """The exchange does not list a symbol."""
 

@@ -1,0 +1,1 @@
+"""Downloads and caches a live market's past bars for backtests."""
