@@ -24,6 +24,7 @@ from net.bounded import KIB, LimitError, parse_json, read_bytes
 from net.storage.files import create_secret
 
 _PEM: Final = "-----BEGIN "
+_FORM: Final = '{"api_key": "...", "secret": "..."}'
 
 FILE_BYTES_MAX: Final = 64 * KIB
 
@@ -72,9 +73,25 @@ def load_credentials(path: Path) -> Credentials:
         raise CredentialsError(f"the API key file {path} may be read by others (mode {mode & 511:o}); chmod 600 it")
     try:
         values = parse_json(data)
-        return Credentials(str(values["api_key"]), str(values["secret"]), str(values.get("passphrase", "")))
-    except (ValueError, KeyError, TypeError, AttributeError):
-        raise CredentialsError(f"the API key file {path} holds no api_key and secret") from None
+    except json.JSONDecodeError as error:  # Its `msg` quotes nothing from the file.
+        raise CredentialsError(
+            f"the API key file {path} is not valid JSON at line {error.lineno}, column {error.colno} ({error.msg});"
+            f" write it as {_FORM}, with straight double quotes, no comment and no comma before the closing brace"
+        ) from None
+    except ValueError:
+        raise CredentialsError(f"the API key file {path} is not JSON in UTF-8; write it as {_FORM}") from None
+    if not isinstance(values, dict):
+        raise CredentialsError(f"the API key file {path} holds no JSON object; write it as {_FORM}")
+    if missing := [name for name in ("api_key", "secret") if values.get(name) is None]:
+        raise CredentialsError(f"the API key file {path} holds no {' and '.join(missing)}; write it as {_FORM}")
+    api_key, secret = (_key_text(path, name, values[name]).strip(" \xa0") for name in ("api_key", "secret"))
+    return Credentials(api_key, secret, _key_text(path, "passphrase", values.get("passphrase")))
+
+
+def _key_text(path: Path, name: str, value: object) -> str:
+    if value is not None and type(value) not in (str, int):
+        raise CredentialsError(f"{name} in the API key file {path} is not text; put it in double quotes")
+    return "" if value is None else str(value)
 
 
 def signature(secret: str, params: Mapping[str, object]) -> str:
