@@ -205,3 +205,33 @@ def test_a_leader_stays_if_only_its_last_digits_differ_and_goes_if_its_values_do
             assert mode.startswith(("raft", "auto")) or any("remembered values" in each for each in rig.swarm.events())
 
     asyncio.run(trade())
+
+
+FITTED_ONCE = """
+from tradetui import Strategy, parameter, remembered
+class Mine(Strategy):
+    fit_history = 20
+    size = parameter(1)
+    seen = remembered([])
+    def start(self, market):
+        self.fitted_until = int(market.time.astype("int64"))
+    def signals(self, market):
+        self.seen.append((market.step, self.size, self.fitted_until))
+        return [0.0] * len(market)
+"""
+
+
+def test_a_fitted_strategy_cannot_tell_that_it_was_taken_over(tmp_path, monkeypatch):
+    file = tmp_path / "mine.py"
+    file.write_text(FITTED_ONCE, encoding="utf-8")
+
+    async def trade():
+        virtual_models(monkeypatch)
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, None, strategy=str(file)) as rig:
+            await rig.swarm.client.change_parameters({"size": 2})
+            await start_new_session(rig)
+            await rig.trade_bars()
+            return values_of(rig.nodes[0])["seen"]
+
+    steps, sizes, fits = zip(*asyncio.run(trade()), strict=True)
+    assert (steps, sizes, len(set(fits))) == ((0, 1, 2), (1, 1, 2), 1)

@@ -18,6 +18,7 @@ from core.state.machine import SwarmState
 from core.strategy.step.basis import Basis
 from core.strategy.step.missed_bars import MissedBars
 from tests.support.market.bad_day import BadDayExchange, true_bar
+from tests.support.market.live_bars import MARKET
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.desk import Desk
 from tests.support.state.machine import SPEC, batch, committed, encoded, make_state, proposals
@@ -86,7 +87,7 @@ def test_a_touch_in_an_unwatched_bar_counts_as_a_missed_close(
         decide(state, 0)
     state.tracks.set_distances(0, Distances(stop_loss=0.05, within_bar=True))
     bars = Mock(first=0, bar=lambda row, at: (100, 110, 90, 100, 1) if row == wide_bar else (100, 100, 100, 100, 1))
-    missed = MissedBars(Mock(), Mock(), bars, state, Mock())
+    missed = MissedBars(MARKET, Mock(), bars, state, Mock())
     missed.closes(2, lambda _: True)
     assert missed.closes(4, lambda _: True) == {0: expected}
 
@@ -95,7 +96,7 @@ def test_a_restarted_node_finds_no_touch_for_the_dust_of_a_sold_position() -> No
     state = holding_the_first()
     state.tracks.set_distances(0, Distances(stop_loss=0.05, within_bar=True))
     bars = Mock(first=0, bar=lambda row, at: (100, 100, 90, 100, 1))
-    missed = MissedBars(Mock(), Mock(), bars, state, Mock())
+    missed = MissedBars(MARKET, Mock(), bars, state, Mock())
     assert missed.closes(1, lambda _: True) == {0: [95]}
     with_dust = replace(Basis.of(state), grids=[OrderGrid(order_lots=1_000)] * 2)
     assert missed.closes(1, lambda _: True, with_dust) == {}
