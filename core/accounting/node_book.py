@@ -7,6 +7,7 @@ import random
 from dataclasses import dataclass
 from pathlib import Path
 
+from core.market.spec import MarketSpec
 from core.model.orders import PREFIX, STOP_PREFIX, OrderRequest, client_order_id
 from core.model.toggles import parse_toggles
 from core.node.gossip import HASH_EVERY_ENTRIES
@@ -63,13 +64,14 @@ class NodeBook:
         return False
 
 
-def replay_node(session: Session, node: int, log_file: Path | None = None) -> NodeBook:
+def replay_node(session: Session, node: int, log_file: Path | None = None, spec: MarketSpec | None = None) -> NodeBook:
     """Recover a node's log exactly as the node would, and apply it.
 
-    `log_file` is a copy to read instead of the node's own log; without it, the node must be stopped. Raises LogError.
+    `log_file` is a copy to read instead of the node's own log; without it, the node must be stopped. `spec` saves
+    loading the market again. Raises LogError.
     """
     settings, roster = session.settings(), session.first_roster()
-    state = session_genesis(session, settings, market_spec(session, settings))
+    state = session_genesis(session, settings, spec or market_spec(session, settings))
     identity = Identity.generate(node)  # nothing that the replay signs is sent, and the node's key stays on its host
     with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:
         records = log.read_all()

@@ -117,8 +117,9 @@ def _write_opening(writer: EntryWriter, start: Portfolio, inherited: Mapping[str
 
 def _write_trades(session: Session, settings: Settings, writer: EntryWriter, ended: Sequence[SettledOrder]) -> str:
     """Enter the session's fills and transfers. If it never ran, return the name of the file that it lacks."""
+    spec = writer.data.spec
     if settings.venue_address:
-        with order_sources(session, ended=ended) as sources:
+        with order_sources(session, ended=ended, spec=spec) as sources:
             if not sources.journals and not sources.books and not sources.covered():
                 return f"gateway/{JOURNAL_NAME}"
             _learn_orders(writer, sources)
@@ -132,7 +133,10 @@ def _write_trades(session: Session, settings: Settings, writer: EntryWriter, end
             raise SessionError("the trades are recorded on the gateway's host, and its records could not be fetched")
         return f"venue/{journal.name}"
     # Without the nodes' records the exit reasons are unknown, but the venue's events are enough for all else.
-    with contextlib.suppress(OSError, ValueError, RuntimeError, sqlite3.Error), order_sources(session) as sources:
+    with (
+        contextlib.suppress(OSError, ValueError, RuntimeError, sqlite3.Error),
+        order_sources(session, spec=spec) as sources,
+    ):
         _learn_orders(writer, sources)
     writer.add_events(read_events(journal))
     return ""

@@ -27,10 +27,12 @@ from msgspec.structs import asdict
 from core.accounting.node_book import NodeBook, replay_node
 from core.gateway.storage.reader import JournalReader
 from core.gateway.storage.rows import JOURNAL_NAME, SET_ASIDE_NOTE, Row
+from core.market.spec import MarketSpec
 from core.model.orders import FINAL, STOP_PREFIX, WITHOUT_ORDER, OrderRequest
 from core.model.records import OrderState
 from core.node.history import HISTORY_FOLDER, EntryOrders, HistoryFile, history_files
 from core.runtime.session import Session
+from core.runtime.session.market import market_spec
 from core.runtime.session.takeover import SettledOrder, read_handed_over, read_opening
 from core.state.entries import REPORT_STATES
 from core.state.stops import StopOrders
@@ -95,7 +97,13 @@ class OrderSources:
     """A session's logs, histories and journals. Create it with `order_sources`."""
 
     def __init__(
-        self, session: Session, scratch: Path, stack: ExitStack, as_written: bool, ended: Iterable[SettledOrder]
+        self,
+        session: Session,
+        scratch: Path,
+        stack: ExitStack,
+        as_written: bool,
+        ended: Iterable[SettledOrder],
+        spec: MarketSpec | None,
     ) -> None:
         self._session = session
         self.damage: dict[tuple[str, str], None] = {}
@@ -109,21 +117,23 @@ class OrderSources:
         self.settled = tuple({each.name: each for each in (*read_handed_over(session).orders, *ended)}.values())
         """The orders that ended after the session, as takeovers found."""
         # Read the logs first: in a running swarm, the journals and histories then cover at least what the logs count.
-        self.books = self._read_logs(scratch)
+        self.books = self._read_logs(scratch, spec)
         self.longest = max(self.books, key=lambda book: book.state.applied_index, default=None)
         folders = sorted(session.directory.glob(f"node-*/{HISTORY_FOLDER}"))
         self._files = sorted(file for folder in folders for file in history_files(folder))
         self.journals = self._open_journals(scratch, stack, as_written)
         self._limit_journals()
 
-    def _read_logs(self, scratch: Path) -> list[NodeBook]:
+    def _read_logs(self, scratch: Path, spec: MarketSpec | None) -> list[NodeBook]:
         logs = {
             int(path.parent.name.removeprefix("node-")): path for path in self._session.directory.glob("node-*/log")
         }
         for node, path in logs.items():
             (scratch / f"node-{node}").mkdir()
             shutil.copy(path, scratch / f"node-{node}" / "log")
-        return [replay_node(self._session, node, scratch / f"node-{node}" / "log") for node in sorted(logs)]
+        if logs and spec is None:
+            spec = market_spec(self._session, self._session.settings())
+        return [replay_node(self._session, node, scratch / f"node-{node}" / "log", spec) for node in sorted(logs)]
 
     def _open_journals(self, scratch: Path, stack: ExitStack, as_written: bool) -> list[Journal]:
         directory, journals = self._session.directory, []
@@ -300,16 +310,17 @@ class OrderSources:
 
 @contextmanager
 def order_sources(
-    session: Session, *, as_written: bool = False, ended: Iterable[SettledOrder] = ()
+    session: Session, *, as_written: bool = False, ended: Iterable[SettledOrder] = (), spec: MarketSpec | None = None
 ) -> Iterator[OrderSources]:
     """Open the order records of a session, which may be running. Raises OSError, ValueError or sqlite3.Error.
 
     With `as_written`, journal rows that fail their checksum are used, to show what is wrong with them. Otherwise the
     nodes' order history replaces those rows. `ended` has the orders that a takeover has settled, and not stored yet.
+    `spec` saves loading the market again.
     """
     with tempfile.TemporaryDirectory(prefix="tradetui-orders-") as folder, ExitStack() as stack:
         try:
-            sources = OrderSources(session, Path(folder), stack, as_written, ended)
+            sources = OrderSources(session, Path(folder), stack, as_written=as_written, ended=ended, spec=spec)
         except (OSError, ValueError, RuntimeError) as error:
             if folder not in str(error):
                 raise
