@@ -96,9 +96,11 @@ def have_left_stops(swarms: list[KnownSwarm], symbols: Collection[str]) -> bool:
             shared.intersection_update(map(plain_symbol, symbols))
         try:
             positions = earlier.positions() if shared else {}
+            held = [
+                each for symbol, each in positions.items() if symbol in shared and not earlier.books().is_flat(symbol)
+            ]
         except (ConfigError, OSError, SessionError):
             return True  # The takeover reports the damage.
-        held = [each for symbol, each in positions.items() if symbol in shared and each.amount]
         if any(each.stop or any(each.distances or ()) for each in held):
             return True
     return False

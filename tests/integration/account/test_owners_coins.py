@@ -94,6 +94,7 @@ def test_margin_at_a_fix_venue_needs_the_choice_to_trade_holdings():
     assert load_settings(existing_holdings="trade", **flags).account == "margin"
 
 
+@pytest.mark.events_max(50_000, "two sessions run in turn")
 def test_a_session_with_adopted_coins_and_unsorted_symbols_is_taken_over_without_a_trade(tmp_path):
     async def trade():
         async with account_with_50_btc(tmp_path) as account:

@@ -83,7 +83,6 @@ def test_an_unfit_strategy_starts_only_to_keep_a_stop(
                 assert have_left_stops(known_swarms(), ["AAA/USDT"])
                 assert not have_left_stops(known_swarms(), ["BBBUSDT"])
 
-                await asyncio.sleep(2)  # A new session would otherwise begin with the bar that has just closed.
                 second = await account.start()
                 assert "starting only because open positions need their stops" in account.printed
                 assert refusal in account.printed
