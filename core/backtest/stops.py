@@ -74,8 +74,11 @@ class BarStops:
         stops = list(self._stops(held))
         if not stops:
             return []
-        bars = self._data.events.bars(held.row)
-        prices = [bars.open] * 4 if at_open else [bars.open, bars.high, bars.low, bars.close]
+        events = self._data.events
+        bars = events.bars(held.row)
+        # Without opens, an order fills at the close, and so after the bar's high and low.
+        has_one_price = at_open or (isinstance(events, PanelEvents) and events.lacks_opens)
+        prices = [bars.open] * 4 if has_one_price else [bars.open, bars.high, bars.low, bars.close]
         by_instrument = np.transpose(prices).tolist()
         step = held.row - self._data.layout.first_trading_row
         triggered = []

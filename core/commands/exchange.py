@@ -80,6 +80,12 @@ def add_exchange_command(commands: Commands) -> None:
         metavar="DATA",
         help="market data to serve: the name of a bundled data set, or the path of your own recording",
     )
+    exchange.add_argument(
+        "--data-reading",
+        default="",
+        metavar="CHOICES",
+        help="options for reading the market data, as in the setting data_reading",
+    )
     add_number(exchange, "--port", 0, "TCP port on which the exchange listens, on loopback; 0 picks a free port")
     add_number(exchange, "--speed X", 1.0, "playback speed of the recorded prices, as a multiple of real time")
     exchange.add_argument(
@@ -237,7 +243,7 @@ def load_exchange_market(arguments: argparse.Namespace) -> MarketData:
     from core.market.choices import Wanted
     from core.market.load import load_market
 
-    data = load_market(arguments.data)
+    data = load_market(arguments.data, reading=arguments.data_reading)
     if not arguments.balance:
         return data
     try:
@@ -247,7 +253,7 @@ def load_exchange_market(arguments: argparse.Namespace) -> MarketData:
         raise ConfigError(str(error)) from None
     cash = max(float(balances.get(quote_asset, 0)), SMALL_CASH)
     lots = _smaller_lots(data, cash)
-    return load_market(arguments.data, wanted=Wanted(cash, lots)) if lots else data
+    return load_market(arguments.data, reading=arguments.data_reading, wanted=Wanted(cash, lots)) if lots else data
 
 
 def _smaller_lots(data: MarketData, cash: float) -> dict[str, float]:

@@ -24,6 +24,10 @@ _CHOICES: Final = {
     "gaps": ("absent", "shared", "carry"),
     "times": ("start", "end"),
     "layout": ("wide", "long"),
+    "jumps": ("splits", "real"),
+    "bars": ("closes", "widen"),
+    "files": ("join", "separate"),
+    "currency": ("same",),
 }
 _SPAN: Final = {"from": "start", "until": "stop"}
 
@@ -42,6 +46,7 @@ class Choices:
     unit: float = 1.0
     """Factor by which prices are multiplied."""
     without: tuple[str, ...] = ()
+    """Instruments to leave out, and a folder's files."""
     start: datetime | None = None
     stop: datetime | None = None
     """Only rows with `start <= time < stop` are read."""
@@ -51,6 +56,16 @@ class Choices:
     """Whether columns named like `C` or `LOW` are tickers (`wide`) or a bar's close and low (`long`)."""
     times: str = ""
     """Whether a bar's time marks its `start` or its `end`."""
+    jumps: str = ""
+    """Whether jumps that look like changes of unit are `splits` or `real`."""
+    bars: str = ""
+    """If closes lie outside their bars: whether to read only the `closes`, or to `widen` the bars."""
+    files: str = ""
+    """Whether to `join` files that follow each other in time into one instrument, or to keep them `separate`."""
+    currency: str = ""
+    """`same` counts the prices of all pairs as one currency."""
+    as_version_7: bool = False
+    """Whether `Wanted.as_version_7` or `as_released` is set."""
     as_released: bool = False
     """A copy of `Wanted.as_released`."""
     bars_need_close: bool = False
@@ -82,7 +97,7 @@ def parse_choices(text: str) -> Choices:
             allowed = ", ".join(f"{name}={'|'.join(values)}" for name, values in _CHOICES.items())
             raise ValueError(
                 f"the data_reading option {part!r} is not one of {allowed}, price=COLUMN, unit=1e-9, "
-                f"without=INSTRUMENT, from=2024-01-31, until=2024-12-31, timezone=America/New_York, or {EXACT} alone"
+                f"without=NAME, from=2024-01-31, until=2024-12-31, timezone=America/New_York, or {EXACT} alone"
             )
     return choices
 
@@ -136,6 +151,13 @@ class Wanted:
     """Make inferred ticks so small that rounding modelled quotes to them adds no cost."""
     bars_need_close: bool = False
     """Read no open, high and low beside a close that is named `Price` or `Last`, as log versions 4 and 5 did."""
+    as_version_7: bool = False
+    """Choose files and columns as log versions up to 7 did: no Feather files, and only bars with all four prices."""
+
+    @property
+    def may_refuse(self) -> bool:
+        """Whether doubtful data is refused. A stored session must open with the data on which it ran."""
+        return self.traded is None and not (self.as_released or self.as_version_7)
 
     def in_row_order(self, symbols: Iterable[str]) -> list[str]:
         """Return a recording's symbols in the order of its rows. A stored session keeps its own order."""

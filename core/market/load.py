@@ -18,6 +18,7 @@ from core.market.errors import DamagedMarketDataError, MarketDataError
 from core.market.events import MarketData
 from core.market.files.calendars import named
 from core.market.files.capture import capture_part, load_capture
+from core.market.files.folder import check_skipped, files_in, with_parts_joined
 from core.market.files.levels import with_column_levels
 from core.market.files.limits import UnpackBudget
 from core.market.files.panel import load_panel, panel_of
@@ -25,7 +26,7 @@ from core.market.files.prices import Prices
 from core.market.files.reader import SPAN_REMEDY, is_exact_panel, read_prices
 from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recording import Recording
-from core.market.files.sheet import is_recording, open_sheet, stem, without_notes
+from core.market.files.sheet import FEATHER, open_sheet, stem
 from core.market.files.summary import paragraph, remarks
 from core.market.files.table import FORMATS, column_names
 from core.market.files.ticks import load_ticks, ticks_of
@@ -69,6 +70,7 @@ def load_market(
         choices = parse_choices(f"gaps=absent,{reading}")
     choices = replace(choices, as_released=wanted.as_released or (traded is not None and not wanted.for_trading))
     choices = replace(choices, bars_need_close=wanted.bars_need_close)
+    choices = replace(choices, as_version_7=wanted.as_version_7 or choices.as_released)
     wanted = replace(wanted, traded=traded, together=wanted.together or choices.exact)
     try:
         data = _load(source, wanted, choices)
@@ -115,6 +117,9 @@ def _load_recognised(
         choices = replace(choices, layout="long")
     if traded is None:
         _refuse_mixed_downloads(files)
+    source = Path(recording.source)
+    may_refuse = recording.wanted.may_refuse
+    skipped = check_skipped(source, files, choices) if may_refuse and source.is_dir() else ()
     # Earlier releases read each column of a Parquet table with two column levels as an instrument.
     has_levels = traded is None or not traded.symbols[0].startswith("('")
     read: list[Prices] = []
@@ -131,11 +136,13 @@ def _load_recognised(
         if (prices.quantity is None) != (read[0].quantity is None):
             problem = f"the file holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
             raise MarketDataError(file, problem, "Give the path of a single market data file")
+    read = with_parts_joined(source, read, choices, may_refuse=may_refuse)
     if read[0].quantity is not None:
         data = ticks_of(read, recording, choices)
         said = data.remarks
     else:
         data, said = panel_of(read, recording, choices)
+    said = (*skipped, *said)
     return replace(data, understood=paragraph(data, read, said), remarks=remarks(data, read, said))
 
 
@@ -146,16 +153,15 @@ def _refuse_mixed_downloads(files: list[Path]) -> None:
         found = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-[a-z_]+)?", stem(file))
         if found and (other := seen.setdefault(found[1], file)) != file:
             problem = f"{other.name} and {file.name} are different series of one pair"
-            raise MarketDataError(
-                file.parent, problem, "Give only one of these files, or a folder with one file for each pair"
-            )
+            remedy = f"Give one of these files, or leave one out with without={file.name} in data_reading"
+            raise MarketDataError(file.parent, problem, remedy)
 
 
 def _symbol_of(file: Path) -> str:
     """Return the symbol in a file's name, without the suffixes that Binance's archives and freqtrade add."""
     name = stem(file)
     archived = re.fullmatch(r"([A-Z0-9]+)-(\d+[a-zA-Z]+|trades|aggTrades)-\d{4}-\d{2}(-\d{2})?", name)
-    if archived is None and ".json" in file.suffixes:
+    if archived is None and {".json", FEATHER} & set(file.suffixes):
         archived = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-futures)?", name)
     return archived[1] if archived else name.upper()
 
@@ -194,7 +200,7 @@ def _files_of(source: str | Path, choices: Choices) -> tuple[Path, list[Path]]:
         raise MarketDataError(
             path, problem, f"Give the path of market data, or one of the bundled data sets {', '.join(SHIPPED_MARKETS)}"
         )
-    return path, [path] if path.is_file() else _files_in(path, choices)
+    return path, [path] if path.is_file() else files_in(path, choices)
 
 
 def _is_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], scratch: Path) -> bool:
@@ -243,13 +249,3 @@ def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
     problem = f"the columns {', '.join(sorted(columns))} match neither a table of prices nor a list of trades"
     remedy = "A table of prices has date (or ts_ns), instrument, close; a list of trades has ts_ns, price, quantity"
     raise MarketDataError(path, problem, remedy)
-
-
-def _files_in(directory: Path, choices: Choices) -> list[Path]:
-    found = sorted(file for file in directory.iterdir() if is_recording(file))
-    files = [file for file in found if file.suffix.lower() in FORMATS] if choices.exact else without_notes(found)
-    if not files:
-        raise MarketDataError(
-            directory, "the directory has no .parquet or .csv file", "Put the market data files into the directory"
-        )
-    return files

@@ -51,3 +51,5 @@ RULES_OF_ONE_VIEW: Final = 7
 """Sessions that start with an earlier version show a strategy their bars as earlier releases did."""
 RULES_OF_REMEMBERED_VALUES: Final = 7
 """The first version that replicates the attributes that a strategy declares with `remembered`."""
+RULES_OF_CHECKED_DATA: Final = 8
+"""The first version whose sessions read any subset of a bar's columns, and refuse doubtful data."""

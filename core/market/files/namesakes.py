@@ -11,6 +11,8 @@ from collections.abc import Sequence
 from statistics import median
 from typing import Final
 
+from core.market.files.values import parse_number
+
 _CODE_DIGITS_MIN: Final = 3
 """Exchanges that number their shares use at least this many digits."""
 _CENT: Final = 0.01
@@ -18,12 +20,8 @@ _ROUNDED_SHARE_MIN: Final = 0.9
 
 
 def _number(text: str) -> float | None:
-    flag = {"true": "1", "false": "0"}.get(text.lower(), text)
-    try:
-        value = float(flag.replace(",", ".").replace("\N{MINUS SIGN}", "-"))
-    except ValueError:
-        return None
-    return value if math.isfinite(value) else None
+    value = parse_number({"true": "1", "false": "0"}.get(text.lower(), text))
+    return value if value is not None and math.isfinite(value) else None
 
 
 def holds_measurements(texts: Sequence[str]) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import compress
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 import duckdb
 import numpy as np
@@ -15,11 +15,14 @@ from numpy.typing import NDArray
 from core.market.choices import Choices
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
-from core.market.files.calendars import closes_at, day, named, rows_of_steps, steps_to_play
+from core.market.files.bars import BARS, check_closes, check_opens, complete_bars
+from core.market.files.calendars import closes_at, named, rows_of_steps, steps_to_play
+from core.market.files.jumps import Histories
 from core.market.files.limits import own_columns_max
 from core.market.files.listings import missing_bars, units_by_listing
+from core.market.files.names import chosen_symbols
 from core.market.files.own_columns import unadjusted_prices
-from core.market.files.prices import Prices, chosen_symbols
+from core.market.files.prices import Prices
 from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
@@ -29,7 +32,6 @@ from core.market.files.zones import NS_PER_DAY, may_be_clock_change
 from core.market.spec import Instruments
 from core.market.units import PriceRange
 
-_BARS: Final = ("open", "high", "low", "volume")
 _OWN: Final = "own "
 """Prefix that keeps the user's own columns apart from the others in a `Table`."""
 _TICKS_MOST: Final = 1 << 50
@@ -53,7 +55,7 @@ def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
     places = {symbol: place for place, symbol in enumerate(symbols)}
     table.columns["instrument"] = np.fromiter(map(places.__getitem__, table["instrument"]), np.int32, len(table))
     prices = Prices(Form.PANEL, table, time, "instrument", "close", None, symbols, ())
-    return panel_of([prices], recording, Choices())[0]
+    return panel_of([prices], recording, Choices(exact=True))[0]
 
 
 def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> tuple[MarketData, tuple[str, ...]]:
@@ -63,8 +65,16 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     names = list(dict.fromkeys(name for prices in files for name in prices.own))
     own = names[: own_columns_max(sum(len(prices.table) for prices in files))]
     tables = [_chosen(prices, symbols, numbers, own) for prices in files]
+    may_refuse = recording.wanted.may_refuse and not choices.exact
+    if may_refuse and not choices.bars:
+        for file, part in zip(files, tables, strict=True):
+            check_closes(part, file, symbols)
+            check_opens(part, file)
+    has_opens = any("open" in prices.bars for prices in files)
     keeps_late = choices.gaps == "absent"
-    if keeps_late:
+    if not choices.as_version_7:
+        left_out += complete_bars(tables)
+    elif keeps_late:
         _add_bars_to_late_files(tables)
     table = tables[0] if len(tables) == 1 else _joined(recording.source, tables)
     price = files[0].price
@@ -78,10 +88,11 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     else:
         starts = np.flatnonzero(np.diff(times, prepend=times[0] - 1))
         steps, row_of_time = times[starts], np.repeat(np.arange(len(starts)), np.diff(starts, append=len(table)))
-    _check_unique(table, files[0], row_of_time * len(symbols) + instrument)
-    split_column = next((name for name in own if plain_name(name) in SPLITS), None)
-    raw_prices = table["price"]
-    adjusted = _adjust_for_splits(table, table[_OWN + split_column], symbols) if split_column else []
+    keys = instrument.astype(np.int64) * len(steps) + row_of_time
+    order = np.argsort(keys, kind="stable")
+    if not np.diff(keys[order]).all():
+        _refuse_repeat(tables, files, keys, symbols)
+    adjustments = () if choices.exact else _adjust(table, Histories(table, symbols, order), choices, may_refuse)
     first_listed = instrument[row_of_time == 0].tolist() if keeps_late else range(len(symbols))
     units, unit_notices = _units_of(recording, symbols, table["price"], instrument, first_listed)
     prices = Table(table.file, {price: table["price"]}, table.rows)
@@ -93,11 +104,9 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     close = closes_at(rows, len(symbols), row_of_time, instrument, ticks)
     rest = None
     played, row = rows_of_steps(rows, row_of_time)
-    if adjusted:
-        said += (f"earlier prices and volumes are adjusted for the splits in {split_column}: {named(adjusted)}",)
-        said += tuple(unadjusted_prices({name: table[_OWN + name] for name in own}, raw_prices, table["price"]))
-    if _BARS[0] in table.columns:
-        bars = Table(table.file, {name: table[name][played] for name in _BARS})
+    said += adjustments
+    if BARS[0] in table.columns:
+        bars = Table(table.file, {name: table[name][played] for name in BARS})
         rest = _rest_of_bars(bars, units, row, instrument[played], close)
         if unusable := len(row) - np.count_nonzero(rest[:, :, 0]):
             said += (f"bars reduced to their close, because open, high or low is missing or impossible: {unusable}",)
@@ -106,7 +115,10 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     if rest is not None:
         lacking = rest[:, :, 0] == 0
         rest[lacking, :3] = close[lacking, None]
-    ts_ns, events = steps[rows].astype(np.int64), PanelEvents(close, rest)
+    ts_ns, events = (
+        steps[rows].astype(np.int64),
+        PanelEvents(close, rest, lacks_opens=rest is not None and not has_opens),
+    )
     label, text = step_of(ts_ns)
     causes = None
     if choices.gaps == "absent" and len(row) < close.size:
@@ -154,7 +166,7 @@ def _symbols_with_prices(
 def _shift_ns(prices: Prices, table: Table, choices: Choices, longer: Mapping[int, int]) -> int:
     """Return the length of a bar if the file's times mark the start of each, as those of most vendors do; else 0."""
     name = plain_name(prices.time)
-    is_start = name == "open_time" or (bool(prices.bars) and name != "ts_ns")
+    is_start = name == "open_time" or (bool(prices.bars.keys() - {"volume"}) and name != "ts_ns")
     counts = np.bincount(table["instrument"])
     counts[list(longer)] = 0
     ts_ns = np.sort(table["time"][table["instrument"] == counts.argmax()])
@@ -180,24 +192,18 @@ def _longer_bars_ns(table: Table) -> dict[int, int]:
     return {at: usual for at, (least, usual) in lengths.items() if least >= 2 * shortest > 0 and usual < 1.2 * least}
 
 
-def _adjust_for_splits(table: Table, ratios: NDArray[np.float64], symbols: Sequence[str]) -> list[str]:
-    """Adjust the bars before each split, and list those splits. `ratios` holds the new shares per old share.
-
-    A split counts only if the price jumps accordingly: yfinance lists splits beside prices that are already adjusted.
-    """
-    order = np.lexsort((table["time"], table["instrument"]))
-    instrument, price, ratios = table["instrument"][order], table["price"][order], ratios[order]
-    rows = 1 + np.flatnonzero((ratios[1:] > 0) & (instrument[1:] == instrument[:-1]))
-    jumps = np.log(price[rows] / price[rows - 1])
-    rows = rows[2 * np.abs(jumps + np.log(ratios[rows])) < np.abs(jumps)]
-    steps, factors = np.ones(len(order)), np.ones(len(order))
-    steps[rows - 1] = ratios[rows]
-    for at in np.unique(instrument[rows]):
-        part = slice(*np.searchsorted(instrument, [at, at + 1]))
-        factors[order[part]] = np.cumprod(steps[part][::-1])[::-1]
-    for name in {"price", *_BARS} & table.columns.keys():
-        table.columns[name] = table[name] * factors if name == "volume" else table[name] / factors
-    return [f"{symbols[instrument[at]]} on {day(table['time'][order[at]])}" for at in rows]
+def _adjust(table: Table, histories: Histories, choices: Choices, may_refuse: bool) -> tuple[str, ...]:
+    """Adjust the table's bars for splits, and return notices. Raises MarketDataError for an unexplained jump."""
+    own = {name.removeprefix(_OWN): column for name, column in table.columns.items() if name.startswith(_OWN)}
+    raw_prices = table["price"]
+    notices = []
+    split_column = next((name for name in own if plain_name(name) in SPLITS), None)
+    if split_column and (adjusted := histories.adjust_for_listed_splits(own[split_column])):
+        notices.append(f"earlier prices and volumes are adjusted for the splits in {split_column}: {named(adjusted)}")
+    notices += histories.settle_jumps(choices.jumps, may_refuse=may_refuse)
+    if table["price"] is not raw_prices:
+        notices += unadjusted_prices(own, raw_prices, table["price"])
+    return tuple(notices)
 
 
 def _rest_of_bars(
@@ -207,33 +213,51 @@ def _rest_of_bars(
 
     The fields are open, high and low in ticks (all 0 for an invalid bar), and volume in lots.
     """
-    ticks, lots = np.array(units.tick_sizes)[instrument], np.array(units.lot_sizes)[instrument]
-    rest = np.zeros((*close.shape, 4), np.int64)
+    ticks = np.array(units.tick_sizes)[instrument]
+    cells = row * close.shape[1] + instrument
+    last = close.ravel()[cells]
+    bars = np.zeros((len(cells), 4), np.int64)
     with np.errstate(invalid="ignore"):
-        first, high, low, volume = (
-            table[name] / unit for name, unit in zip(_BARS, (ticks, ticks, ticks, lots), strict=True)
-        )
-        last = close[row, instrument]
-        # After rounding, a close may lie one tick outside its bar.
-        low, high = np.minimum(np.rint(low), last), np.maximum(np.rint(high), last)
-        good = (low >= 1) & (low <= np.rint(first)) & (np.rint(first) <= high) & (high < _TICKS_MOST)
-        traded = np.where((volume > 0) & (volume < _TICKS_MOST), volume, 0)
-    for at, values in enumerate((np.rint(first), high, low)):
-        rest[row[good], instrument[good], at] = values[good]
-    rest[row, instrument, 3] = traded
-    return rest
+        first, high, low = (np.rint(table[name] / ticks) for name in BARS[:3])
+        # A close may lie outside its bar through rounding, with `bars=widen`, or in a stored session.
+        np.minimum(low, last, out=low)
+        np.maximum(high, last, out=high)
+        good = (low >= 1) & (low <= first) & (first <= high) & (high < _TICKS_MOST)
+        for at, values in enumerate((first, high, low)):
+            np.copyto(bars[:, at], values, casting="unsafe", where=good)
+        volume = table["volume"] / np.array(units.lot_sizes)[instrument]
+        np.copyto(bars[:, 3], volume, casting="unsafe", where=(volume > 0) & (volume < _TICKS_MOST))
+    is_in_order = len(cells) == close.size and (cells[1:] > cells[:-1]).all()
+    if is_in_order:
+        return bars.reshape(*close.shape, 4)
+    rest = np.zeros((close.size, 4), np.int64)
+    rest[cells] = bars
+    return rest.reshape(*close.shape, 4)
 
 
-def _check_unique(table: Table, prices: Prices, keys: NDArray[np.int64]) -> None:
+def _refuse_repeat(
+    tables: Sequence[Table], files: Sequence[Prices], keys: NDArray[np.int64], symbols: Sequence[str]
+) -> NoReturn:
+    """Refuse the first row that repeats an instrument and time. `keys` identify those in the joined `tables`."""
     found = first_repeat(keys)
-    if found is None:
-        return
-    later, earlier = found
+    assert found is not None
+    starts = np.cumsum([0, *map(len, tables)])
+    at, other = map(int, np.searchsorted(starts, found, side="right") - 1)
+    table = tables[at]
+    prices = files[at]
+    later = int(found[0] - starts[at])
+    earlier = int(found[1] - starts[other])
+    if at != other:
+        symbol = symbols[table["instrument"][later]]
+        problem = f"{Path(tables[other].file).name} also has a price of {symbol} at this time"
+        table.refuse(later, prices.time, problem, "Remove the rows in which the files overlap from one of them")
     if prices.may_be_local and may_be_clock_change(table["time"][[later]])[0]:
         problem = f"row {table.row(earlier)} has the same time, as local times do when the clocks go back"
         table.refuse(later, prices.time, problem, TIMEZONE_REMEDY)
     if prices.instrument is not None:
-        table.check_unique(prices.instrument, keys, f"({prices.time}, {prices.instrument})")
+        table.check_unique(
+            prices.instrument, keys[starts[at] : starts[at + 1]], f"({prices.time}, {prices.instrument})"
+        )
     problem = f"row {table.row(earlier)} has the same time, and no column names an instrument"
     table.refuse(later, prices.time, problem, "Add a column instrument, or remove one of the rows")
 
@@ -247,31 +271,31 @@ def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int], 
         "instrument": instrument,
         "price": table[prices.price],
     }
-    columns |= {name: table[column] for name, column in zip(_BARS, prices.bars, strict=False)}
+    columns |= {name: table[column] for name, column in prices.bars.items()}
     columns |= {_OWN + name: prices.own.get(name, np.full(len(table), np.nan)) for name in own}
     if (instrument < 0).any():
         kept = np.flatnonzero(instrument >= 0)
         columns = {name: column[kept] for name, column in columns.items()}
         rows = kept if rows is None else rows[kept]
-    if prices.bars and "volume" not in columns:
+    if {"open", "high", "low"} <= columns.keys() and "volume" not in columns:
         columns["volume"] = np.zeros(len(columns["time"]))
     found = Table(table.file, columns, rows)
     wrong = first_true(~(np.isfinite(found["price"]) & (found["price"] > 0.0)))
     if wrong is not None:
         problem = f"{found['price'][wrong]} is not a finite number above 0"
-        without = f"without={symbols[found['instrument'][wrong]]} in data_reading"
-        remedy = f"Remove the row, or leave the instrument out with {without}"
-        found.refuse(wrong, prices.price, problem, remedy)
+        symbol = symbols[found["instrument"][wrong]]
+        remedy = f"Remove the row, or leave the instrument out with without={symbol} in data_reading"
+        found.refuse(wrong, symbol if prices.kind is Form.WIDE else prices.price, problem, remedy)
     return found
 
 
 def _add_bars_to_late_files(tables: Sequence[Table]) -> None:
     """Give empty bars to the files of closes that begin later, so that the earlier files keep their own bars."""
-    starts_ns = [table["time"].min() for table in tables if len(table) and _BARS[0] in table.columns]
+    starts_ns = [table["time"].min() for table in tables if len(table) and BARS[0] in table.columns]
     first_ns = min(starts_ns, default=np.iinfo(np.int64).max)
     for table in tables:
-        if starts_ns and _BARS[0] not in table.columns and (table["time"] > first_ns).all():
-            table.columns.update(dict.fromkeys(_BARS, np.full(len(table), np.nan)))
+        if starts_ns and BARS[0] not in table.columns and (table["time"] > first_ns).all():
+            table.columns.update(dict.fromkeys(BARS, np.full(len(table), np.nan)))
 
 
 def _joined(source: str, tables: Sequence[Table]) -> Table:

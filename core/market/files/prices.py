@@ -1,4 +1,4 @@
-"""The rows that were read from a price file, and the instruments that several such files contribute."""
+"""The rows that were read from a price file."""
 
 from __future__ import annotations
 
@@ -8,11 +8,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.choices import Choices
-from core.market.errors import MarketDataError
-from core.market.files.limits import check_instruments
 from core.market.files.recognise import Kind
-from core.market.files.recording import Recording
 from core.market.files.table import Table
 
 
@@ -32,8 +28,8 @@ class Prices:
     """The names in the instrument column, once per spelling. Without that column, a single name for all rows."""
     said: tuple[str, ...]
     """Notices for the user about anything unexpected in how the file was read."""
-    bars: tuple[str, ...] = ()
-    """Names of the open, high, low and (if present) volume columns. Their unreadable values are NaN."""
+    bars: Mapping[str, str] = field(default_factory=dict)
+    """The columns of `table` for those of open, high, low and volume that exist. Unreadable values are NaN."""
     may_be_local: bool = False
     """Whether the times were read as UTC only because neither the file nor the user named a zone."""
     is_mid: bool = False
@@ -52,15 +48,3 @@ class Prices:
         """Map each row's instrument to its value in `numbers`, or to -1 if it is absent."""
         own = np.array([numbers.get(symbol, -1) for symbol in self.symbols], np.int32)
         return np.full(len(self.table), own[0]) if self.instrument is None else own[self.table[self.instrument]]
-
-
-def chosen_symbols(files: Sequence[Prices], recording: Recording, choices: Choices) -> list[str]:
-    """Return the files' sorted symbols, except those in `choices.without`. Raises MarketDataError if none remains."""
-    source = recording.source
-    named = {symbol for prices in files for symbol in prices.symbols}
-    found = recording.wanted.in_row_order(named - set(choices.without))
-    check_instruments(source, len(found))
-    if not found:
-        problem = "the option `without=` of the setting data_reading excludes every instrument"
-        raise MarketDataError(source, problem, "Leave out fewer instruments")
-    return found

@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Final
 
 from core.market.files.namesakes import follows_close, holds_measurements
-from core.market.files.values import ZONE_SUFFIX
+from core.market.files.values import ZONE_SUFFIX, parse_number
 
 TIMES: Final = (
     *("ts_ns", "ts_event", "sip_timestamp", "datetime", "date_time", "timestamp", "gmt_time", "open_time"),
@@ -34,7 +34,18 @@ _VAGUE_CLOSES: Final = ("adjusted", "c")
 _BIDS: Final = ("bid", "bid_price", "bidprice", "best_bid", "best_bid_price", "bid_px", "bid_px_00")
 _ASKS: Final = ("ask", "ask_price", "askprice", "best_ask", "best_ask_price", "ask_px", "ask_px_00", "offer")
 _BARS: Final = ("open", "high", "low")
-_BAR_COLUMNS: Final = (("open", "o"), ("high", "h"), ("low", "l"), ("volume", "vol", "v"))
+_BAR_COLUMNS: Final = {
+    "open": ("open", "o"),
+    "high": ("high", "h"),
+    "low": ("low", "l"),
+    "volume": ("volume", "vol", "v"),
+}
+_OTHER_SPELLINGS: Final = {
+    "open": ("open_price", "opening_price"),
+    "high": ("high_price",),
+    "low": ("low_price",),
+    "volume": ("real_volume", "tickvol", "tick_volume", "base_volume", "total_traded_quantity", "shares_traded"),
+}
 _NO_INSTRUMENT: Final = {
     *(*INSTRUMENTS, *ADJUSTED, *CLOSES, *PRICES, *QUANTITIES, *_BARS),
     *("bid", "ask", "bid_price", "ask_price", "bid_qty", "ask_qty", "bid_size", "ask_size", "mid", "spread", "vwap"),
@@ -51,7 +62,6 @@ _MANY_TICKERS: Final = 20
 DUPLICATE_COLUMNS: Final = ("two columns have the same name", "Rename or remove one of the duplicate columns")
 NO_VALUE: Final = ("", ".", "-", "na", "n/a", "nan", "null", "none")
 """Cell texts that mark a missing price."""
-_NUMBER: Final = re.compile(r"[-+]?(\d+([.,]\d*)?|[.,]\d+)([eE][-+]?\d+)?")
 _CLOCK: Final = re.compile(r"\d{1,2}:\d{2}(:\d{2}([.,]\d+)?)?( ?[AaPp][Mm])?|\d{6}|0")
 _DATE: Final = (
     r"(\d{4}[-/.]\d{1,2}[-/.]\d{1,2}|\d{1,2}[-/.]\d{1,2}[-/.]\d{4}"
@@ -109,8 +119,12 @@ def instrument_name(text: object) -> str:
     return unicodedata.normalize("NFC", str(text)).strip()
 
 
+def _is_number(text: str) -> bool:
+    return parse_number(text) is not None
+
+
 def is_value(text: str) -> bool:
-    return bool(_NUMBER.fullmatch(text.strip())) or is_date(text.strip())
+    return _is_number(text) or is_date(text.strip())
 
 
 def is_date(text: str) -> bool:
@@ -131,7 +145,7 @@ def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
     """
     cells = [cell.strip() for cell in rows[0]]
     flags = [cell.lower() in ("true", "false") for cell in cells]
-    numbers = [bool(_NUMBER.fullmatch(cell)) for cell in cells]
+    numbers = [_is_number(cell) for cell in cells]
     if len(cells) == 8 and all(numbers[:6]) and all(flags[6:]):
         return ["id", "price", "qty", "first_id", "last_id", "time", "buyer_maker", "best_match"]
     if len(cells) in (6, 7) and all(numbers[:5]) and all(flags[5:]):
@@ -161,14 +175,35 @@ def _bars(rows: Sequence[Sequence[str]]) -> list[str] | None:
 
 
 def _is_bar(cells: Sequence[str]) -> bool:
-    if len(cells) < 4 or not all(_NUMBER.fullmatch(cell.strip()) for cell in cells):
-        return False
-    first, high, low, last = (float(cell.replace(",", ".")) for cell in cells)
-    return low <= min(first, last) and max(first, last) <= high
+    """Return whether `cells` are an open, high, low and close, with either decimal mark."""
+    for comma in (False, True):
+        values = [value for cell in cells if (value := parse_number(cell, comma=comma)) is not None]
+        if len(values) == 4 and (values[1], values[2]) == (max(values), min(values)):
+            return True
+    return False
 
 
 def _is_unix(text: str) -> bool:
-    return bool(_NUMBER.fullmatch(text)) and _unit(float(text.replace(",", "."))) is not None
+    return _unit(parse_number(text) or 0.0) is not None
+
+
+def with_price_before_volume(names: Sequence[str], sample: Sequence[Sequence[str | None]]) -> tuple[str, ...]:
+    """Correct the names of headerless bars that have another price between the close and the volume.
+
+    That price is Kraken's average, which lies within the bar or is 0, or Yahoo's adjusted close.
+    """
+    at = next((at for at, name in enumerate(names[:-1]) if (name, names[at + 1]) == ("volume", f"other_{at + 1}")), 0)
+    if at < 4:
+        return tuple(names)
+    rows = [[cell or "" for cell in row[at - 4 : at + 1]] for row in sample if len(row) > at]
+    rows = [row for row in rows if parse_number(row[4])]
+    if len({row[4] for row in rows}) < 2:
+        return tuple(names)
+    if len(names) == at + 2 and follows_close([("", row[3], row[4]) for row in rows]):
+        return (*names[:at], "adj_close", "volume")
+    if all(_is_bar([*row[:3], row[4]]) for row in rows):
+        return (*names[:at], "vwap", "volume", *names[at + 2 :])
+    return tuple(names)
 
 
 def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], price: str = "", layout: str = "") -> Form:
@@ -183,6 +218,8 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
         return Form(Kind.WIDE, time, clock, prices=tuple(others), notice=notice)
     instrument, quantity, trade = columns.find(INSTRUMENTS), columns.find(QUANTITIES), columns.find(PRICES)
     closes = [found for found in (columns.find(ADJUSTED), columns.find(CLOSES)) if found is not None]
+    if instrument is not None and time is not None and columns.is_filled(time) and not columns.is_filled(instrument):
+        instrument = None
     if closes and time is not None and instrument is not None and columns.is_own_number(instrument, time, clock):
         instrument = None
     closes = columns.without_namesakes(closes, trade, instrument)
@@ -194,7 +231,8 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
     lone = trade is not None and quantity is None and (instrument is not None or names[time or 0] != "ts_ns")
     daily = trade is not None and time is not None and clock is None and columns.has_days(time)
     if closes or bars or lone or daily:
-        candidates = closes or ([trade] if trade is not None else [])
+        has_closes = any(map(columns.is_filled, closes))
+        candidates = closes if has_closes or trade is None else [*closes, trade]
         prices = [chosen] if chosen is not None else candidates
         if not prices:
             raise _missing("close", names)
@@ -229,12 +267,27 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
     raise Unrecognised(f"the columns {listed} match neither a table of prices nor a list of trades", remedy)
 
 
-def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
+def whole_bar_columns(names: Sequence[str], close: int) -> dict[str, int]:
     """Return the indices of the open, high, low and (if any) volume columns; empty if a price column is missing."""
-    found = [_only_column(names, spellings) for spellings in _BAR_COLUMNS]
-    if bar_close(names, close) is None or None in found[:3]:
-        return ()
-    return tuple(place for place in found if place is not None)
+    found = {part: at for part, spellings in _BAR_COLUMNS.items() if (at := _only_column(names, spellings)) is not None}
+    return found if bar_close(names, close) is not None and found.keys() >= set(_BARS) else {}
+
+
+def bar_columns(names: Sequence[str], close: int) -> dict[str, list[int]]:
+    """Return the columns that may hold each of open, high, low and volume, the best name first.
+
+    `close` is the index of the chosen price column. Without an unadjusted close, only adjusted prices fit beside it.
+    """
+    plain = list(map(plain_name, names))
+    # A single letter is a part of a bar only among other such letters, or beside the other parts.
+    has_letters = plain[close] == "c" or bool(whole_bar_columns(names, close))
+    found = {}
+    for part, usual in _BAR_COLUMNS.items():
+        spellings = [name for name in (*usual, *_OTHER_SPELLINGS[part]) if len(name) > 1 or has_letters]
+        if part != "volume" and bar_close(names, close) is None:
+            spellings = [plain[close].replace("close", part)] if plain[close] in ADJUSTED else []
+        found[part] = [at for name in spellings for at in range(len(names)) if plain[at] == name and at != close]
+    return {part: places for part, places in found.items() if places}
 
 
 def bar_close(names: Sequence[str], close: int) -> int | None:
@@ -296,6 +349,9 @@ class _Columns:
     def texts(self, place: int) -> list[str]:
         return [text.strip() for row in self._sample if place < len(row) and (text := row[place])]
 
+    def is_filled(self, place: int) -> bool:
+        return any(text.lower() not in NO_VALUE for text in self.texts(place))
+
     def has_days(self, place: int) -> bool:
         return has_only_days(self.texts(place))
 
@@ -306,7 +362,10 @@ class _Columns:
             clocks = self.texts(clock)
             if clocks and all(_CLOCK.fullmatch(re.sub(ZONE_SUFFIX, "", text[:100])) for text in clocks):
                 return date, clock
+        filled = {name for place, name in enumerate(self._plain) if self.is_filled(place)}
         time = self.find(TIMES)
+        if time is not None and not self.is_filled(time):
+            time = self.find([name for name in TIMES if name in filled] or TIMES)
         if date is not None and time is not None and self._is_no_time(time) and self._is_unique(date):
             return date, None
         return time, None
@@ -314,7 +373,7 @@ class _Columns:
     def _is_no_time(self, place: int) -> bool:
         """Return whether a column has only numbers that are neither dates nor Unix times, such as days to expiry."""
         texts = self.texts(place)
-        are_plain = all(_NUMBER.fullmatch(text) and not (is_date(text) or _is_unix(text)) for text in texts)
+        are_plain = all(_is_number(text) and not (is_date(text) or _is_unix(text)) for text in texts)
         return bool(texts) and are_plain and self._plain[place] != "ts_ns"
 
     def _cells(self, place: int | None) -> list[str]:
@@ -356,7 +415,7 @@ class _Columns:
 
     def _has_numbers(self, place: int) -> bool:
         texts = self.texts(place)
-        numbers = sum(bool(_NUMBER.fullmatch(text)) or text.lower() in NO_VALUE for text in texts)
+        numbers = sum(_is_number(text) or text.lower() in NO_VALUE for text in texts)
         return bool(self._names[place].strip()) and 2 * numbers >= len(texts)
 
     def tickers_named_as_fields(self, places: Sequence[int]) -> list[str]:

@@ -31,10 +31,11 @@ from core.market.files.recognise import (
     names_without_header,
     plain_name,
 )
-from core.market.files.unpack import PACKED, extract, member_names, open_unpacked, unpacked_bytes
+from core.market.files.unpack import PACKED, extract, feather_as_parquet, member_names, open_unpacked, unpacked_bytes
 from core.market.sql import file_pattern, identifier, literal, with_table
 
-SUFFIXES: Final = (".parquet", ".csv", ".tsv", ".txt", ".jsonl", ".ndjson", ".json")
+FEATHER: Final = ".feather"
+SUFFIXES: Final = (".parquet", FEATHER, ".csv", ".tsv", ".txt", ".jsonl", ".ndjson", ".json")
 _ARCHIVE: Final = ".zip"
 _PLAIN: Final = "uncompressed"
 """DuckDB 1.4 accepts the alternative name `none` for CSV, but not for JSON."""
@@ -112,22 +113,17 @@ class Sheet:
 
 def is_recording(path: Path) -> bool:
     """Return whether the path is a file with a supported suffix. System files such as `._prices.csv` are excluded."""
-    return not path.name.startswith((".", "~$")) and _suffix(path) in (*SUFFIXES, _ARCHIVE) and path.is_file()
+    return not path.name.startswith((".", "~$")) and data_suffix(path) in (*SUFFIXES, _ARCHIVE) and path.is_file()
 
 
-def _suffix(path: Path) -> str:
+def data_suffix(path: Path) -> str:
+    """Return the suffix that names a file's format: `.csv` for `prices.CSV.gz`."""
     suffix = path.suffix.lower()
     return Path(path.stem).suffix.lower() if suffix in PACKED else suffix
 
 
 def stem(path: Path) -> str:
     return Path(path.stem).stem if path.suffix.lower() in PACKED else path.stem
-
-
-def without_notes(files: Sequence[Path]) -> list[Path]:
-    """Drop the `.json` and then the `.txt` files, which are often only descriptions, unless no file would remain."""
-    tables = [file for file in files if _suffix(file) != ".json"] or list(files)
-    return [file for file in tables if file.suffix.lower() != ".txt"] or tables
 
 
 def open_sheet(
@@ -137,15 +133,17 @@ def open_sheet(
 
     Raises MarketDataError for a file that cannot be read, exceeds a limit, or has no header and unknown columns.
     """
-    if _suffix(path) not in (*SUFFIXES, _ARCHIVE):
-        problem = "the file is neither .parquet nor .csv, .tsv, .txt, .json or .jsonl, plain or as .gz, .zst or .zip"
+    if data_suffix(path) not in (*SUFFIXES, _ARCHIVE):
+        problem = "the file is neither .parquet nor .csv, .tsv, .txt, .json, .jsonl or .feather, plain or packed"
         remedy = "Save the file in one of the supported formats, for example with pandas' to_parquet or to_csv"
         raise MarketDataError(path, problem, remedy)
     check_readable(path)
     budget = budget or UnpackBudget(path.stat().st_size)
-    file = extract(path, _only_member(path), scratch, budget) if _suffix(path) == _ARCHIVE else path
+    file = extract(path, _only_member(path), scratch, budget) if data_suffix(path) == _ARCHIVE else path
+    if data_suffix(file) == FEATHER:
+        file = feather_as_parquet(file, scratch, budget)
     try:
-        is_parquet = _suffix(file) == ".parquet"
+        is_parquet = data_suffix(file) == ".parquet"
         sheet = _parquet(connection, file, budget) if is_parquet else _text(connection, file, scratch, budget)
         return replace(sheet, label=str(path))
     except (Unrecognised, MarketDataError) as error:
@@ -171,8 +169,8 @@ def _is_array(head: bytes) -> bool:
 
 
 def _only_member(path: Path) -> str:
-    names = [name for name in member_names(path) if _suffix(Path(name)) in SUFFIXES]
-    names = [name for name in names if _suffix(Path(name)) != ".json"] or names
+    names = [name for name in member_names(path) if data_suffix(Path(name)) in SUFFIXES]
+    names = [name for name in names if data_suffix(Path(name)) != ".json"] or names
     if len(names) != 1:
         problem = f"the zip archive holds {len(names)} data files, but must hold exactly one"
         raise MarketDataError(path, problem, "Unpack the archive and give the folder")
@@ -234,7 +232,7 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
         del lines[-1]  # it may be truncated
     if text.lstrip().startswith("["):
         sheet = _json_array(connection, path, file, packing, text, is_cut=is_cut)
-    elif text.lstrip().startswith("{") or _suffix(path) in (".json", ".jsonl", ".ndjson"):
+    elif text.lstrip().startswith("{") or data_suffix(path) in (".json", ".jsonl", ".ndjson"):
         sheet = _json_lines(connection, path, file, packing, lines)
     else:
         sheet = _separated(connection, path, file, packing, lines)

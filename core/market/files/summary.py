@@ -9,7 +9,7 @@ import numpy as np
 
 from core.formats import format_amount, format_time
 from core.market.events import MarketData, PanelEvents
-from core.market.files.calendars import named, splits
+from core.market.files.calendars import named
 from core.market.files.own_columns import unbooked_dividends
 from core.market.files.panel import step_of
 from core.market.files.prices import Prices
@@ -63,12 +63,6 @@ def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) ->
 def remarks(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> tuple[str, ...]:
     """List what was dropped, changed or guessed while reading the files, and what looks wrong in them."""
     spec, sentences = data.spec, [*dict.fromkeys(text for prices in files for text in prices.said), *said]
-    if isinstance(data.events, PanelEvents):
-        jumps = splits(data.ts_ns - data.shift_ns, spec.symbols, data.events.close)
-        if jumps:
-            sentences.append(
-                f"these jumps look like splits: {named(jumps)}; choose a column of adjusted prices with price="
-            )
     sentences += _reordered_columns(spec.symbols, files)
     if not all(prices.is_adjusted for prices in files):
         sentences += unbooked_dividends(data)

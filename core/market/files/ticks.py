@@ -17,7 +17,8 @@ from core.market.choices import Choices
 from core.market.events import MarketData, TickEvents, Trades
 from core.market.files.limits import check_cells
 from core.market.files.listings import missing_bars
-from core.market.files.prices import Prices, chosen_symbols
+from core.market.files.names import chosen_symbols
+from core.market.files.prices import Prices
 from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, read_table
@@ -33,7 +34,7 @@ def load_ticks(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
     table = read_table(connection, path, {"ts_ns": Kind.INTEGER, "price": Kind.FLOAT, "quantity": Kind.FLOAT})
     symbol = recording.symbol or path.stem.upper()
     prices = Prices(Form.TICKS, table, "ts_ns", None, "price", "quantity", (symbol,), ())
-    return ticks_of([prices], recording, Choices())
+    return ticks_of([prices], recording, Choices(exact=True))
 
 
 def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> MarketData:

@@ -85,6 +85,28 @@ def extract(path: Path, name: str, scratch: Path, budget: UnpackBudget) -> Path:
         return target
 
 
+def feather_as_parquet(path: Path, scratch: Path, budget: UnpackBudget) -> Path:
+    """Copy a Feather file into `scratch` as Parquet, which DuckDB reads. Raises MarketDataError."""
+    try:
+        import pyarrow
+        import pyarrow.parquet
+    except ImportError:
+        remedy = f"Install the extra `feather`, or pyarrow; in a folder, without={path.name} in data_reading skips it"
+        raise MarketDataError(path, "reading Feather files needs the package pyarrow", remedy) from None
+    target = Path(tempfile.mkdtemp(dir=scratch)) / "feather.parquet"
+    try:
+        with pyarrow.ipc.open_file(str(path)) as source, pyarrow.parquet.ParquetWriter(target, source.schema) as copy:
+            size = 0
+            for index in range(source.num_record_batches):
+                batch = source.get_batch(index)
+                size += batch.nbytes
+                budget.check(path, size, is_text=False)
+                copy.write_batch(batch)
+    except (pyarrow.ArrowException, OSError) as error:
+        raise cannot_read(path, error) from error
+    return target
+
+
 @contextmanager
 def _archive(path: Path) -> Iterator[zipfile.ZipFile]:
     try:

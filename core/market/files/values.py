@@ -1,8 +1,14 @@
-"""SQL expressions that convert text columns to times and numbers. Each gives NULL for text it cannot parse."""
+"""SQL expressions that convert text columns to times and numbers. Each gives NULL for text it cannot parse.
+
+`parse_number` applies the same grammar of numbers in Python, so that a column is recognised if it can be read.
+"""
 
 from __future__ import annotations
 
+import re
 from typing import Final
+
+from core.market.sql import literal
 
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _SHAPES: Final = {
@@ -20,7 +26,9 @@ _CLOCK: Final = (
 )
 _CLOCK_PARTS: Final = ("hour", "minute", "second", "fraction", "half", "sign", "ahead_h", "ahead_min")
 # \x80 is the euro sign in Windows-1252. Typeset numbers have a minus sign or an en dash in place of the hyphen.
-CLEAN: Final = r"regexp_replace(translate({}, '−–', '--'), '[\s\x{{A0}}\x{{202F}}''’$€£\x{{80}}]', '', 'g')"
+_DASHES: Final = "−–"
+_IGNORED: Final = "[\\s\xa0\u202f'’$€£\x80]"
+CLEAN: Final = f"regexp_replace(translate({{}}, '{_DASHES}', '--'), {literal(_IGNORED)}, '', 'g')"
 
 ZONE_SUFFIX: Final = r"[\s\[]+([A-Z]{1,4}T|MSK|[A-Za-z]+/[A-Za-z0-9_/+-]+)\]?\s*$"
 """A time zone after a time: `EDT`, `US/Eastern` or `[Europe/Berlin]`."""
@@ -106,10 +114,28 @@ def decimal_evidence(column: str, marks: str) -> str:
     return ", ".join([*(f"coalesce({count}, 0)" for count in counts), first])
 
 
+def _number_pattern(*, comma: bool) -> str:
+    grouped, mark = (r"\.", ",") if comma else (",", r"\.")
+    return rf"^[-+]?(\d+|[1-9]\d{{0,2}}({grouped}\d{{3}})+)?({mark}\d*)?([eE][-+]?\d+)?$"
+
+
+def parse_number(text: str, *, comma: bool | None = None) -> float | None:
+    """Parse one cell as `number` does, or return None. Unless `comma` is given, either decimal mark is accepted."""
+    if comma is None:
+        found = parse_number(text, comma="," in text)
+        return parse_number(text, comma="," not in text) if found is None else found
+    cleaned = re.sub(_IGNORED, "", re.sub(f"[{_DASHES}]", "-", text))
+    if not re.match(_number_pattern(comma=comma), cleaned):
+        return None
+    try:
+        return float(cleaned.replace(".", "").replace(",", ".") if comma else cleaned.replace(",", ""))
+    except ValueError:  # Every part of the pattern is optional.
+        return None
+
+
 def number(column: str, *, comma: bool) -> str:
     """Return SQL that parses a number, ignoring thousands separators and currency; `comma` selects a decimal comma."""
-    grouped, mark = (r"\.", ",") if comma else (",", r"\.")
-    right = rf"^[-+]?(\d+|[1-9]\d{{0,2}}({grouped}\d{{3}})+)?({mark}\d*)?([eE][-+]?\d+)?$"
+    right = _number_pattern(comma=comma)
     text = CLEAN.format(column)
     plain = f"replace(replace({text}, '.', ''), ',', '.')" if comma else f"replace({text}, ',', '')"
     return f"CASE WHEN regexp_matches({text}, '{right}') THEN TRY_CAST({plain} AS DOUBLE) END"

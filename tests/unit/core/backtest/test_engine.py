@@ -133,7 +133,9 @@ def test_a_failure_stops_the_backtest_with_its_bar(gap: Path) -> None:
 
 def test_ruin_is_reported_and_the_figures_stay_finite(tmp_path: Path) -> None:
     file = write_bars(tmp_path / "a.csv", [100.0] * 50 + [2_000.0] * (ROWS - 50))
-    outcome = run(strategy_of(lambda market: Targets([-1.0], sizes=0.1, rebalance=False)), file)
+    outcome = run(
+        strategy_of(lambda market: Targets([-1.0], sizes=0.1, rebalance=False)), file, data_reading="jumps=real"
+    )
     assert outcome.warnings == (f"the account had lost all its equity on {day(50)}, so the backtest ended there",)
     assert (outcome.dates[1], len(outcome.curve.equity)) == (day(50), 50 - HISTORY + 2)
     assert orders_of(outcome, "side", "average_price")[-1] == ("buy", pytest.approx(2_000, rel=0.01))

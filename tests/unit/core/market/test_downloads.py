@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import sys
 
 import duckdb
 import pytest
@@ -52,6 +53,27 @@ def test_empty_adjusted_closes_under_two_header_rows_give_way_to_the_closes(tmp_
 @pytest.mark.parametrize("name", ["__index_level_0__", '"Local time"'])
 def test_time_columns_of_pandas_and_dukascopy_are_found(tmp_path, name):
     assert load_market(parquet(tmp_path / "ko.parquet", "100.5 AS Close", day_column(name))).spec.symbols == ("KO",)
+
+
+def test_freqtrades_feather_file_equals_its_json_file(tmp_path):
+    pyarrow = pytest.importorskip("pyarrow")
+    feather = pytest.importorskip("pyarrow.feather")
+    rows = [[1_700_000_000_000 + hour * 3_600_000, 10.0, 12.5, 9.0, 10 + hour % 7 / 4, 5.0] for hour in range(400)]
+    (tmp_path / "BTC_USDT-1h.json").write_text(json.dumps(rows), encoding="utf-8")
+    columns = dict(zip(("date", "open", "high", "low", "close", "volume"), zip(*rows, strict=True), strict=True))
+    columns["date"] = pyarrow.array(columns["date"], pyarrow.timestamp("ms", "UTC"))
+    feather.write_feather(pyarrow.table(columns), tmp_path / "ETH_USDT-1h.feather", compression="lz4")
+    data = load_market(tmp_path)
+    assert (data.spec.symbols, data.spec.steps_total) == (("BTC_USDT", "ETH_USDT"), 400)
+    assert (data.events.close[:, 0] == data.events.close[:, 1]).all()
+    assert (data.events.rest[:, 0] == data.events.rest[:, 1]).all()
+
+
+def test_a_feather_file_without_pyarrow_names_the_extra(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "pyarrow", None)
+    (tmp_path / "ETH_USDT-1h.feather").write_bytes(b"ARROW1")
+    with pytest.raises(MarketDataError, match="extra `feather`"):
+        load_market(tmp_path)
 
 
 @pytest.mark.parametrize("other", ["BTC_USDT-4h.json", "BTC_USDT-1h-mark.json"])

@@ -65,7 +65,7 @@ def panel_forms() -> dict[str, str | bytes]:
         "utf16.csv": text.encode("utf-16"),
         "lines.jsonl": "\n".join(json.dumps(dict(zip(("date", "symbol", "close"), row, strict=True))) for row in rows),
         "wide.csv": "\n".join(["Date,AAA,BBB,CCC", *wide(rows)]),
-        "yfinance.csv": stacked + "\n".join(f"{row},1,2,3" for row in wide(rows)),
+        "yfinance.csv": stacked + "\n".join(f"{row},0,0,0" for row in wide(rows)),
         "mixed.csv": text.replace("\n", "\r\n", 9),
         "spaces.csv": text.replace(",", ", "),
         "notes.csv": text + "Total,,12345\nSource: my broker,,\n,,\n",
@@ -232,15 +232,14 @@ def test_a_row_of_a_panel_may_have_no_price(tmp_path: Path, text: str, suffix: s
         load_market(sheet.write(tmp_path / f"mine{suffix}"))
 
 
-def test_an_adjusted_price_comes_before_a_raw_one_and_a_split_is_named(tmp_path: Path) -> None:
+def test_an_adjusted_price_comes_before_a_raw_one(tmp_path: Path) -> None:
     rows = [f"{day:%Y-%m-%d},{1000 if k < 90 else 100},{100}" for k, day in enumerate(DAYS)]
     path = write(tmp_path / "mine.csv", "date,close,adj_close", rows)
     data = load_market(path)
     assert data.closes(0, 1)[0, 0] == 100
     assert "Prices are adj_close, not close." in data.understood
-    raw = load_market(path, reading="price=close")
+    raw = load_market(path, reading="price=close,jumps=real")
     assert raw.closes(0, 1)[0, 0] == 1000
-    assert "look like splits: MINE on 2024-04-01 (1:10)" in raw.understood
 
 
 @pytest.mark.parametrize(
@@ -248,8 +247,8 @@ def test_an_adjusted_price_comes_before_a_raw_one_and_a_split_is_named(tmp_path:
 )
 def test_a_large_monthly_move_is_not_a_split(tmp_path: Path, days: int, price: int, is_named: bool) -> None:
     rows = [f"{START + datetime.timedelta(days=days * k):%Y-%m-%d},{60 if k < 90 else price}" for k in range(200)]
-    data = load_market(write(tmp_path / "mine.csv", "date,close", rows))
-    assert ("look like splits" in data.understood) == is_named
+    data = load_market(write(tmp_path / "mine.csv", "date,close", rows), reading="jumps=splits")
+    assert ("adjusted for these splits" in data.understood) == is_named
 
 
 def test_fixed_point_prices_are_named_and_read_by_their_unit(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.market.events import MarketData, PanelEvents
+from core.market.events import MarketData
 from core.market.load import load_market
 from core.strategy.user.history import BarHistory
 from core.venue.tape import Pace, Tape
@@ -37,7 +37,7 @@ def written(path: Path, bars: np.ndarray, header: str = "ts_ns,Open,High,Low,Clo
 def test_a_strategy_sees_the_bars_of_the_file(tmp_path: Path) -> None:
     bars = whole_bars()
     bars[7] = [99.0, 98.0, 97.0, 100.0, 5]  # the high is below the close: the bar ends at it
-    data = load_market(written(tmp_path / "ABC.csv", bars))
+    data = load_market(written(tmp_path / "ABC.csv", bars), reading="bars=widen")
     for row in (0, 6, ROWS - 1):
         found = data.events.bars(row)
         prices = [float(data.spec.price(each)[0]) for each in (found.open, found.high, found.low, found.close)]
@@ -49,19 +49,54 @@ def test_a_strategy_sees_the_bars_of_the_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("header", "has_bars"),
+    "header",
     [
-        ("ts_ns,open,high,low,close,volume", True),
-        ("ts_ns,<OPEN>,<HIGH>,<LOW>,<CLOSE>,<VOL>", True),
-        ("ts_ns,open,high,low,close,trades", True),
-        ("ts_ns,open,high,low,adj close,volume", False),
-        ("ts_ns,open,high,bottom,close,volume", False),
+        "Open,Close",
+        "Close,Volume",
+        "High,Low,Close",
+        "Open,High,Close,Volume",
+        "<OPEN>,<HIGH>,<LOW>,<CLOSE>,<TICKVOL>",
+        "Open Price,High Price,Low Price,Close Price",
+        "Adj Open,Adj High,Adj Low,Adj Close,Volume",
     ],
 )
-def test_bars_are_whole_or_closes_alone(tmp_path: Path, header: str, has_bars: bool) -> None:
-    events = load_market(written(tmp_path / "ABC.csv", whole_bars(), header)).events
-    assert isinstance(events, PanelEvents)
-    assert (events.rest is not None) == has_bars
+@pytest.mark.parametrize("has_empty_others", [False, True])
+def test_any_subset_of_a_bar_is_read(tmp_path: Path, header: str, has_empty_others: bool) -> None:
+    parts = ["open", "high", "low", "close", "vol"]
+    present = [at for at, part in enumerate(parts) if part in header.lower()]
+    bars = whole_bars()
+    columns = bars[:, present]
+    if has_empty_others:
+        empty = [part for at, part in enumerate(parts) if at not in present or part == "vol"]
+        header = ",".join([header, *empty, "symbol", "time"])
+        columns = np.column_stack([columns, np.full((ROWS, len(empty) + 2), np.nan)])
+    path = written(tmp_path / "ABC.csv", columns, f"ts_ns,{header}")
+    path.write_text(path.read_text(encoding="utf-8").replace("nan", ""), encoding="utf-8")
+    data = load_market(path)
+    first = bars[:, 0 if 0 in present else 3]
+    derived = [first, np.maximum(first, bars[:, 3]), np.minimum(first, bars[:, 3]), bars[:, 3], np.zeros(ROWS)]
+    wanted = np.column_stack([bars[:, at] if at in present else derived[at] for at in range(5)])
+    assert prices_of(data) == pytest.approx(wanted[:, :4])
+    assert data.spec.quantity(data.events.bars(9).volume).tolist() == [wanted[9, 4]]
+    assert data.events.lacks_opens == (0 not in present)
+
+
+def test_raw_prices_beside_only_an_adjusted_close_are_no_bar(tmp_path: Path) -> None:
+    bars = whole_bars()
+    data = load_market(written(tmp_path / "ABC.csv", bars, "ts_ns,open,high,low,adj close,volume"))
+    assert prices_of(data) == pytest.approx(bars[:, [3] * 4])
+
+
+@pytest.mark.parametrize("sixth", ["average", "adjusted"])
+def test_a_price_after_a_headerless_close_is_not_the_volume(tmp_path: Path, sixth: str) -> None:
+    bars = whole_bars()
+    if sixth == "average":
+        columns = [bars[:, :4], bars[:, 1:3].mean(axis=1), bars[:, 4], np.ones(ROWS)]
+    else:
+        columns = [bars[:, :4] * 2, bars[:, 3], bars[:, 4]]
+    data = load_market(written(tmp_path / "ABC.csv", np.column_stack(columns), ""))
+    assert prices_of(data) == pytest.approx(bars[:, :4])
+    assert data.spec.quantity(data.events.bars(9).volume).tolist() == [bars[9, 4]]
 
 
 def prices_of(data: MarketData) -> np.ndarray:
@@ -99,7 +134,9 @@ def test_the_unit_applies_to_all_prices_of_a_bar(tmp_path: Path) -> None:
 def test_a_folder_in_which_one_file_has_only_closes_says_so(tmp_path: Path) -> None:
     written(tmp_path / "ABC.csv", whole_bars())
     written(tmp_path / "DEF.csv", whole_bars()[:, 3:4], "ts_ns,Close")
-    assert "Only closes are read" in load_market(tmp_path).understood
+    data = load_market(tmp_path)
+    assert "these have no open: DEF.csv" in data.understood
+    assert prices_of(data) == pytest.approx(whole_bars()[:, :4])
 
 
 def test_a_missing_value_leaves_the_close(tmp_path: Path) -> None:

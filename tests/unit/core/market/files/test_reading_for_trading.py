@@ -219,11 +219,6 @@ def test_a_split_column_adjusts_only_unadjusted_prices(tmp_path: Path, before: s
     assert len(data.remarks) == remarks
 
 
-def test_a_three_for_two_split_is_reported(tmp_path: Path) -> None:
-    data = read(write(tmp_path, "date,close", lambda row: f"{day(row)},{150 if row < 50 else 101}"))
-    assert f"splits: PRICES on {day(50)} (2:3)" in data.remarks[0]
-
-
 @pytest.mark.parametrize("price", [1.5, 100.01, 43_210])
 def test_an_inferred_tick_does_not_widen_the_spread(tmp_path: Path, price: float) -> None:
     path = write(tmp_path, "date,close", lambda row: f"{day(row)},{price}")
