@@ -6,7 +6,8 @@ closes, never from the bar that it is compared with.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
@@ -46,6 +47,8 @@ class BarStops:
         self._order_lots = data.spec.order_lots
         self._halts = halts
         self._distances = [NO_DISTANCES] * len(self._order_lots)
+        self._latest: list[tuple[object, _Stop]] = [(None, _Stop(0, 0, 0, 0))] * len(self._order_lots)
+        """Each instrument's latest stop, after the arguments of `levels_of` that gave it."""
         self._fired: dict[int, Order] = {}
         """Each instrument's latest stop order."""
         self.latest_row = -1
@@ -71,7 +74,7 @@ class BarStops:
 
     def trigger(self, held: Holdings, *, at_open: bool) -> list[Triggered]:
         """Return the stops that the bar triggers, or with `at_open`, only its open. A stop fires once per bar."""
-        stops = list(self._stops(held))
+        stops = self._stops(held)
         if not stops:
             return []
         events = self._data.events
@@ -79,11 +82,11 @@ class BarStops:
         # Without opens, an order fills at the close, and so after the bar's high and low.
         has_one_price = at_open or (isinstance(events, PanelEvents) and events.lacks_opens)
         prices = [bars.open] * 4 if has_one_price else [bars.open, bars.high, bars.low, bars.close]
-        by_instrument = np.transpose(prices).tolist()
+        opens, highs, lows, closes = (each.tolist() for each in prices)
         step = held.row - self._data.layout.first_trading_row
         triggered = []
         for at, side, trigger_ticks, reason in stops:
-            price_ticks = stop_fill_ticks(-side, trigger_ticks, *by_instrument[at])
+            price_ticks = stop_fill_ticks(-side, trigger_ticks, opens[at], highs[at], lows[at], closes[at])
             if price_ticks is None or not self._is_trading(at, step):
                 continue
             earlier = self._fired.get(at)
@@ -119,16 +122,25 @@ class BarStops:
                 last = held.row + int(is_reached.argmax())
         return last
 
-    def _stops(self, held: Holdings) -> Iterator[_Stop]:
-        for at, lots in enumerate(held.lots):
+    def _stops(self, held: Holdings) -> list[_Stop]:
+        """Return the positions' stops. Each bar asks up to three times, so only changed positions are computed."""
+        tracks = held.tracks
+        stops = []
+        for at in compress(range(len(held.lots)), held.lots):
             distances = self._distances[at]
-            if not distances.within_bar or abs(lots) < self._order_lots[at] or held.tracks.stops[at]:
+            lots = held.lots[at]
+            if not distances.within_bar or abs(lots) < self._order_lots[at] or tracks.stops[at]:
                 continue
             side = 1 if lots > 0 else -1
             entry = held.entry_prices[at]
-            levels = levels_of(side, entry, held.tracks.best_close(at, side) or entry, distances)
-            if trigger_ticks := levels.stop_ticks:
-                yield _Stop(at, side, trigger_ticks, levels.stop_reason)
+            best = tracks.best_close(at, side) if distances.trailing_stop else 0
+            terms = (side, entry, best or entry, distances)
+            if terms != self._latest[at][0]:
+                levels = levels_of(*terms)
+                self._latest[at] = (terms, _Stop(at, side, levels.stop_ticks or 0, levels.stop_reason))
+            if (stop := self._latest[at][1]).trigger_ticks:
+                stops.append(stop)
+        return stops
 
     def _is_trading(self, at: int, step: int) -> bool:
         causes = self._data.causes
