@@ -15,10 +15,12 @@ from typing import Any, Final
 import psutil
 
 from core.backtest.engine import Backtester, Progress
+from core.backtest.live.terms import LiveTerms
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, time_text
 from core.cores import usable_cores
 from core.launch.sweep_run import RUNS_MAX
+from core.market.errors import MarketDataError
 from core.runtime.module_command import hash_seed_exported
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import is_parameter
@@ -190,7 +192,7 @@ def _trials(
     workers = DaskCluster(scheduler, run=run_task) if scheduler else LocalProcesses(count, run=run_task)
     settings, fill, search_id = backtester.settings, backtester.fill, uuid.uuid4().hex
     with hash_seed_exported(), closing(workers):
-        yield from workers.results([Task(settings, fill, train, parameters, search_id) for parameters in every])
+        yield from workers.results([Task(settings, fill, backtester.terms, train, each, search_id) for each in every])
 
 
 def _processes_that_fit() -> int:
@@ -205,6 +207,7 @@ class Task:
 
     settings: Settings
     fill: FillRule
+    terms: LiveTerms
     period: Period
     parameters: dict[str, float]
     search_id: str
@@ -214,15 +217,15 @@ class Task:
 def run_task(task: Task) -> Trial:
     """Backtest one parameter combination in a worker process."""
     try:
-        backtester = _backtester(task.settings, task.fill, task.search_id)
-    except (ConfigError, StrategyError) as error:
+        backtester = _backtester(task.settings, task.fill, task.terms, task.search_id)
+    except (ConfigError, MarketDataError, StrategyError) as error:
         return Trial(task.parameters, {}, f"in a worker: {error}", user_traceback(error))
     return _trial(backtester, task.period, task.parameters)
 
 
 @lru_cache(maxsize=1)
-def _backtester(settings: Settings, fill: FillRule, search_id: str) -> Backtester:
-    return Backtester(settings, fill)
+def _backtester(settings: Settings, fill: FillRule, terms: LiveTerms, search_id: str) -> Backtester:
+    return Backtester(settings, fill, live=terms if settings.market else None)
 
 
 def _trial(backtester: Backtester, period: Period, parameters: dict[str, float]) -> Trial:

@@ -13,6 +13,7 @@ import numpy as np
 
 from core.backtest import charts
 from core.backtest.frames import save_frame
+from core.backtest.live.settings import backtest_settings
 from core.backtest.outcome import ORDER_COLUMNS
 from core.backtest.positions import ROUND_TRIP_COLUMNS, round_trip_rows
 from core.backtest.presentation import Outputs, conditions, document_of, notes, summary_rows, title, to_dict
@@ -21,7 +22,7 @@ from core.market.errors import MarketDataError
 from core.report.layout import Document, escape, to_html_fragment
 from core.report.plots import PlotLibraryError
 from core.runtime.consoles import PlainConsole
-from core.runtime.settings import ConfigError, load_settings
+from core.runtime.settings import ConfigError
 from core.strategy import api
 from core.strategy.load import StrategyError
 from core.strategy.user.tracebacks import user_traceback
@@ -38,7 +39,7 @@ def run_backtest(
     would refuse.
     """
     is_class = isinstance(strategy, type)
-    if not (is_class or isinstance(strategy, str | Path | list | tuple)):
+    if not (is_class or isinstance(strategy, str | Path | list | tuple | None)):
         raise ConfigError(f"strategy must be a class or the path of a file, not a {type(strategy).__name__} object")
     grid, processes = flags.pop("grid"), flags.pop("processes")
     # A worker cannot import a class from a notebook, and it would run an unguarded script again.
@@ -46,14 +47,16 @@ def run_backtest(
         processes = 1
     flags |= {name: str(flags[name] or "") for name in ("start", "until")}
     values = {name: _plain(value) for name, value in settings.items()}
+    config = values.pop("config", None)
+    config_file = None if config is None else Path(config).expanduser()
     console = PlainConsole(stderr=True)
     with tempfile.TemporaryDirectory(prefix="tradetui-backtest-") as folder:
-        is_frame = not isinstance(data, str | Path)
+        is_frame = not isinstance(data, str | Path | None)
         if is_frame:
             data = save_frame(data, Path(folder).resolve())
             values["data_reading"] = ",".join(filter(None, ("decimal=point", values.get("data_reading"))))
         request = Request(
-            load_settings(data=data, strategy=None if is_class else strategy, **values),
+            backtest_settings(config_file, data=data, strategy=None if is_class else strategy, **values),
             outputs=Outputs(**{name: Path(path).expanduser() for name, path in files.items() if path is not None}),
             grid=_grid_text(grid) if isinstance(grid, Mapping) else grid,
             processes=processes,

@@ -12,6 +12,8 @@ from rich.progress import Progress
 
 from core.backtest.engine import Backtester
 from core.backtest.grid import TRAIN_FRACTION, Search, parse_grid, search
+from core.backtest.live.fetch import LiveFetch
+from core.backtest.live.settings import account_remarks
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import parse_time, time_text
 from core.backtest.presentation import Outputs
@@ -52,17 +54,24 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     grid = None if request.grid is None else parse_grid(request.grid)
     settings = request.settings
     remarks: list[str] = []
-    backtester = Backtester(settings, FillRule(request.fill), request.strategy_class)
+    can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
+    with Progress(console=console, transient=True, disable=not (can_draw and settings.market)) as bar:
+        live = LiveFetch(settings, request.start, request.until, bar) if settings.market else None
+        backtester = Backtester(settings, FillRule(request.fill), request.strategy_class, live=live)
     data = backtester.data
     if data.understood:
         console.print(f"{data.spec.name}: {data.understood}", style="dim", soft_wrap=True)
     remarks.extend(data.remarks)
-    period = backtester.period(request.start, request.until)
+    start = request.start
+    if live is not None:
+        start = live.start(data, backtester.period().first)
+        remarks.extend(live.remarks)
+    remarks.extend(account_remarks(settings))
+    period = backtester.period(start, request.until)
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
         remarks.append(f"the market data ends at {time_text(data, -1)}, before the date given with --until")
         console.print(remarks[-1], style="dim")
     label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
-    can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
     with (
         closing(BacktestCheck(backtester, request.strategy_class)) as check,
         Progress(console=console, transient=True, disable=not can_draw) as bar,
@@ -109,4 +118,4 @@ def _check(request: Request) -> None:
     settings = request.settings
     inputs: list[Path] = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
     inputs += [Path(settings.patterns)] if settings.patterns else []
-    request.outputs.check(inputs + ([] if settings.data in SHIPPED_MARKETS else market_files(settings.data)))
+    request.outputs.check(inputs + ([] if settings.data in ("", *SHIPPED_MARKETS) else market_files(settings.data)))

@@ -92,7 +92,12 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
     """Load the settings from the flags, the environment and the `--config` file. Raises ConfigError."""
     from core.runtime.settings import load_settings
 
+    return load_settings(arguments.config, **flag_values(arguments))
+
+
+def flag_values(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the value of each setting's flag; None if it was not given."""
     flags: dict[str, Any] = {name: getattr(arguments, name, None) for name in SETTINGS_FLAGS}
     if flags["strategy"] is not None:
         flags["strategy"] = ",".join(flags["strategy"])
-    return load_settings(arguments.config, **flags)
+    return flags

@@ -55,9 +55,10 @@ def _api_module() -> Any:
 
 
 def backtest(
-    strategy: type[Strategy] | str | Path,
-    data: Any = "us-stocks",
+    strategy: type[Strategy] | str | Path | None = None,
+    data: Any = None,
     *,
+    config: str | Path | None = None,
     start: str | date | None = None,
     until: str | date | None = None,
     fill: str = "next-open",
@@ -78,12 +79,13 @@ def backtest(
     `backtest` takes the strategy as a class or a file. `data` is a path, the name of a bundled data set, or a pandas
     or Polars DataFrame in any layout that `--data` reads. `start` corresponds to the command's flag `--from`, and the
     other arguments to the flags of the same name. Any setting can be given too, such as `starting_cash=10_000`.
-    `grid` may be a dict, such as `{"fast": range(5, 50, 5)}`.
+    `grid` may be a dict, such as `{"fast": range(5, 50, 5)}`. With `config="live.toml"`, the strategy and the
+    market come from that file; otherwise `data` is `us-stocks` by default.
     Raises ValueError for invalid input, and if the strategy fails; its `__cause__` then has the strategy's traceback.
     """
     costs = {"venue_fee_bps": fee_bps, "venue_spread_bps": spread_bps}
-    given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
     flags = {"start": start, "until": until, "fill": fill}
+    given = costs | {"config": config, "lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
     search = {"grid": grid, "train_fraction": train_fraction, "processes": processes}
     files = {"json": json, "orders": orders, "html": html}
     api = _api_module()

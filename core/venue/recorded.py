@@ -19,8 +19,10 @@ _ORDER_QUANTA_MAX: Final = 1 << 53
 _DEPTH_MAX: Final = 9e14
 """Nearly the largest depth that `LiquiditySettings` accepts."""
 
+_DEFAULT_FEES: Final = FeeSchedule()
 
-def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSettings:
+
+def exchange_settings(settings: Settings, scale: MarketScale, fees: FeeSchedule = _DEFAULT_FEES) -> ExchangeSettings:
     """Return the fees, liquidity and halts from the settings. Raises ConfigError for a halt of an untraded symbol."""
     halts = []
     for symbol, first, last in parse_halts(settings.venue_halts):
@@ -30,7 +32,7 @@ def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSetting
             )
         halts.append(Halt(scale.index[symbol], first, last))
     return ExchangeSettings(
-        fees=fee_schedule(settings, FeeSchedule()),
+        fees=fee_schedule(settings, fees),
         liquidity=LiquiditySettings(
             spread_bps=settings.venue_spread_bps,
             depth_per_level=_depth_per_level(settings, float(scale.quantum.step)),

@@ -9,7 +9,7 @@ from rich.console import Console
 from rich.table import Table
 
 from core.commands.arguments import Commands, add_command
-from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, settings_of
+from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, flag_values
 from core.launch.loading.phase import finish_loading
 from core.runtime.consoles import is_broken_output, remarks
 from core.runtime.interrupts import ended_by_interrupt
@@ -19,14 +19,25 @@ if TYPE_CHECKING:
     from core.backtest.grid import Search
     from core.backtest.outcome import BacktestOutcome
 
-SETTINGS_FLAGS = ("strategy", "strategy_parameters", "data", "data_reading", "lot_sizes", "patterns", *TRADING_FLAGS)
+SETTINGS_FLAGS = (
+    "strategy",
+    "strategy_parameters",
+    "data",
+    "market",
+    "step",
+    "market_address",
+    "data_reading",
+    "lot_sizes",
+    "patterns",
+    *TRADING_FLAGS,
+)
 
 
 def add_backtest_command(commands: Commands) -> None:
     backtest = add_command(
         commands,
         "backtest",
-        "test your strategy on recorded prices in a single process, without starting a swarm",
+        "test your strategy on past prices in a single process, without starting a swarm",
         example="tradetui backtest --strategy my_idea.py --from 2021-01-01",
     )
     backtest.add_argument(
@@ -35,7 +46,7 @@ def add_backtest_command(commands: Commands) -> None:
         default="",
         metavar="DATE",
         help="first bar to trade, such as 2020-01-31 or 2020-01-31T14:30 (UTC); earlier bars serve as history; "
-        "default: as soon as the strategy has enough history",
+        "default: as soon as the strategy has enough history, but at most 10,000 bars before the end of a live market",
     )
     backtest.add_argument(
         "--until",
@@ -91,6 +102,7 @@ def add_backtest_command(commands: Commands) -> None:
 
 def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     with ended_by_interrupt():
+        from core.backtest.live.settings import backtest_settings
         from core.backtest.presentation import Outputs
         from core.backtest.request import Request, carry_out
         from core.strategy.load import StrategyError
@@ -98,7 +110,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
 
     finish_loading()
     request = Request(
-        settings_of(arguments),
+        backtest_settings(arguments.config, **flag_values(arguments)),
         start=arguments.start,
         until=arguments.until,
         fill=arguments.fill,
