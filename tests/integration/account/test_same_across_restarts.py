@@ -35,6 +35,7 @@ pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 BAR_S = parse_step("1h") / 1e3
 PAUSE_S_MAX = 400
 """A bar has room for two interruptions, with a pause before each stop and each start."""
+STOP_BAR = 2
 SYMBOLS = ("AAAUSDT", "BBBUSDT")
 VENUES = {"exchange": {}, "paper": {"venue_address": "", "venue_keys": "", "starting_cash": 10_000}}
 STRATEGY = """
@@ -47,7 +48,7 @@ class Mine(Strategy):
     def signals(self, market):
         self.rises += int(market.closes[1, -1] > market.closes[1, -2])
         signals = [market.step % 5 != 4, (market.step + self.rises) % 3 != 2]
-        return Targets(signals, sizes=0.1 + self.rises / 50, stop_loss=0.04, rebalance=False)
+        return Targets(signals, sizes=0.1 + self.rises / 50, stop_loss=0.15, rebalance=False)
 """
 
 
@@ -81,12 +82,12 @@ class Outcome:
 
 
 def draw_closes(chance: random.Random, bars: int) -> dict[str, list[float]]:
-    """Return random walks. The first symbol falls through its stop two bars after it was bought."""
+    """Return random walks. The first symbol falls through its stop in `STOP_BAR`."""
     closes = {}
     for symbol in SYMBOLS:
         moves = [chance.uniform(0.98, 1.025) for _ in range(bars + 2)]
         if symbol == SYMBOLS[0]:
-            moves[2] = 0.92
+            moves[STOP_BAR] = 0.83
         closes[symbol] = list(itertools.accumulate(moves, lambda close, move: close * move, initial=100.0))[1:]
     return closes
 
@@ -157,7 +158,7 @@ async def run_bot(
     prices = write_prices(folder / "prices.csv", paths)
     flags = {"market": f"binance:{','.join(SYMBOLS)}", "strategy": str(strategy), **VENUES[venue]}
     # These prices jump at the close, so a narrow band would deny or accept an order by a race with the quote.
-    flags["price_band_bps"] = 1_500
+    flags["price_band_bps"] = 2_500
     RUNNING_MACHINE.get().suspend(BAR_S - time.time() % BAR_S + 60)  # Every run begins a minute into a bar.
     async with virtual_account(folder, prices, "--balance", "USDT=10000", **flags) as account:
         bot = Bot(account, strategy)
@@ -165,7 +166,9 @@ async def run_bot(
         for bar in range(bars):
             for interruption in (each for each in interruptions if each.after_bars == bar):
                 swarm = await bot.interrupt(swarm, interruption)
-            await trade_bar(account, swarm)
+            if bar == STOP_BAR:
+                await fire_stop(account, swarm, closes[SYMBOLS[0]][bar])
+            await account.trade_bars(swarm)
         await account.stop(swarm)
     return bot.sessions
 
@@ -174,11 +177,11 @@ def path_of(closes: Sequence[float]):
     return lambda bar: 100 + bar % 3 / 100 if bar < 0 else closes[min(bar, len(closes) - 1)]
 
 
-async def trade_bar(account: VirtualAccount, swarm: VirtualSwarm) -> None:
-    """Trade the next close, and give a stop the time to react to the new bar's price."""
-    await account.trade_bars(swarm)
-    await asyncio.sleep(3)
-    await until(lambda: not swarm.snapshot().results.orders_open, what="the end of every order")
+async def fire_stop(account: VirtualAccount, swarm: VirtualSwarm, price: float) -> None:
+    """Let the first symbol fall within the bar. At the close, a watched stop would race with the decision."""
+    await until(lambda: swarm.snapshot().positions and swarm.snapshot().positions[0].quantity > 1, what="the position")
+    account.venue.control.inject(f"price {SYMBOLS[0]} {price:.2f}")
+    await until(lambda: swarm.snapshot().positions[0].quantity < 1, what="the stop's sale")
 
 
 def outcome_of(sessions: Sequence[Session]) -> Outcome:
