@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+import zlib
 from typing import Final, NamedTuple
 
 from core.model.proposals import Reason
@@ -22,7 +23,7 @@ class ExitRow(NamedTuple):
     """The trades that one order closed. Prices are averages, in the quote currency."""
 
     key: int
-    """A checksum of the order's id, which identifies the row on every node."""
+    """The `order_key` of the order, which identifies the row on every node."""
     instrument: int
     reason: int
     """The `Reason` of the order."""
@@ -37,6 +38,10 @@ class ExitRow(NamedTuple):
     trades: int
     """Number of closed trades as `tradetui pnl` counts them: one for each pair of an entry order and a closing fill."""
     won: int
+
+
+def order_key(client_order_id: str) -> int:
+    return zlib.crc32(client_order_id.encode())
 
 
 def reason_word(reason: int) -> str:

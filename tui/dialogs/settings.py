@@ -25,7 +25,7 @@ from tui.web.privacy import PAGE_SETTINGS
 from tui.widgets.panel import titled_box
 
 NAME_CELLS = 30
-ALERTS = ("on_alert", "alert_rate_max_minute", "alert_format", "heartbeat_url")
+ALERTS = ("on_alert", "alert_rate_max_minute", "alert_format", "alert_trades", "heartbeat_url")
 """Settings that a running swarm applies without a restart."""
 
 

@@ -5,7 +5,6 @@ Applying an entry only queues references. The rows are built when a status repor
 
 from __future__ import annotations
 
-import zlib
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -14,7 +13,7 @@ from typing import Final
 import msgspec
 
 from core.market.events import MarketData
-from core.model.closed_trades import EXIT_LAYOUT, EXITS_KEPT
+from core.model.closed_trades import EXIT_LAYOUT, EXITS_KEPT, order_key
 from core.model.market_time import close_time_ns
 from core.state.entries import Applied, OpenDecision
 from core.state.machine import SwarmState
@@ -110,7 +109,7 @@ class ClosedTrades:
         spec = self._state.spec
         tick_size = spec.tick_sizes[sums.instrument]
         return EXIT_LAYOUT.pack(
-            zlib.crc32(sums.order.encode()),
+            order_key(sums.order),
             sums.instrument,
             sums.reason,
             self._close_time_ns(sums.step),

@@ -95,6 +95,7 @@ STORED_DEFAULTS: Final[Mapping[str, object]] = {
     "gateways": 1,
     "order_lifetime_s": 8.0,
     "alert_format": "auto",
+    "alert_trades": False,
     "heartbeat_url": "",
     "venue_rules_interval_s": 60.0,
 }
