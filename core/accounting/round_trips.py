@@ -14,10 +14,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import cache
 from math import ceil, log10
-from typing import Final, NamedTuple
+from typing import Final
+
+import msgspec
 
 from core.model.orders.weights import WEIGHT_REASONS
 from core.model.proposals import Reason
@@ -35,7 +36,7 @@ _DIGITS: Final = 12
 _NOISE: Final = 10.0**-_DIGITS
 
 
-class TripFill(NamedTuple):
+class TripFill(msgspec.Struct, gc=False):
     """A fill, or a transfer of coins."""
 
     symbol: str
@@ -52,8 +53,7 @@ class TripFill(NamedTuple):
     """The smallest quantity that an order could sell at that time."""
 
 
-@dataclass(slots=True)
-class RoundTrip:
+class RoundTrip(msgspec.Struct, gc=False):
     """A closed position. The values are the sums of quantity times price."""
 
     symbol: str
@@ -164,10 +164,10 @@ def round_trips(fills: Iterable[TripFill]) -> list[RoundTrip]:
     positions: defaultdict[str, _Position] = defaultdict(_Position)
     trips = []
     for fill in fills:
-        position = positions[fill.symbol]
         quantity = abs(fill.quantity)
         if not quantity:
             continue
+        position = positions[fill.symbol]
         if not position.held or position.side * fill.quantity > 0.0:
             position.enter(fill, quantity, fill.fee)
             continue

@@ -29,10 +29,9 @@ class Ledger:
     def __init__(self, data: MarketData, portfolio: Portfolio) -> None:
         """`data` comes from `Period.of`, so its step 0 is the first traded bar."""
         self.portfolio = portfolio
-        self.round_trips = self.winning_round_trips = 0
-        """Number of positions that were closed or reversed, and how many of them made a profit after fees."""
-        self._realised_before = portfolio.realised.copy()
-        """Each instrument's realised profit before its open position, in quanta (the smallest unit of money)."""
+        held = enumerate(portfolio.positions.tolist())
+        self.starting_holdings = {at: (lots, round(lots * portfolio.average_price(at))) for at, lots in held if lots}
+        """The lots held at the start and their cost in quanta, by instrument."""
         self.stop_prices: dict[int, int] = {}
         """The price in ticks at which each stop order was triggered, by the order's index."""
         self._turnover = 0
@@ -73,19 +72,12 @@ class Ledger:
     def book(self, order: Order, reason: int, fill_step: int, state: OrderState, fills: Sequence[Fill]) -> None:
         """Record an order that has ended, and apply its fills."""
         lots = value = fee = 0
-        at = order.instrument
-        held = self.portfolio.positions.item(at)
         for fill in fills:
             self.portfolio.settle(fill)
             lots += fill.quantity
             value += fill.quantity * fill.price
             fee += fill.fee
         self._turnover += value
-        if 0 < -order.side * held <= lots:
-            self.round_trips += 1
-            realised = self.portfolio.realised[at]
-            self.winning_round_trips += realised > self._realised_before[at]
-            self._realised_before[at] = realised
         self._orders.fromlist([*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee])
 
     def book_stop(

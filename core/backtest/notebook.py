@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import numpy as np
 
+from core.accounting.round_trips import ROUND_TRIP_COLUMNS
 from core.backtest import charts
 from core.backtest.frames import save_frame
 from core.backtest.live.settings import backtest_settings
 from core.backtest.outcome import ORDER_COLUMNS
-from core.backtest.positions import ROUND_TRIP_COLUMNS, round_trip_rows
 from core.backtest.presentation import Outputs, conditions, document_of, notes, summary_rows, title, to_dict
 from core.backtest.request import Request, carry_out
 from core.market.errors import MarketDataError
@@ -72,7 +72,11 @@ def run_backtest(
     figures, said = outcome.to_dict(), notes(outcome, search)
     for sentence in said:
         console.print(sentence, style="yellow", soft_wrap=True)
-    lines = [title(outcome), conditions(outcome), *(f"{name:<28}{text:>20}" for name, text in summary_rows(outcome))]
+    lines = [
+        title(outcome),
+        conditions(outcome),
+        *(f"{name}  {text:>{54 - len(name)}}" for name, text in summary_rows(outcome)),
+    ]
     if search is not None:
         start, until = search.dates
         lines.append(f"the parameters are the best of {len(search.trials):,} combinations from {start} to {until}")
@@ -83,7 +87,7 @@ def run_backtest(
         "equity": outcome.curve.equity,
         "order_rows": [dict(zip(ORDER_COLUMNS, row, strict=True)) for row in outcome.order_rows()],
         "text": "\n".join((*lines, *said)),
-        "round_trip_rows": [dict(zip(ROUND_TRIP_COLUMNS, row, strict=True)) for row in round_trip_rows(outcome)],
+        "round_trip_rows": [dict(zip(ROUND_TRIP_COLUMNS, row, strict=True)) for row in outcome.round_trip_rows()],
         # Drawing takes longer than most backtests, so it waits until a notebook shows the result.
         "_draw": partial(_html, document_of(outcome, search, in_notebook=True), charts.prepare(outcome, search)),
     }

@@ -10,7 +10,7 @@ import numpy as np
 
 from core.market.events import MarketData, steps_per_year
 from core.market.layout import Layout
-from core.model.market_time import is_date, market_time
+from core.model.market_time import bar_time
 from core.runtime.settings import ConfigError
 from net.bounded import shorten
 
@@ -65,9 +65,7 @@ def _has_no_time(text: str) -> bool:
 
 def time_text(data: MarketData, row: int, *, with_zone: bool = False) -> str:
     """Return the time of a bar in UTC, or only the date of a daily bar. Without the zone, `--from` accepts it."""
-    time_ns = int(data.ts_ns[row])
-    daily = data.spec.step_label == "day" and is_date(time_ns)
-    return market_time(time_ns - data.shift_ns * daily, daily=daily, with_zone=with_zone)
+    return bar_time(data, int(data.ts_ns[row]), with_zone=with_zone)
 
 
 def choose_period(

@@ -20,8 +20,6 @@ from core.state.portfolio import Portfolio
 
 def reviewed(outcome: BacktestOutcome, start: Portfolio, remarks: list[str]) -> BacktestOutcome:
     """Return the outcome with all its warnings, followed by `remarks`. `start` is the account before the first bar."""
-    held = enumerate(start.positions.tolist())
-    outcome = replace(outcome, holdings={at: (lots, round(lots * start.average_price(at))) for at, lots in held})
     if outcome.has_opens:
         has_exits = outcome.levels.has_exits
         counts = [

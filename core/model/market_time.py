@@ -31,5 +31,12 @@ def market_time(time_ns: int, *, daily: bool | None = None, with_zone: bool = Fa
     return format_time(time_ns, TimeForm.DATE if daily else TimeForm.SECOND, with_zone=with_zone)
 
 
+def bar_time(data: MarketData, time_ns: int, *, with_zone: bool = False) -> str:
+    """Format the time at which a bar of `data` is complete. A daily bar has only its date, as the data gave it."""
+    if data.spec.step_label == "day" and is_date(time_ns):
+        return market_time(time_ns - data.shift_ns, daily=True, with_zone=with_zone)
+    return market_time(time_ns, daily=False, with_zone=with_zone)
+
+
 def is_date(time_ns: int) -> bool:
     return time_ns % _DAY_NS == 0

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.backtest.outcome import reason_text
+from core.accounting.round_trips import reason_text
 from core.strategy.api import Market, Targets, Weights
 from tests.support.market.backtests import FIRST_DAY, HISTORY, day, run, strategy_of, vectorised
 from tests.support.market.ohlc import write_ohlc

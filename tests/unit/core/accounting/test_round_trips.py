@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from core.accounting.round_trips import TRANSFER_REASON, TripFill, reason_text, round_trips
 from core.model.proposals import Reason
@@ -32,7 +33,7 @@ def test_a_reversal_is_shared_by_quantity() -> None:
 
 def test_an_unsellable_rest_ends_the_trip_and_passes_to_the_next_at_cost() -> None:
     fills = fill(1, 9.5, 100, 9.5), fill(2, -9, 110), fill(7, 9.5, 200), fill(8, -10, 200)
-    assert rows(*(each._replace(sellable_min=1) for each in fills)) == [
+    assert rows(*(replace(each, sellable_min=1) for each in fills)) == [
         ("long", 1, 2, "signal", 1, 9, 100, 110, 9, 81),
         ("long", 7, 8, "signal", 1, 10, 195, 200, 0.5, 49.5),
     ]
@@ -49,7 +50,7 @@ def test_a_rest_that_is_sold_after_all_counts_for_the_trip_that_left_it() -> Non
 
 def test_an_entry_that_is_too_small_to_sell_is_a_trip_of_its_own() -> None:
     fills = fill(1, 9.5, 100), fill(2, -9, 100), fill(3, 0.25, 100), fill(4, -0.75, 200)
-    assert [row[1:3] for row in rows(*(each._replace(sellable_min=1) for each in fills))] == [(1, 2), (3, 4)]
+    assert [row[1:3] for row in rows(*(replace(each, sellable_min=1) for each in fills))] == [(1, 2), (3, 4)]
 
 
 def test_transfers_enter_and_leave_at_their_booked_price() -> None:
