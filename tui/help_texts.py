@@ -355,10 +355,10 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Price", "The chart shows the closes of one instrument, followed by its current quote on a live market. ▲ "
          "bought and ▼ sold mark our fills. Lines mark the entry and the stop; an arrow means that the level is beyond "
          "the scale. Recorded prices are traded in a loop, and the prices start again with each pass."),
-        ("Closed trades", "Each row is one of the last 30 orders that reduced a position, with its profit after fees "
-         "and its reason. “Bar” is the last close before the order, and a short position has a negative quantity. The "
-         "title counts like `tradetui pnl`, one trade for each pair of an entry order and a closing fill, so a row can "
-         "hold several trades."),
+        ("Round trips", "A round trip is one position from entry to exit. The figures are those of `tradetui pnl`, "
+         "after fees, since the bot's first start. They are read from the session's folder every 10 s or more, so a "
+         "replay and a swarm on other hosts have none. Below them are the last 30 orders that reduced a position. "
+         "“Bar” is the last close before the order, and a short position has a negative quantity."),
         ("Profit", "The chart shows the profit since the session's start: gains above the zero line, losses below. • "
          "is buy-and-hold: equal amounts of all that is listed, bought at the first close without fees, and again "
          "with each pass through recorded prices. If it dwarfs the profit, it gets the upper chart, with its own "

@@ -130,6 +130,10 @@ class TradeStatistics:
             return f"– (under {ANNUAL_DAYS_MIN} days)"
         return "–" if self.curve.annual_return is None else f"{self.curve.annual_return:+,.2%}"
 
+    @property
+    def profit_factor_text(self) -> str:
+        return "–" if self.trips.profit_factor is None else f"{self.trips.profit_factor:,.2f}"
+
     def trip_rows(self, account: float) -> list[tuple[str, str]]:
         """Return a label and a text for each figure of the trips. `account` is the equity, which sets the decimals."""
         trips = self.trips
@@ -139,7 +143,7 @@ class TradeStatistics:
 
         rows = [
             ("winning / all round trips", f"{trips.wins:,} / {trips.count:,}"),
-            ("profit factor", "–" if trips.profit_factor is None else f"{trips.profit_factor:,.2f}"),
+            ("profit factor", self.profit_factor_text),
             ("average win", money(trips.average_win)),
             ("average loss", money(trips.average_loss)),
         ]

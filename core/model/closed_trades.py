@@ -36,7 +36,7 @@ class ExitRow(NamedTuple):
     profit: float
     """Profit after entry and exit fees."""
     trades: int
-    """Number of closed trades as `tradetui pnl` counts them: one for each pair of an entry order and a closing fill."""
+    """Number of pairs of an entry order and a closing fill. Like `won`, it is stored in recordings, but not shown."""
     won: int
 
 

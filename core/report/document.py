@@ -6,13 +6,14 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from core.accounting.bot_results import BotResults
 from core.accounting.profit import EquityCurve
 from core.analysis.promptness import Fills
 from core.analysis.results.table import Results
 from core.analysis.stages import STAGES
 from core.client.fits import fit_summary
 from core.client.hangs.description import hang_summary
-from core.formats import ZONE, format_amount
+from core.formats import ZONE, TimeForm, format_amount, format_time
 from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.records import CycleRecord
 from core.model.spans import NAMES, ROOT
@@ -50,7 +51,7 @@ def document_of(report: Report) -> Document:
             _projections(report),
             _recommended(report),
             _return_on_work(report),
-            *((_earned(report.earned),) if report.earned is not None else ()),
+            *((_earned(report.earned, report.bot),) if report.earned is not None else ()),
             changes_section(report.evidence.changes, is_complete=report.evidence.are_changes_complete),
             _measured_under(report),
             _reference(report),
@@ -418,7 +419,21 @@ def _recommended(report: Report) -> Section:
     )
 
 
-def _earned(earned: EquityCurve) -> Section:
+def _round_trips(bot: BotResults, account: float) -> ReportTable:
+    statistics = bot.statistics
+    rows = [("annual return", statistics.annual_return_text), *statistics.trip_rows(account)]
+    caption = "A round trip is one position from entry to exit, after fees. `tradetui pnl` lists them."
+    if bot.sessions > 1:
+        rows.insert(0, ("profit", format_amount(bot.profit, account, signed=True)))
+        rows.insert(1, ("largest drawdown", f"{statistics.curve.max_drawdown:.2%}"))
+        since = format_time(bot.began_ns, TimeForm.DATE)
+        caption = f"Over all {bot.sessions:,} sessions of this bot, since {since}. {caption}"
+    if not bot.is_complete:
+        caption += " The records of some earlier sessions are lost."
+    return ReportTable(("", ""), tuple(rows), caption)
+
+
+def _earned(earned: EquityCurve, bot: BotResults | None) -> Section:
     found = earned_figures(earned)
     account = float(earned.equity[0])
     rows = (
@@ -449,6 +464,7 @@ def _earned(earned: EquityCurve) -> Section:
                 "Sharpe ratio: mean return per step divided by its standard deviation, with no risk-free rate. Shown"
                 " only for a month of data or more.",
             ),
+            *([] if bot is None else [_round_trips(bot, account)]),
         ),
     )
 

@@ -435,6 +435,7 @@ def _mismatch(arguments: argparse.Namespace, session: Session) -> str:
 async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot]:
     """Run the monitor until it exits. Return whether the caller must stop the swarm, and the last snapshot. The swarm
     must be stopped if the user chose that, or if `--watch` found a changed strategy."""
+    from core.accounting.bot_results import LedgerReader
     from core.model.records import Severity
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session
@@ -460,6 +461,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         experiments=kept,
         read_experiments=client.kept_experiments,
         session_file=place.settings_file if isinstance(place, Session) else None,
+        ledger_reader=LedgerReader(place) if isinstance(place, Session) else None,
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
     )
     app.guided_tour.is_wanted = opening.is_tour

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
@@ -60,6 +61,8 @@ def add_report_command(commands: Commands) -> None:
 
 
 def _report(arguments: argparse.Namespace, console: Console) -> int:
+    from core.accounting.bot_results import BotResults
+    from core.accounting.ledger.chain import read_ledger
     from core.accounting.profit import equity_curve
     from core.commands.results.pnl import trading_parts
     from core.market.errors import MarketDataError
@@ -78,11 +81,12 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
         found.warn(console)
         evidence = read_evidence(found.session, toggles_of(arguments.toggles))
         slow = read_slow_causes(found.session, condition=evidence.condition)
-        try:
+        earned = None
+        bot = None
+        with suppress(SessionError, MarketDataError, RecordingError):  # The trades or the market data are unavailable.
             earned = equity_curve(found.session)
-        except (SessionError, MarketDataError, RecordingError):  # The trades or the market data are unavailable.
-            earned = None
-    report = make_report(evidence, parse_days(arguments.days), earned)
+            bot = BotResults.of(read_ledger(found.session, found.last_step))
+    report = make_report(evidence, parse_days(arguments.days), earned, bot)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
     document = with_slow_causes(document_of(report), slow, report.evidence.end.hangs)
     return _write(

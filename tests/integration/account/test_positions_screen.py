@@ -63,13 +63,12 @@ def test_the_shown_stop_sells_and_closed_trades_agree_with_pnl(tmp_path: Path, m
 
     swarm = asyncio.run(trade())
     ledger = read_ledger(swarm.session)
-    realised = {trip.symbol: f"{trip.profit:,.2f}" for trip in ledger.round_trips}
-    title, _, flattened, stopped, *_ = shown(swarm, ClosedTradesPanel).splitlines()
+    realised = {trip.symbol: f"{trip.profit:,.0f}" for trip in ledger.round_trips}
+    *_, flattened, stopped = shown(swarm, ClosedTradesPanel).splitlines()
     assert stopped.endswith("stop loss")
     assert flattened.endswith("flatten")
     assert realised["AAAUSDT"] in stopped.split()
     assert realised["BBBUSDT"] in flattened.split()
-    assert title.endswith(f": {ledger.statistics.trips.wins} of {ledger.statistics.trips.count} won")
 
 
 def test_an_inherited_position_is_valued_before_the_first_bar(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -26,6 +26,7 @@ import resvg_py
 from PIL import Image
 from textual.pilot import Pilot
 
+from core.accounting.bot_results import LedgerReader
 from core.analysis.tour import STEPS
 from core.client.alerts import Topic
 from core.model.traced_cycles import slowest
@@ -118,7 +119,7 @@ class Album:
 async def monitored(name: str, **flags: object) -> AsyncIterator[tuple[MonitorApp, Pilot[bool]]]:
     async with running_swarm(Path(name).absolute(), **flags) as swarm:
         swarm.client.trace_slow_cycles()
-        app = MonitorApp(swarm.client, tick_s=TICK_S)
+        app = MonitorApp(swarm.client, tick_s=TICK_S, ledger_reader=LedgerReader(swarm.session))
         async with app.run_test(size=SIZE) as pilot:
             yield app, pilot
 

@@ -22,6 +22,7 @@ from typing import Any
 
 import pytest
 
+from core.accounting import bot_results
 from core.launch import supervisor
 from core.launch.process import run_supervised
 from core.runtime.session import Session, market
@@ -48,6 +49,8 @@ def _program_of(command: Sequence[Any]) -> _Program | None:
             return _Program(name, partial(run_supervised, name, Path(directory)))
         case [*_, "core.launch.processes", directory] | [*_, "core.launch.processes", directory, "--owned"]:
             return _Program("supervisor", partial(_supervise, Path(directory)))
+        case [*_, "core.accounting.bot_results", directory, step]:
+            return _Program("ledger", partial(bot_results.main, directory, step))
     return None
 
 

@@ -119,7 +119,7 @@ def test_positions_and_prices_come_first_and_tab_reaches_the_rest(size):
         for _ in range(4):
             await pilot.press("tab")
             text += await settle(app, pilot)
-        assert all(title in text for title in ("Profit since", "Closed trades", "─ Orders", "Life cycle", "Book of"))
+        assert all(title in text for title in ("Profit of", "Round trips", "─ Orders", "Life cycle", "Book of"))
 
     drive(size, body)
 

@@ -12,7 +12,7 @@ from core.model.trade_changes import ChangeCount
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.orders.life_cycle import LifeCyclePanel, changes_rows
-from tui.widgets.orders.profit import results_rows
+from tui.widgets.orders.profit import ProfitPanel
 from tui.widgets.orders.trading import OrdersPanel, PanePanel, order_rows
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
@@ -32,7 +32,8 @@ def test_a_reason_is_shown_with_its_setting_or_announced(height):
 
 def test_figures_of_an_earlier_release_are_marked():
     old = replace(SNAPSHOT, results=ResultsRow(1.0, 2.0, 500.0, 0.05, 0, 0))
-    assert "drawdown ≈ -500 (5.00%)" in lines(results_rows(old, 80))[0]
+    view = ViewBuilder().update(old, old.taken_ns)
+    assert "drawdown ≈ -500 (5.00%)" in "".join(lines(ProfitPanel().rows(view, 80, 20)))
     heading, vetoed, denied = lines(changes_rows(old, 200, 10))
     assert "incomplete" in heading
     assert ("7 vetoed (var budget)" in vetoed, "41 denied (exposure limit)" in denied) == (True, True)
