@@ -14,14 +14,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from functools import cache
 from math import ceil, log10
 from typing import Final
 
 import msgspec
 
-from core.model.orders.weights import WEIGHT_REASONS
-from core.model.proposals import Reason
 from core.runtime.plain_text import Cell
 
 ROUND_TRIP_COLUMNS: Final = (
@@ -29,7 +26,6 @@ ROUND_TRIP_COLUMNS: Final = (
     *("quantity", "entry_price", "exit_price", "fees", "profit", "return"),
 )
 TRANSFER_REASON: Final = "transfer"
-UNKNOWN_REASON: Final = "unknown"
 
 _DIGITS: Final = 12
 """Significant digits of a sum that are safe from floating-point error."""
@@ -48,7 +44,7 @@ class TripFill(msgspec.Struct, gc=False):
     price: float
     fee: float
     reason: str
-    """A result of `reason_text`, or `TRANSFER_REASON`."""
+    """A result of `reason_word`, or `TRANSFER_REASON`."""
     sellable_min: float
     """The smallest quantity that an order could sell at that time."""
 
@@ -181,17 +177,3 @@ def round_trips(fills: Iterable[TripFill]) -> list[RoundTrip]:
         if beyond:
             position.enter(fill, beyond, fee_beyond)
     return trips
-
-
-@cache
-def reason_text(code: int | None) -> str:
-    """Return the user's word for the `Reason` of an order. `code` is None if the reason is not on record."""
-    if code is None:
-        return UNKNOWN_REASON
-    if code == Reason.END_OF_LAP:
-        return "final close"
-    if code in WEIGHT_REASONS:
-        return "rebalance"
-    if code in (Reason.NONE, Reason.OWN):
-        return "signal"
-    return Reason(code).name.lower().replace("_", " ")

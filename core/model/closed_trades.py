@@ -11,11 +11,12 @@ from core.model.proposals import Reason
 EXITS_KEPT: Final = 30
 EXIT_LAYOUT: Final = struct.Struct("<IHBqddddII")
 """The fields of an `ExitRow`, in order."""
-_REASON_WORDS: Final[dict[int, str]] = {
+UNKNOWN_REASON: Final = "unknown"
+_REASON_WORDS: Final[dict[int | None, str]] = {
     **{reason: reason.name.lower().replace("_", " ") for reason in Reason},
     **dict.fromkeys((Reason.NONE, Reason.OWN), "signal"),
     **dict.fromkeys((Reason.LONG_WEIGHT, Reason.SHORT_WEIGHT, Reason.KEPT_WEIGHT), "rebalance"),
-    Reason.END_OF_LAP: "end of data",
+    Reason.END_OF_LAP: "final close",
 }
 
 
@@ -44,8 +45,9 @@ def order_key(client_order_id: str) -> int:
     return zlib.crc32(client_order_id.encode())
 
 
-def reason_word(reason: int) -> str:
-    return _REASON_WORDS.get(reason, "unknown")
+def reason_word(reason: int | None) -> str:
+    """Return the user's word for the `Reason` of an order, which is None if it is not on record."""
+    return _REASON_WORDS.get(reason, UNKNOWN_REASON)
 
 
 def unpack_exits(packed: bytes | None) -> list[ExitRow] | None:

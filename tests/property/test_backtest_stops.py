@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.accounting.round_trips import reason_text
+from core.model.closed_trades import reason_word
 from core.strategy.api import Market, Targets, Weights
 from tests.support.market.backtests import FIRST_DAY, HISTORY, day, run, strategy_of, vectorised
 from tests.support.market.ohlc import write_ohlc
@@ -105,7 +105,7 @@ def test_the_trades_are_those_of_the_reference(tmp_path: Path, fill: str, seed: 
     ticks = np.rint(np.divide(bars[HISTORY:], outcome.data.spec.tick_sizes[0])).astype(int)
     reference.trade(ticks.tolist(), signals, fill)
     rows = outcome.orders[["fill_step", "side", "value_quanta", "filled_lots", "reason"]].tolist()
-    assert [(step, side, value / lots, reason_text(why)) for step, side, value, lots, why in rows] == reference.trades
+    assert [(step, side, value / lots, reason_word(why)) for step, side, value, lots, why in rows] == reference.trades
     assert list(seen.values()) == reference.sides
     assert outcome.stop_prices
 

@@ -13,11 +13,11 @@ from numpy.typing import NDArray
 
 from core.accounting.ledger.records import BEFORE_ALL_STEPS, ZERO, Commission, Entry, Kind
 from core.accounting.orders.sources import Report
-from core.accounting.round_trips import reason_text
 from core.gateway.storage.rows import Cost, cost_of
 from core.market.events import MarketData
 from core.market.feed import Feed
 from core.market.symbols import plain_symbol
+from core.model.closed_trades import reason_word
 from core.model.market_time import close_time_ns, is_date, step_time_ns
 from core.model.orders import STOP_PREFIX, TRANSFER, is_result_by_hand, transfer_price_ticks
 from core.model.orders.rules import OrderGrid
@@ -256,7 +256,7 @@ class EntryWriter:
             price=trade.price_ticks * tick,
             cash=trade.cash_quanta * quantum,
             fee=trade.fee_quanta * quantum,
-            reason=reason_text(self._reasons.get(order.name)),
+            reason=reason_word(self._reasons.get(order.name)),
             sellable_min=self._sellable_min(at, trade.price_ticks),
             slippage=float(trade.lots) * (trade.price_ticks - order.reference_ticks) * self._quantum,
             trigger=order.trigger_ticks * tick if order.trigger_ticks else None,

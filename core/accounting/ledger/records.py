@@ -53,7 +53,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False
     fee: Decimal = ZERO
     """The commission's value in the quote currency."""
     reason: str = ""
-    """Why a fill's order was sent, as `core.accounting.round_trips.reason_text` names it."""
+    """Why a fill's order was sent, as `core.model.closed_trades.reason_word` names it."""
     sellable_min: float = 0.0
     """The smallest quantity that an order could sell at `price`."""
     slippage: float = 0.0

@@ -15,9 +15,9 @@ from rich.text import Text
 
 from core.accounting.ledger.records import ZERO, Entry
 from core.accounting.ledger.totals import Ledger
-from core.accounting.round_trips import UNKNOWN_REASON
 from core.accounting.trade_statistics import TripResults
 from core.formats import amount_decimals, format_amount
+from core.model.closed_trades import UNKNOWN_REASON
 from core.model.market_time import market_time
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import Cell, plain

@@ -5,7 +5,8 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from core.accounting.round_trips import TRANSFER_REASON, TripFill, reason_text, round_trips
+from core.accounting.round_trips import TRANSFER_REASON, TripFill, round_trips
+from core.model.closed_trades import reason_word
 from core.model.proposals import Reason
 
 
@@ -85,4 +86,4 @@ def test_the_trips_add_up_to_the_cash_once_everything_is_sold(sellable_min) -> N
 
 
 def test_a_reason_that_is_not_on_record_is_unknown() -> None:
-    assert [reason_text(code) for code in (None, Reason.NONE, Reason.STOP_LOSS)] == ["unknown", "signal", "stop loss"]
+    assert [reason_word(code) for code in (None, Reason.NONE, Reason.STOP_LOSS)] == ["unknown", "signal", "stop loss"]
