@@ -13,7 +13,7 @@ from tests.support.tutorial import FILE, check, guide, run_all, shown, written
 
 REHEARSAL = {
     "--cycles 5": r"the swarm uses 10,000\.00 .* [1-9]\d* of \d+ orders filled",
-    "--cycles 4": r"taking over \S+ AAPL .* taking over \S+ KO ",
+    "--cycles 4": r"resuming session .* 4 cycles of ",
     "tradetui kill": r'"kind": ?"halted"',
     "tradetui flatten": r"the positions are closed.*: stopped",
 }
