@@ -209,7 +209,7 @@ def outcome_of(sessions: Sequence[Session]) -> Outcome:
     return Outcome(orders=sorted(orders), entries=sorted(entries, key=lambda each: each[:2]), totals=totals)
 
 
-@pytest.mark.events_max(150_000, "the same bars are traded twice, once by several sessions")
+@pytest.mark.events_max(110_000, "the same bars are traded twice, once by several sessions")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(sized(1, full=10)))
 @pytest.mark.parametrize("venue", VENUES)
