@@ -23,7 +23,7 @@ from core.model.orders import STOP_PREFIX, TRANSFER, is_result_by_hand, transfer
 from core.model.orders.rules import OrderGrid
 from core.model.scale import scale_of
 from core.venue.events import OrderAccepted, StepAdvanced, Traded, VenueEvent
-from core.venue.process import TRADER
+from core.venue.journal import TRADER
 
 _CLOCK_ERROR_NS: Final = 1_000_000_000
 _ROUNDING_QUANTA: Final = 2
@@ -69,6 +69,12 @@ def closes_at(data: MarketData, step: int) -> NDArray[np.int64]:
     row = min(row, len(data.ts_ns) - 1)  # A live venue outlives the recorder.
     closes: NDArray[np.int64] = data.events.closes(row, row + 1)[0]
     return closes
+
+
+@lru_cache(maxsize=4_096)
+def _is_base_asset(asset: str, symbol: str) -> bool:
+    plain = plain_symbol(symbol)
+    return plain == asset or (plain.startswith(asset) and not plain.endswith(asset))
 
 
 class EntryWriter:
@@ -216,7 +222,7 @@ class EntryWriter:
         commission = Commission(cost.settlement.fee_asset, fees.amount)
         value = -cash - fees.quanta
         traded: Decimal | int = round(value / price)
-        if abs(traded * price - value) >= _ROUNDING_QUANTA:
+        if abs(traded * price - value) >= _ROUNDING_QUANTA:  # The exchange has traded a fraction of a lot.
             traded = round(value / price, _LOT_PLACES)
         if abs(traded - fees.lots - lots) >= error_lots_max:  # The price was rounded, which is part of the fee.
             return _Trade(lots, price, cash, report.fee_quanta, cost.settlement.is_maker, commission)
@@ -232,11 +238,9 @@ class EntryWriter:
     def _with_waiting(self, at: int, cost: Cost) -> _Fees:
         """Return a trade's commission, together with those that wait in its instrument."""
         paid = cost.settlement
-        symbol = plain_symbol(self.scale.instruments[at])
         quanta, lots, amount = self._waiting.pop(at, _NO_FEES)
         amount += paid.fee
-        is_quote_asset = symbol.endswith(paid.fee_asset) and symbol != paid.fee_asset
-        if symbol.startswith(paid.fee_asset) and not is_quote_asset:
+        if _is_base_asset(paid.fee_asset, self.scale.instruments[at]):
             return _Fees(quanta, lots + paid.fee / self.scale.lots[at].step, amount)
         exact = paid.fee / self.scale.quantum.step
         is_in_quote = not paid.aside_quanta and abs(exact - cost.quanta) <= 1

@@ -107,7 +107,7 @@ class Earnings:
             yield f"transfers, such as deposits and trades by hand: {transfers:,}, worth {worth}; they are not profit"
         statistics = ledger.statistics
         held = "unknown" if ledger.buy_and_hold_return is None else f"{ledger.buy_and_hold_return:+.2%}"
-        yield f"annual return {statistics.annual_return_text}; buy and hold made {held} in all"
+        yield f"annual return {statistics.annual_return_text}; buy and hold, in all: {held}"
         curve = statistics.curve
         yield f"largest drawdown {self._money(curve.max_drawdown_amount)} ({curve.max_drawdown:.2%})"
         trips = statistics.trips
