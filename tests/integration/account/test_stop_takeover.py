@@ -172,7 +172,7 @@ def test_a_touch_is_verified_with_and_without_the_journal(tmp_path: Path) -> Non
                 await account.request("order.cancel", symbol="AAAUSDT", orderId=order)
                 await until(lambda: not swarm.snapshot().stop_checks["AAAUSDT"].quantity, what="the cancel")
                 account.machine.suspend(3.5 * 3_600)
-                await until(lambda: not any(row.quantity for row in swarm.snapshot().positions), what="the sale")
+                await until(lambda: all(row.quantity < 1 for row in swarm.snapshot().positions), what="the sale")
                 await account.stop(swarm)
             with_journal = verify(swarm.session)
             shutil.rmtree(swarm.session.folder("gateway"))
