@@ -153,7 +153,7 @@ def _check_reasoning(reasoning: Reasoning) -> None:
         _check_numbers(row.signal, row.wanted_lots)
     for gauge in reasoning.gauges:
         _check_numbers(gauge.value)
-        if not gauge.limit > 0:
+        if gauge.limit is not None and not gauge.limit > 0:
             raise ValueError(f"the signals of this step are damaged: {gauge.kind.value} is not positive")
 
 
