@@ -31,13 +31,9 @@ class Levels:
             self._options = options
             if options is None:
                 row = np.full(len(self._exits) // len(self._steps) // 8, np.nan).tobytes()
-            elif options.within_bar:
-                stop_loss, trailing_stop = np.where(
-                    options.within_bar, np.nan, (options.stop_loss, options.trailing_stop)
-                )
-                row = stop_loss.tobytes() + options.take_profit.tobytes() + trailing_stop.tobytes()
             else:
-                row = options.stop_loss.tobytes() + options.take_profit.tobytes() + options.trailing_stop.tobytes()
+                exits = (options.stop_loss, options.take_profit, options.trailing_stop)
+                row = np.where(options.within_bar or False, np.nan, exits).tobytes()
             if not self._exits.endswith(row):
                 self._steps.append(step)
                 self._exits += row

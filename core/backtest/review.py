@@ -82,12 +82,6 @@ def _passed_limits(outcome: BacktestOutcome, at: int) -> int:
 
 
 def _passed_levels(passed: Passed) -> Iterator[str]:
-    if count := passed.targets:
-        yield (
-            f"a bar's high or low passed the take-profit target of {count:,} position{'s' if count > 1 else ''};"
-            " take-profit targets act only on the close, as in a swarm, so an order resting at an exchange would give"
-            " a different result"
-        )
     if count := passed.limits:
         yield (
             f"a bar's high or low passed the price of {count:,} unfilled limit order{'s' * (count > 1)}; orders fill"

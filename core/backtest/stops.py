@@ -1,7 +1,7 @@
-"""Finds where a backtest's bars trigger the stops that act within the bar.
+"""Finds where a backtest's bars trigger the stops and targets that act within the bar.
 
-A position has the stop that `core.state.wanted_stops` would give it. Its level follows from the fills and the earlier
-closes, never from the bar that it is compared with.
+A position has the levels that `core.state.wanted_stops` would give it. They follow from the fills and the earlier
+closes, never from the bar that they are compared with.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ import numpy as np
 from core.backtest.broker import Order
 from core.backtest.skipping import Holdings
 from core.market.events import MarketData, PanelEvents
-from core.model.stop_fills import stop_fill_ticks
+from core.model.proposals import Reason
+from core.model.stop_fills import stop_fill_ticks, target_fill_ticks
 from core.model.stops import NO_DISTANCES, level_ticks, levels_of
 from core.strategy.ensemble import Said
 from core.strategy.stops import distances_after
@@ -23,7 +24,7 @@ from core.venue.settings import Halt
 
 
 class Triggered(NamedTuple):
-    """A stop that a bar has turned into a market order. The order's step is that of the close before the bar."""
+    """An exit that a bar has turned into a market order. The order's step is that of the close before the bar."""
 
     order: Order
     reason: int
@@ -36,7 +37,10 @@ class _Stop(NamedTuple):
     side: int
     """The side of the position."""
     trigger_ticks: int
+    """The stop's level; 0 without a stop."""
     reason: int
+    target_ticks: int
+    """0 without a target."""
 
 
 class BarStops:
@@ -47,7 +51,7 @@ class BarStops:
         self._order_lots = data.spec.order_lots
         self._halts = halts
         self._distances = [NO_DISTANCES] * len(self._order_lots)
-        self._latest: list[tuple[object, _Stop]] = [(None, _Stop(0, 0, 0, 0))] * len(self._order_lots)
+        self._latest: list[tuple[object, _Stop]] = [(None, _Stop(0, 0, 0, 0, 0))] * len(self._order_lots)
         """Each instrument's latest stop, after the arguments of `levels_of` that gave it."""
         self._fired: dict[int, Order] = {}
         """Each instrument's latest stop order."""
@@ -73,7 +77,7 @@ class BarStops:
         return order._replace(quantity_lots=lots) if order.side == stop.side and lots > 0 else None
 
     def trigger(self, held: Holdings, *, at_open: bool) -> list[Triggered]:
-        """Return the stops that the bar triggers, or with `at_open`, only its open. A stop fires once per bar."""
+        """Return the exits that the bar triggers, or with `at_open`, the stops at its open. Each fires once per bar."""
         stops = self._stops(held)
         if not stops:
             return []
@@ -85,8 +89,12 @@ class BarStops:
         opens, highs, lows, closes = (each.tolist() for each in prices)
         step = held.row - self._data.layout.first_trading_row
         triggered = []
-        for at, side, trigger_ticks, reason in stops:
-            price_ticks = stop_fill_ticks(-side, trigger_ticks, opens[at], highs[at], lows[at], closes[at])
+        for at, side, trigger_ticks, reason, target_ticks in stops:
+            bar = (opens[at], highs[at], lows[at], closes[at])
+            price_ticks = stop_fill_ticks(-side, trigger_ticks, *bar) if trigger_ticks else None
+            if price_ticks is None and target_ticks and not at_open:
+                price_ticks = target_fill_ticks(-side, target_ticks, *bar)
+                reason = Reason.TAKE_PROFIT.value
             if price_ticks is None or not self._is_trading(at, step):
                 continue
             earlier = self._fired.get(at)
@@ -101,20 +109,24 @@ class BarStops:
         return triggered
 
     def last_quiet_row(self, held: Holdings, last: int) -> int:
-        """Return a row, at most `last`, up to which no bar after `held.row` triggers a stop.
+        """Return a row, at most `last`, up to which no bar after `held.row` triggers an exit.
 
         Planning that row ends the skipping, so that the next bar's stops fill before the strategy is called.
         """
         events = self._data.events
-        for at, side, trigger_ticks, _ in self._stops(held):
+        for at, side, trigger_ticks, _, target_ticks in self._stops(held):
             if last == held.row or not isinstance(events, PanelEvents):
                 return held.row
             # The prices of a short position are negated.
             closes = side * events.close[held.row : last + 1, at]
-            worst = closes[1:]
+            worst = peak = closes[1:]
             if events.rest is not None:
-                worst = np.minimum(worst, (side * events.rest[held.row + 1 : last + 1, at, :3]).min(axis=1))
-            is_reached = worst <= side * trigger_ticks
+                others = side * events.rest[held.row + 1 : last + 1, at, :3]
+                worst = np.minimum(worst, others.min(axis=1))
+                peak = np.maximum(peak, others.max(axis=1)) if target_ticks else peak
+            is_reached = worst <= (side * trigger_ticks or -np.inf)
+            if target_ticks:
+                is_reached |= peak >= side * target_ticks
             if trailing_stop := self._distances[at].trailing_stop:
                 best = side * np.maximum.accumulate(closes[:-1])
                 is_reached |= worst <= side * level_ticks(-side, best, trailing_stop)
@@ -137,8 +149,10 @@ class BarStops:
             terms = (side, entry, best or entry, distances)
             if terms != self._latest[at][0]:
                 levels = levels_of(*terms)
-                self._latest[at] = (terms, _Stop(at, side, levels.stop_ticks or 0, levels.stop_reason))
-            if (stop := self._latest[at][1]).trigger_ticks:
+                stop = _Stop(at, side, levels.stop_ticks or 0, levels.stop_reason, levels.take_profit_ticks or 0)
+                self._latest[at] = (terms, stop)
+            stop = self._latest[at][1]
+            if stop.trigger_ticks or stop.target_ticks:
                 stops.append(stop)
         return stops
 

@@ -1,4 +1,4 @@
-"""The price at which a stop order trades on a bar. Backtests and the embedded venue share this rule.
+"""The price at which a stop or a target trades on a bar. Backtests, nodes and the embedded venue share this rule.
 
 The order then trades as a market order against quotes that are modelled around that price, even where the data has an
 order book, because a recorded book shows only the close. It pays the spread and the taker fee, and what the quotes
@@ -21,3 +21,11 @@ def stop_fill_ticks(
         return open_ticks
     worst_ticks = max(high_ticks, close_ticks) if side > 0 else min(low_ticks, close_ticks)
     return trigger_ticks if side * (worst_ticks - trigger_ticks) >= 0 else None
+
+
+def target_fill_ticks(side: int, target_ticks: int, *bar_ticks: int) -> int | None:
+    """Return the price at which a bar reaches a target, or None. The arguments are those of `stop_fill_ticks`.
+
+    A bar does not show whether its high or its low came first, so callers let a stop that it reaches come first.
+    """
+    return stop_fill_ticks(-side, target_ticks, *bar_ticks)

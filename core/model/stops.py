@@ -31,11 +31,11 @@ class Distances(NamedTuple):
     take_profit: float = 0.0
     trailing_stop: float = 0.0
     within_bar: bool = False
-    """Whether the stop-loss and the trailing stop act between closes too. It needs at least one of them."""
+    """Whether the exits act between closes too. It needs at least one of them."""
 
     @property
     def is_valid(self) -> bool:
-        if self.within_bar and not (self.stop_loss or self.trailing_stop):
+        if self.within_bar and not (self.strength or self.take_profit):
             return False
         return 0.0 <= self.stop_loss < 1.0 and 0.0 <= self.take_profit < math.inf and 0.0 <= self.trailing_stop < 1.0
 
@@ -45,6 +45,10 @@ class Distances(NamedTuple):
         if not (self.stop_loss or self.trailing_stop):
             return 0
         return 2 if self.within_bar else 1
+
+    @property
+    def has_stop_within_bar(self) -> bool:
+        return self.within_bar and self.strength > 0
 
 
 NO_DISTANCES: Final = Distances()
@@ -136,18 +140,21 @@ def first_reached(side: int, entry: float, best: float, distances: Distances, cl
 
 
 def prices_until_touch(
-    side: int, entry: float, best: float, *, distances: Distances, bars: Iterable[tuple[int, int]]
+    side: int, entry: float, best: float, *, distances: Distances, bars: Iterable[tuple[int, int, int]]
 ) -> list[int]:
-    """Return the closes before the first bar that touches a stop, and then that stop's level; empty without a touch.
+    """Return the closes before the first bar that touches a stop or a target, and then that level; empty if none does.
 
-    `bars` has each bar's close and its worst price for the position, or 0 if that is unknown. `best` is the
+    `bars` has each bar's close, low and high. The last two are 0 for a bar that does not count. `best` is the
     position's best close before them.
     """
     closes: list[int] = []
-    for close, worst in bars:
+    for close, low, high in bars:
         levels = levels_of(side, entry, best, distances)
+        worst, peak = (low, high) if side > 0 else (high, low)
         if worst and levels.stop_ticks and side * (worst - levels.stop_ticks) <= 0:
             return [*closes, levels.stop_ticks]
+        if peak and levels.take_profit_ticks and side * (peak - levels.take_profit_ticks) >= 0:
+            return [*closes, levels.take_profit_ticks]
         closes.append(close)
         if side * (close - best) > 0:
             best = close

@@ -64,7 +64,7 @@ def move_stop_order(books: StopBooks, stop: StopOrder, state: OrderState) -> Non
 
 def firing_of_touch(books: StopBooks, at: int, report: int) -> Firing | None:
     """Return the firing that a touch causes; None if the position or its stop has gone meanwhile."""
-    if at >= books.portfolio.instruments or not books.tracks.latest.distances[at].within_bar:
+    if at >= books.portfolio.instruments or not books.tracks.latest.distances[at].has_stop_within_bar:
         return None
     levels = books.stop_levels(at)
     return None if levels is None else Firing(at, levels.side, levels.stop_reason, TOUCH, report)

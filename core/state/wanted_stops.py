@@ -64,6 +64,6 @@ def unwanted_stops(state: SwarmState) -> list[str]:
     for name, (request, _) in state.stops.orders.items():
         at = request.instrument
         has_position = state.portfolio.positions.item(at) * request.side < 0 and not state.is_flat(at)
-        if not (has_position and state.tracks.latest.distances[at].within_bar):
+        if not (has_position and state.tracks.latest.distances[at].has_stop_within_bar):
             unwanted.append(name)
     return unwanted

@@ -1,6 +1,6 @@
 """Finds the closes that passed while a position was held but no step was decided, as during a restart.
 
-If a bar touched a stop that acts within the bar while nobody watched, the stop's level counts as one more missed close.
+If a bar touched a level that acts within the bar while nobody watched, that level counts as one more missed close.
 """
 
 from __future__ import annotations
@@ -183,7 +183,7 @@ class MissedBars:
         return {step: prices for step, prices in sorted(known.items()) if step in steps}
 
     def _touches(self, step: int, traded: Callable[[int], bool], basis: Basis) -> dict[int, list[int]]:
-        """Return `prices_until_touch` for each position whose stop an unwatched bar, up to `step`, has touched."""
+        """Return `prices_until_touch` for each position whose level an unwatched bar, up to `step`, has touched."""
         if self._watched_from is None:
             self._watched_from = step + 2
             self._first_entry_prices = basis.entry_prices
@@ -206,8 +206,7 @@ class MissedBars:
                 continue
             bars = []
             for number, bar in self._known(at, range(first, step + 1)).items():
-                worst = bar.low if side > 0 else bar.high
-                bars.append((bar.close, worst if number in unwatched else 0))
+                bars.append((bar.close, bar.low, bar.high) if number in unwatched else (bar.close, 0, 0))
             entry = self._loosest_entry_price(at, side, basis)
             best = tracks.best_close(at, side) or entry
             if prices := prices_until_touch(side, entry, best, distances=tracks.distances[at], bars=bars):

@@ -267,12 +267,12 @@ def _checked_options(symbols: Sequence[str], *values: Any) -> Options | None:
 
 
 def _with_within_bar(options: Options, value: Any, symbols: Sequence[str]) -> Options:
-    """Validate the field `within_bar`, and set it in `options` for the instruments that have a stop."""
-    if value is True and options.stop_loss is options.trailing_stop is unset(len(symbols)):
+    """Validate the field `within_bar`, and set it in `options` for the instruments that have an exit."""
+    if value is True and options.stop_loss is options.take_profit is options.trailing_stop is unset(len(symbols)):
         return options
     is_asked = _for_each("within_bar", value, symbols, missing=1.0) == 1.0
-    has_stop = np.fmax(options.stop_loss, options.trailing_stop) > 0.0
-    within_bar = tuple((is_asked & has_stop).tolist())
+    has_exit = np.fmax(np.fmax(options.stop_loss, options.trailing_stop), options.take_profit) > 0.0
+    within_bar = tuple((is_asked & has_exit).tolist())
     return options._replace(within_bar=within_bar) if any(within_bar) else options
 
 

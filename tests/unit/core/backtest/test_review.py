@@ -45,7 +45,7 @@ def test_levels_passed_within_a_bar_are_counted(tmp_path: Path, side: int, optio
     result = result_of(lambda _: Targets([side], sizes=0.1, rebalance=False, within_bar=False, **options), data)
     assert tuple(result["passed_within_bar"].values()) == passed
     warnings = result["warnings"]
-    assert ["high or low passed" in text for text in warnings] == [True] * sum(passed[1:])
+    assert ["high or low passed" in text for text in warnings] == [True] * passed[2]
 
 
 @pytest.mark.parametrize("fill", ["next-open", "close"])
