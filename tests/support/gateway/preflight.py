@@ -17,7 +17,7 @@ def settings_at(
     monkeypatch.setenv("TRADETUI_VENUE_API_KEY", KEYS.api_key)
     monkeypatch.setenv("TRADETUI_VENUE_API_SECRET", KEYS.secret)
     lines = [
-        f"{day // 28 + 2001}-{day // 28 % 12 + 1:02d}-{day % 28 + 1:02d},S{at},{1 + (day * (at + 3)) % 50 / 100:.2f}"
+        f"{day // 28 + 2001}-{day // 28 % 12 + 1:02d}-{day % 28 + 1:02d},S{at},{1 + (day * (at + 3)) % 10 / 100:.2f}"
         for day in range(600)
         for at in range(symbols)
     ]
