@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.stops import Distances
+from core.strategy.step.books import Books
+from core.strategy.stops import is_loosening
 from core.strategy.user.answers import Options
 
 
@@ -20,6 +23,8 @@ class Levels:
         """float64[changes, 3, instruments]: stop loss, take profit and trailing stop as fractions, or NaN."""
         self._options: Options | None = None
         self._withheld = array("d")
+        self._kept_stops: set[tuple[int, int]] = set()
+        """The instrument and the entry step of each position for which a looser stop was ignored."""
 
     @property
     def has_exits(self) -> bool:
@@ -43,6 +48,20 @@ class Levels:
         rows = np.searchsorted(np.frombuffer(self._steps, np.int64), steps, "right") - 1
         table = np.frombuffer(self._exits).reshape(len(self._steps), 3, -1)
         return np.where(rows < 0, np.nan, table[rows, :, instrument].T)
+
+    def note_kept_stops(self, books: Books, distances: Sequence[Distances]) -> None:
+        """Record the positions whose new `distances` state a looser stop than they have."""
+        for at, own in enumerate(distances):
+            if own.kept_ticks and is_loosening(books, at, own):
+                self._kept_stops.add((at, books.tracks.entry_step(at, books.held_lots[at])))
+
+    def warnings(self) -> list[str]:
+        if not (count := len(self._kept_stops)):
+            return []
+        return [
+            f"a looser stop was ignored for {count:,} position{'s' if count > 1 else ''}, because a stop only tightens;"
+            " to loosen one, return no stop for one bar"
+        ]
 
     def withhold(self, step: int, instruments: Iterable[int], limit_prices: NDArray[np.float64]) -> None:
         """Record that `instruments` got no order at `step`, because their limits were outside the price band."""

@@ -6,7 +6,7 @@ Every test here errs towards planning. `tests/unit/core/backtest/test_skipping.p
 from __future__ import annotations
 
 from collections import Counter
-from operator import mul
+from operator import attrgetter, mul
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -31,6 +31,7 @@ _SCAN_BARS: Final = 128
 """Most bars in one scan for stops or rebalancing; the scan is wasted from the bar at which the signals change."""
 _SCAN_COST_BARS: Final = 3
 """A scan of the no-trade band costs about as much as planning this many bars."""
+_KEPT_TICKS: Final = attrgetter("kept_ticks")
 
 
 class Holdings(NamedTuple):
@@ -78,13 +79,14 @@ class Skipper:
     def due_row(self, held: Holdings, said: Said, plan: Plan, windows: Windows, index: int, stop: int) -> int:
         """Return the first row, at most `stop`, that must be planned even if the strategy repeats `said`.
         `plan` was made at the bar before `held.row`, and `index` is the number of `held.row` in `windows`."""
-        row, options, causes, n = held.row, said.options, self._data.causes, len(held.lots)
+        row, options, causes = held.row, said.options, self._data.causes
         rebalancing = None if options is None else options.rebalancing
         if rebalancing is not None and (rebalancing.is_requested or rebalancing.tolerances is not None):
             return row
         is_fixed = (options is not None and not any(options.rebalance.tolist())) or not any(plan.signals)
-        sets_exits = options and not options.stop_loss is options.take_profit is options.trailing_stop is unset(n)
-        has_exits = sets_exits and any(held.lots)
+        has_exits = options is not None and options.has_exits and any(held.lots)
+        if options is not None and options.has_prices and _awaits_entry(held.tracks, said):
+            return row
         if is_fixed:
             if plan.targets != held.lots or plan.targets.count(0) != plan.signals.count(0):
                 return row
@@ -174,4 +176,16 @@ def _reaches_exit(held: Holdings, options: Options, closes: NDArray[np.int64]) -
         earlier = [held.tracks.best_close(at, side) or entry[at] for at, side in enumerate(sides.tolist())]
         best = np.maximum(np.maximum.accumulate(prices), np.maximum(sides * earlier, sides * entry))
         is_reached |= prices <= sides * level_ticks(-sides, sides * best, options.trailing_stop)
+    if options.has_prices or any(map(_KEPT_TICKS, held.tracks.distances)):
+        levels = np.array([each.prices for each in held.tracks.distances], np.float64).T
+        stop, target, kept = np.where(levels * sides > 0, levels, np.nan)
+        is_reached |= (prices <= np.fmax(stop, kept)) | (prices >= target)
     return is_reached.any(axis=1)
+
+
+def _awaits_entry(tracks: Tracks, said: Said) -> bool:
+    """Return whether a position is not opened only because the close is beyond its stop price or target price."""
+    if not any(tracks.stops):
+        return False
+    each = zip(tracks.stops, tracks.signals, said.votes.sum(axis=1).tolist(), strict=True)
+    return any(stop and signal * vote <= 0 for stop, signal, vote in each)

@@ -17,9 +17,7 @@ from core.backtest.skipping import Holdings
 from core.market.events import MarketData, PanelEvents
 from core.model.proposals import Reason
 from core.model.stop_fills import stop_fill_ticks, target_fill_ticks
-from core.model.stops import NO_DISTANCES, level_ticks, levels_of
-from core.strategy.ensemble import Said
-from core.strategy.stops import distances_after
+from core.model.stops import NO_DISTANCES, Distances, level_ticks, levels_of
 from core.venue.settings import Halt
 
 
@@ -60,10 +58,10 @@ class BarStops:
         self.is_active = False
         """Whether any instrument's stop acts within the bar."""
 
-    def decided(self, said: Said, held_lots: Sequence[int]) -> None:
-        """Take the distances from a step's result, as the log would."""
-        self._distances = distances_after(said, self._distances, held_lots)
-        self.is_active = any(each.within_bar for each in self._distances)
+    def decided(self, distances: list[Distances]) -> None:
+        """Take the distances that a step has changed."""
+        self._distances = distances
+        self.is_active = any(each.within_bar for each in distances)
 
     def rest_of(self, order: Order) -> Order | None:
         """Return what remains of an order after the stops that fired at its open, or None if nothing does.

@@ -53,3 +53,5 @@ RULES_OF_REMEMBERED_VALUES: Final = 7
 """The first version that replicates the attributes that a strategy declares with `remembered`."""
 RULES_OF_CHECKED_DATA: Final = 8
 """The first version whose sessions read any subset of a bar's columns, and refuse doubtful data."""
+RULES_OF_EXIT_PRICES: Final = 8
+"""The first version that replicates stops and targets at a price, and each instrument's last exit."""

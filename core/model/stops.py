@@ -15,6 +15,8 @@ import numpy as np
 
 from core.model.proposals import Reason
 
+LEVEL_MAX_TICKS: Final = 1 << 40
+"""No bar reaches this price."""
 _TOLERANCE: Final = 1e-12
 """Absorbs the rounding error of a level that lies exactly on a tick."""
 _STOP_LOSS: Final = Reason.STOP_LOSS.value
@@ -25,24 +27,49 @@ _UNREACHABLE_FRACTION: Final = 2.0**63
 
 
 class Distances(NamedTuple):
-    """How far a position's exits are from its entry price or its best close, as fractions; 0.0 for none."""
+    """A position's exits, as fractions of its entry price or its best close, or as prices; 0 for none.
+
+    The prices of a short position are negated. So while an order reverses a position, each side has only its own.
+    """
 
     stop_loss: float = 0.0
     take_profit: float = 0.0
     trailing_stop: float = 0.0
     within_bar: bool = False
     """Whether the exits act between closes too. It needs at least one of them."""
+    stop_ticks: int = 0
+    target_ticks: int = 0
+    kept_ticks: int = 0
+    """An earlier level of the position's stop. A stop only tightens, so it never falls back behind this level."""
+
+    @property
+    def prices(self) -> tuple[int, int, int]:
+        return self.stop_ticks, self.target_ticks, self.kept_ticks
+
+    @property
+    def stated_stops(self) -> tuple[float, float, int]:
+        return self.stop_loss, self.trailing_stop, self.stop_ticks
+
+    @property
+    def has_stop(self) -> bool:
+        return bool(self.stop_loss or self.trailing_stop or self.stop_ticks or self.kept_ticks)
+
+    @property
+    def has_target(self) -> bool:
+        return bool(self.take_profit or self.target_ticks)
 
     @property
     def is_valid(self) -> bool:
-        if self.within_bar and not (self.strength or self.take_profit):
+        if self.within_bar and not (self.has_stop or self.has_target):
+            return False
+        if max(map(abs, self.prices)) > LEVEL_MAX_TICKS:
             return False
         return 0.0 <= self.stop_loss < 1.0 and 0.0 <= self.take_profit < math.inf and 0.0 <= self.trailing_stop < 1.0
 
     @property
     def strength(self) -> int:
         """The rank of the stop: 0 if there is none, 1 if it acts at a close, and 2 if it acts within the bar."""
-        if not (self.stop_loss or self.trailing_stop):
+        if not self.has_stop:
             return 0
         return 2 if self.within_bar else 1
 
@@ -113,15 +140,41 @@ def level_ticks(direction: Any, reference: Any, fraction: Any) -> Any:
 @lru_cache(maxsize=1_024)  # Every step and status report needs them, but they change only with a fill or a new extreme.
 def levels_of(side: int, entry: float, best: float, distances: Distances) -> Levels:
     """Return the levels of a position with this average entry price. `best` is its best close since the entry."""
-    stop_loss, take_profit, trailing_stop, _ = distances
+    stop_loss, take_profit, trailing_stop, _, stop_ticks, target_ticks, kept_ticks = distances
     if side * (entry - best) > 0:
         best = entry
-    return Levels(
-        side,
-        int(level_ticks(-side, entry, stop_loss)) if stop_loss else None,
-        int(level_ticks(side, entry, take_profit)) if 0.0 < take_profit < _UNREACHABLE_FRACTION else None,
-        int(level_ticks(-side, best, trailing_stop)) if trailing_stop else None,
-    )
+    stop = int(level_ticks(-side, entry, stop_loss)) if stop_loss else None
+    target = int(level_ticks(side, entry, take_profit)) if 0.0 < take_profit < _UNREACHABLE_FRACTION else None
+    trailing = int(level_ticks(-side, best, trailing_stop)) if trailing_stop else None
+    if side * stop_ticks > 0:
+        stop = _furthest(side, stop, abs(stop_ticks))
+    if side * target_ticks > 0:
+        target = _furthest(-side, target, abs(target_ticks))
+    levels = Levels(side, stop, target, trailing)
+    if side * kept_ticks <= 0:
+        return levels
+    if levels.stop_reason == _TRAILING_STOP:
+        return Levels(side, stop, target, _furthest(side, trailing, abs(kept_ticks)))
+    return Levels(side, _furthest(side, stop, abs(kept_ticks)), target, trailing)
+
+
+def _furthest(direction: int, level: int | None, other: int) -> int:
+    """Return the higher (+1) or the lower (-1) of two levels."""
+    return other if level is None or direction * (other - level) > 0 else level
+
+
+def price_level_ticks(direction: int, price: float, tick_size: float) -> int:
+    """Return the first tick at or above (+1), or at or below (-1), a price in the quote currency."""
+    exact = min(price / tick_size, float(LEVEL_MAX_TICKS))
+    return max(1, int(level_ticks(direction, exact, 0.0)))
+
+
+def is_stop_kept(side: int, entry: float, best: float, distances: Distances) -> bool:
+    """Return whether a position's stop is at an earlier level, because the stated one is looser."""
+    if side * distances.kept_ticks <= 0:
+        return False
+    stated_ticks = levels_of(side, entry, best, distances._replace(kept_ticks=0)).stop_ticks
+    return stated_ticks is not None and side * stated_ticks < distances.kept_ticks
 
 
 def first_reached(side: int, entry: float, best: float, distances: Distances, closes: Iterable[int]) -> int:

@@ -90,6 +90,8 @@ _MISSED_TAG: Final = b"m"  # optional, after the cuts; two uint64 per proposal f
 _PLANNED_TAG: Final = b"p"  # optional, after the extremes; a uint64 follows
 _DISTANCES_TAG: Final = b"d"  # optional, after the planned index; `_DISTANCES` follows for each proposal
 _DISTANCES: Final = struct.Struct("<3d?")
+_LEVELS_TAG: Final = b"t"  # optional, only after the distances; `Distances.prices` follows for each proposal
+_LEVELS: Final = struct.Struct("<3q")
 _LAST_REPORT_TAG: Final = b"r"  # optional, after the distances; a uint64 follows
 _OWN_LIMITS_TAG: Final = b"l"  # optional, after the last report; a uint16 count and that many uint16 follow
 _REMEMBERED_TAG: Final = b"v"  # optional, after the own limits; the values fill the rest of the payload
@@ -311,7 +313,22 @@ def _encode_last_report(last_report: int | None) -> bytes:
 
 
 def _encode_distances(distances: tuple[Distances, ...]) -> bytes:
-    return b"".join([_DISTANCES.pack(*each) for each in distances])
+    parts = [_DISTANCES.pack(*each[:4]) for each in distances]
+    if any(any(each.prices) for each in distances):
+        parts += [_LEVELS_TAG, *(_LEVELS.pack(*each.prices) for each in distances)]
+    return b"".join(parts)
+
+
+def _decode_distances(payload: bytes, offset: int, count: int) -> tuple[tuple[Distances, ...], int]:
+    """Return the distances of `count` proposals at `offset`, and the offset after them."""
+    packed = _slice(payload, offset, count * _DISTANCES.size)
+    rows = list(_DISTANCES.iter_unpack(packed))
+    offset += len(packed)
+    if payload.startswith(_LEVELS_TAG, offset):
+        packed = _slice(payload, offset + 1, count * _LEVELS.size)
+        rows = [row + prices for row, prices in zip(rows, _LEVELS.iter_unpack(packed), strict=True)]
+        offset += 1 + len(packed)
+    return tuple(Distances(*row) for row in rows), offset
 
 
 def opinion_bytes(
@@ -547,9 +564,7 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
         offset += 9
     distances: tuple[Distances, ...] = ()
     if proposals.size and payload.startswith(_DISTANCES_TAG, offset):
-        packed = _slice(payload, offset + 1, proposals.size * _DISTANCES.size)
-        distances = tuple(map(Distances._make, _DISTANCES.iter_unpack(packed)))
-        offset += 1 + len(packed)
+        distances, offset = _decode_distances(payload, offset + 1, proposals.size)
     last_report = None
     if payload.startswith(_LAST_REPORT_TAG, offset):
         (last_report,) = struct.unpack_from("<Q", payload, offset + 1)

@@ -47,7 +47,7 @@ class Tracks(NamedTuple):
     drifting_since: list[int]
     """The step after that rebalance; 0 if this session has made none."""
     distances: list[Distances]
-    """The exits that the strategy asked for last. They apply to a step at which it gives no result."""
+    """The exits of the last decision. They apply to a step at which the strategy gives no result."""
 
     @classmethod
     def undecided(cls, instruments: int) -> Tracks:
@@ -130,10 +130,10 @@ class Tracks(NamedTuple):
         return weights_ppm, since
 
     def to_rows(self) -> tuple[tuple[Any, ...], ...]:
-        """Return each instrument's numbers. Unused weights and distances are left out, so older logs keep their
-        hashes."""
+        """Return each instrument's numbers. Unused weights, distances and prices are left out, so older logs keep
+        their hashes."""
         if any(map(any, self.distances)):
-            return tuple((*numbers, *map(float, distances)) for *numbers, distances in zip(*self, strict=True))
+            return tuple((*numbers, *_row_of(distances)) for *numbers, distances in zip(*self, strict=True))
         has_weights = any(self.weights_ppm) or any(self.drifting_since)
         return tuple(zip(*self[: _FIELDS_WITHOUT_DISTANCES if has_weights else _FIELDS_WITHOUT_WEIGHTS], strict=True))
 
@@ -198,10 +198,15 @@ class Tracks(NamedTuple):
         return self
 
 
+def _row_of(distances: Distances) -> tuple[float, ...]:
+    fractions = tuple(map(float, distances[:4]))
+    return fractions + distances.prices if any(distances.prices) else fractions
+
+
 def _distances_of(
-    stop_loss: float = 0.0, take_profit: float = 0.0, trailing_stop: float = 0.0, within_bar: float = 0.0
+    stop_loss: float = 0.0, take_profit: float = 0.0, trailing_stop: float = 0.0, within_bar: float = 0.0, *prices: int
 ) -> Distances:
-    return Distances(float(stop_loss), float(take_profit), float(trailing_stop), bool(within_bar))
+    return Distances(float(stop_loss), float(take_profit), float(trailing_stop), bool(within_bar), *map(int, prices))
 
 
 class PositionTracks:

@@ -14,6 +14,7 @@ from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, STOP_REASONS, absent_bar, unpack_proposals
 from core.model.rule_history import (
     RULES_OF_CONDITIONS,
+    RULES_OF_EXIT_PRICES,
     RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
     RULES_OF_INSTRUMENT_STATES,
@@ -61,6 +62,8 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= (RULES_OF_NARROW_LINKS if value.condition is Condition.NARROW_LINK else RULES_OF_CONDITIONS)
     if isinstance(value, ExitBatch):
         return rules >= (RULES_OF_STOPS if value.are_stops else RULES_OF_URGENT_EXITS)
+    if isinstance(value, DecisionBatch) and any(any(each.prices) for each in value.distances):
+        return rules >= RULES_OF_EXIT_PRICES
     if isinstance(value, DecisionBatch) and value.remembered is not None:
         return rules >= RULES_OF_REMEMBERED_VALUES
     if isinstance(value, DecisionBatch) and (value.distances or value.last_report is not None):

@@ -501,6 +501,7 @@ class Targets(NamedTuple):
 
     Each field of `Targets` after `signals` is one value for all instruments, or one value per instrument. A dict or a
     pandas Series is aligned by symbol; an omitted instrument gets the signal 0, or the field's default.
+    While a position is open, its stop only tightens. To loosen it, return no stop for one bar.
     """
 
     signals: Any
@@ -518,7 +519,11 @@ class Targets(NamedTuple):
     rebalance: Any = True
     """If False, trade to the full size when the signal changes sign, and otherwise leave the position alone."""
     within_bar: Any = True
-    """If False, `stop_loss` and `trailing_stop` act only at a bar's close, and do not rest at the exchange."""
+    """If False, stops act only at a bar's close, and do not rest at the exchange."""
+    stop_price: Any = math.nan
+    """Exit when the price falls to this level, or for a short position, rises to it. NaN: no such exit."""
+    target_price: Any = math.nan
+    """Take the profit at this price. NaN: no such exit."""
 
 
 class Weights(NamedTuple):
@@ -540,7 +545,11 @@ class Weights(NamedTuple):
     trailing_stop: Any = math.nan
     """Exit when the price is worse than the best close since entry by this fraction. NaN: no such exit."""
     within_bar: Any = True
-    """If False, `stop_loss` and `trailing_stop` act only at a bar's close, and do not rest at the exchange."""
+    """If False, stops act only at a bar's close, and do not rest at the exchange."""
+    stop_price: Any = math.nan
+    """Exit when the price falls to this level, or for a short position, rises to it. NaN: no such exit."""
+    target_price: Any = math.nan
+    """Take the profit at this price. NaN: no such exit."""
 
 
 @cache

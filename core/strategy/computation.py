@@ -81,5 +81,4 @@ class Computation:
 
     def changed_distances(self, proposals: NDArray[np.void]) -> tuple[Distances, ...]:
         """Return `DecisionBatch.distances` for some of this step's proposals."""
-        books = self.inputs.books
-        return changed_distances(self.said, books.tracks.distances, proposals, held_lots=books.held_lots)
+        return changed_distances(self.said, self.inputs.books, self.inputs.basis.tick_sizes, proposals)

@@ -1,85 +1,157 @@
-"""Finds the stops that apply at a step, and the distances that its decisions must carry into the log."""
+"""Finds the stops that apply at a step, and the distances that its decisions must carry into the log.
+
+A stop only tightens while its position is open. Whenever a looser statement, or a fill that changes the entry price,
+could move it back, its level enters the log as `Distances.kept_ticks`. It is dropped with the stop or the position.
+"""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Sequence
 from functools import lru_cache
+from itertools import compress
 
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.stops import NO_DISTANCES, Distances, first_reached
+from core.model.stops import NO_DISTANCES, Distances, first_reached, is_stop_kept, levels_of, price_level_ticks
 from core.strategy.ensemble import Said
 from core.strategy.step.books import Books
-from core.strategy.user.answers import Options, unset
 
 
-def distances_in(options: Options | None) -> list[Distances]:
-    """Return the distances that a strategy asks for, by instrument; an empty list if it asks for none."""
-    if options is None:
-        return []
-    exits = (options.stop_loss, options.take_profit, options.trailing_stop)
-    none = unset(len(options.rebalance))
-    if all(each is none for each in exits):
-        return []
-    within_bar = options.within_bar or [False] * len(none)
-    return list(_converted(np.array(exits, np.float64).tobytes(), tuple(within_bar)))
+def distances_after(said: Said, books: Books, tick_sizes: Sequence[float]) -> list[Distances]:
+    """Return the exits that apply from this close on. The list is shared: do not modify it.
 
-
-@lru_cache(maxsize=2)  # Most strategies ask for the same distances at every step.
-def _converted(exits: bytes, within_bar: tuple[bool, ...]) -> tuple[Distances, ...]:
-    columns = np.fmax(np.frombuffer(exits), 0.0).reshape(-1, len(within_bar)).tolist()
-    return tuple(map(Distances._make, zip(*columns, within_bar, strict=True)))
-
-
-def distances_after(said: Said, logged: Sequence[Distances], held_lots: Sequence[int]) -> list[Distances]:
-    """Return each instrument's distances once a step is decided. A strategy that gave no result changes none."""
+    A strategy that gave no result changes none.
+    """
+    logged = books.tracks.distances
     if said.is_silent:
-        return list(logged)
-    wanted = distances_in(said.options) or [NO_DISTANCES] * len(logged)
-    if wanted == logged:
-        return wanted
+        return logged
+    wanted = _stated(said, books, tick_sizes)
+    if wanted == logged and wanted.count(NO_DISTANCES) == len(wanted):
+        return logged
+    wanted = wanted.copy()
     votes = said.votes.sum(axis=1).tolist()
-    for at, lots in enumerate(held_lots):
-        is_closing = lots and votes[at] * lots <= 0 and _closes_at_any_price(said, at)
-        if is_closing and wanted[at] == NO_DISTANCES:  # The order may fail, and the strategy after it.
-            wanted[at] = logged[at]
-    return wanted
+    for at, lots in compress(enumerate(books.held_lots), books.held_lots):
+        is_closing = votes[at] * lots <= 0
+        is_next_position = not is_closing and lots * books.expected_lots[at] <= 0
+        if is_closing and wanted[at] == NO_DISTANCES and _closes_at_any_price(said, at):
+            wanted[at] = logged[at]  # The order may fail, and the strategy after it.
+        elif wanted[at].has_stop and not is_next_position and at not in books.remainders:
+            wanted[at] = _tightened(books, at, wanted[at])
+    return logged if wanted == logged else wanted
+
+
+def _stated(said: Said, books: Books, tick_sizes: Sequence[float]) -> list[Distances]:
+    """Return the exits that the strategy asks for. Its prices are for the side of its signal."""
+    options = said.options
+    if options is None or not options.has_exits:
+        return [NO_DISTANCES] * len(books.closes)
+    fractions = options.stop_loss.tobytes() + options.take_profit.tobytes() + options.trailing_stop.tobytes()
+    stated = _converted(fractions, options.within_bar or (False,) * len(books.closes))
+    if not options.has_prices:
+        return stated
+    stated = stated.copy()
+    each = zip(said.votes.sum(axis=1).tolist(), options.stop_price.tolist(), options.target_price.tolist(), strict=True)
+    for at, (vote, stop_price, target_price) in enumerate(each):
+        stop_loss, take_profit, trailing_stop, within_bar = stated[at][:4]
+        direction = vote or (0 if _closes_at_any_price(said, at) else books.held_lots[at])
+        stop_ticks = target_ticks = 0
+        if direction:
+            side = 1 if direction > 0 else -1
+            if stop_price > 0.0:
+                stop_ticks = side * price_level_ticks(-side, stop_price, tick_sizes[at])
+            if target_price > 0.0:
+                target_ticks = side * price_level_ticks(side, target_price, tick_sizes[at])
+        elif not (stop_loss or take_profit or trailing_stop):
+            within_bar = False
+        stated[at] = Distances(stop_loss, take_profit, trailing_stop, within_bar, stop_ticks, target_ticks)
+    return stated
+
+
+@lru_cache(maxsize=2)  # Most strategies ask for the same fractions at every step.
+def _converted(fractions: bytes, within_bar: tuple[bool, ...]) -> list[Distances]:
+    columns = np.fmax(np.frombuffer(fractions), 0.0).reshape(-1, len(within_bar)).tolist()
+    return list(map(Distances, *columns, within_bar))
+
+
+def _tightened(books: Books, at: int, wanted: Distances) -> Distances:
+    """Return an open position's `wanted` exits, with the level of its stop if that could otherwise loosen."""
+    logged = books.tracks.distances[at]
+    side, entry, best = _terms(books, at)
+    follows_entry = wanted.stop_loss or (wanted.trailing_stop and side * (entry - best) >= 0)
+    level = levels_of(side, entry, best, logged).stop_ticks or 0
+    if wanted[:-1] == logged[:-1]:
+        is_new = follows_entry and side * level != logged.kept_ticks
+        return logged._replace(kept_ticks=side * level) if is_new else logged
+    stated = levels_of(side, entry, best, wanted).stop_ticks or 0
+    if level and (not stated or side * (level - stated) > 0):
+        return wanted._replace(kept_ticks=side * level)
+    return wanted._replace(kept_ticks=side * stated) if follows_entry else wanted
+
+
+def is_loosening(books: Books, at: int, distances: Distances) -> bool:
+    """Return whether a held position's new `distances` have changed its stop to a level that is ignored."""
+    return distances.stated_stops != books.tracks.distances[at].stated_stops and is_stop_kept(
+        *_terms(books, at), distances
+    )
+
+
+def _terms(books: Books, at: int) -> tuple[int, float, float]:
+    """Return a held position's side, its entry price, and its best close before this one."""
+    side = 1 if books.held_lots[at] > 0 else -1
+    entry = books.entry_prices[at]
+    best = books.tracks.best_close(at, side) or entry
+    if books.missed and at in books.missed:
+        best = side * max(side * close for close in (best, *books.missed[at]))
+    return side, entry, best
 
 
 def changed_distances(
-    said: Said, logged: Sequence[Distances], proposals: NDArray[np.void], held_lots: Sequence[int] = ()
+    said: Said, books: Books, tick_sizes: Sequence[float], proposals: NDArray[np.void]
 ) -> tuple[Distances, ...]:
-    """Return `DecisionBatch.distances` for a step's proposals."""
-    wanted = distances_after(said, logged, held_lots)
-    if wanted == list(logged):
+    """Return `DecisionBatch.distances` for some of a step's proposals."""
+    wanted = distances_after(said, books, tick_sizes)
+    if wanted is books.tracks.distances:
         return ()
     return tuple(wanted[at] for at in proposals["instrument"].tolist())
 
 
 def triggered_stops(books: Books, said: Said, signals: list[float], distances: Sequence[Distances]) -> list[int]:
-    """Return the `Reason` of each instrument's stop, or 0. A stop stays in force while the signal keeps its sign."""
+    """Return the `Reason` of each instrument's stop, or 0. A stop stays in force while the signal keeps its sign.
+
+    No position is opened while the close is beyond its stop price or its target price.
+    """
     tracks = books.tracks
     stops = [0] * len(signals)
     if any(tracks.stops):
         each = zip(signals, tracks.signals, tracks.stops, strict=True)
         stops = [stop if signal * last > 0 else 0 for signal, last, stop in each]
     for at, own in enumerate(distances):
+        if stops[at] or own == NO_DISTANCES:
+            continue
         lots = books.expected_lots[at]
-        if stops[at] or lots * books.held_lots[at] <= 0 or own == NO_DISTANCES or at in books.remainders:
-            continue
-        if signals[at] * lots <= 0 and _closes_at_any_price(said, at):
-            continue
-        side = 1 if lots > 0 else -1
-        entry = books.entry_prices[at]
-        # A stop may have been reached at a missed close from which the price has since recovered.
-        missed = books.missed.get(at, ()) if books.missed else ()
-        best = tracks.best_close(at, side) or entry
-        if missed and tracks.distances[at].within_bar:  # That stop would have sold before the strategy could move it.
-            stops[at] = first_reached(side, entry, best, tracks.distances[at], closes=missed)
-        stops[at] = stops[at] or first_reached(side, entry, best, own, closes=(*missed, books.closes[at]))
+        is_open = lots * books.held_lots[at] > 0 and at not in books.remainders
+        if is_open and (signals[at] * lots > 0 or not _closes_at_any_price(said, at)):
+            stops[at] = _reached(books, at, own)
+        elif signals[at] and (own.stop_ticks or own.target_ticks):
+            close = books.closes[at]
+            prices = Distances(stop_ticks=own.stop_ticks, target_ticks=own.target_ticks)
+            stops[at] = levels_of(1 if signals[at] > 0 else -1, close, close, prices).reached_by(close)
     return stops
+
+
+def _reached(books: Books, at: int, own: Distances) -> int:
+    """Return the `Reason` of the exit that an open position has reached, or 0."""
+    side, entry, best = _terms(books, at)
+    # A stop may have been reached at a missed close from which the price has since recovered.
+    if books.missed and (missed := books.missed.get(at)):
+        earlier_best = books.tracks.best_close(at, side) or entry
+        # The prices that the strategy states now were not in force at those closes.
+        for distances in (books.tracks.distances[at], Distances(*own[:4])):
+            if reason := first_reached(side, entry, earlier_best, distances, closes=missed):
+                return reason
+    return levels_of(side, entry, best, own).reached_by(books.closes[at])
 
 
 def _closes_at_any_price(said: Said, at: int) -> bool:

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 from core.market.live.live_market import LiveMarket
 from core.model.scale import MarketScale
-from core.model.stops import NO_DISTANCES
+from core.model.stops import NO_DISTANCES, Distances
 from core.runtime.session.takeover import OpenLot, Position
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import Tracks
@@ -47,6 +47,7 @@ class PositionConverter:
             decided_ms=self._closing_ms(tracks.steps[at]) if was_decided else 0,
             weight_ppm=tracks.weights_ppm[at],
             distances=tracks.distances[at],
+            tick_size=tick,
             commission=shortfall.commission_lots * lot,
             withdrawn=shortfall.transferred_lots * lot,
             is_drained=shortfall.is_drained,
@@ -99,8 +100,17 @@ class PositionConverter:
             lows=[low],
             weights_ppm=[position.weight_ppm],
             drifting_since=[0],  # This session has made no rebalance yet.
-            distances=[position.distances or NO_DISTANCES],
+            distances=[self.to_distances(at, position)],
         )
+
+    def to_distances(self, at: int, position: Position) -> Distances:
+        """Return the position's exits in this session's ticks. A stop between two ticks gets the tighter one."""
+        distances = position.distances or NO_DISTANCES
+        # A short position's prices are negated, so rounding up tightens on both sides.
+        stop, target, kept = (
+            math.ceil(ticks * position.tick_size / self.scale.ticks[at].step) for ticks in distances.prices
+        )
+        return distances._replace(stop_ticks=stop, target_ticks=target, kept_ticks=kept)
 
     def to_shortfall(self, at: int, position: Position) -> Shortfall:
         """Return the shortfall, rounded up, so that a larger lot leaves nothing to be bought again."""

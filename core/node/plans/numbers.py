@@ -16,6 +16,7 @@ from core.state.remembered import UNCHANGED, unpack
 from core.strategy.computation import Computation
 from core.strategy.ensemble import Said
 from core.strategy.remembered.codec import split_floats
+from core.strategy.user.answers import EXIT_FIELDS, Options
 
 RELATIVE_TOLERANCE: Final = 1e-5
 """About a hundred times the precision of float32, in which most models compute."""
@@ -27,13 +28,12 @@ REMEMBERED_TOLERANCE: Final = 1e-9
 """The absolute tolerance for a remembered float. It may be the price of a coin that costs a millionth."""
 KEPT_TOLERANCE: Final = 1e-12
 """The whole, relative tolerance for a remembered float that a step has kept. A leader's changes of it would add up."""
-_EXITS: Final = ("stop_loss", "take_profit", "trailing_stop")
 
 
 def _arrays(said: Said) -> dict[str, NDArray[np.float64]]:
     named = {"votes": said.votes, "sizes": said.sizes, "limit_prices": said.limit_prices}
     if said.options is not None:
-        named |= {name: getattr(said.options, name) for name in _EXITS}
+        named |= {name: getattr(said.options, name) for name in EXIT_FIELDS}
     return {name: values for name, values in named.items() if values is not None}
 
 
@@ -67,9 +67,7 @@ def with_numbers(own: Said, numbers: bytes) -> Said | None:
         adopted[name] = other
     options = own.options
     if options is not None:
-        options = options._replace(
-            stop_loss=adopted["stop_loss"], take_profit=adopted["take_profit"], trailing_stop=adopted["trailing_stop"]
-        )
+        options = Options._make((*(adopted[name] for name in EXIT_FIELDS), *options[len(EXIT_FIELDS) :]))
     return replace(
         own,
         votes=adopted["votes"],

@@ -68,6 +68,8 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     """The weight at the last rebalance by `Weights`, in millionths of equity; otherwise 0."""
     distances: Distances | None = None
     """None if the session's log has no stops, as before version 6 of the rules."""
+    tick_size: Decimal = Decimal(0)
+    """The unit of `Distances.prices`."""
     commission: Decimal = Decimal(0)
     """This field and the next two are those of `core.state.shortfalls.Shortfall`, in units of the base asset."""
     withdrawn: Decimal = Decimal(0)

@@ -25,6 +25,8 @@ _NAN_HINT: Final = "; if a window is longer than the history, set `history` in t
 _SCALARS: Final = frozenset((float, int, bool))
 _NUMBERS: Final = _SCALARS | {np.float64, np.bool_}
 _BOOLEAN_FIELDS: Final = frozenset(("rebalance", "within_bar"))
+EXIT_FIELDS: Final = ("stop_loss", "take_profit", "trailing_stop", "stop_price", "target_price")
+"""The fields that `Targets`, `Weights` and `Options` share. `Options` begins with them."""
 LEVERAGE_MAX: Final = 4.0
 """Largest sum of absolute weights on a margin account, which is what the embedded venue lends."""
 _SUM_ROUNDING: Final = 1e-3
@@ -49,11 +51,22 @@ class Options(NamedTuple):
     stop_loss: NDArray[np.float64]
     take_profit: NDArray[np.float64]
     trailing_stop: NDArray[np.float64]
+    stop_price: NDArray[np.float64]
+    target_price: NDArray[np.float64]
     rebalance: NDArray[np.bool_]
     rebalancing: Rebalancing | None = None
     """Set only for `Weights`, whose signs are then the signals, and whose absolute values are the sizes."""
     within_bar: tuple[bool, ...] = ()
     """Whether each instrument has a stop that acts within the bar; empty if none has."""
+
+    @property
+    def has_prices(self) -> bool:
+        return not self.stop_price is self.target_price is unset(len(self.rebalance))
+
+    @property
+    def has_exits(self) -> bool:
+        has_fractions = not self.stop_loss is self.take_profit is self.trailing_stop is unset(len(self.rebalance))
+        return has_fractions or self.has_prices
 
 
 class Answer(NamedTuple):
@@ -97,14 +110,15 @@ def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = 
 def fields_of(answer: Answer) -> dict[str, Any]:
     """Return the fields of the `Targets` or `Weights` behind `answer`, each as an array by instrument."""
     none = unset(len(answer.signals))
-    options = answer.options or Options(none, none, none, np.ones(len(none), np.bool_))
+    options = answer.options or Options(none, none, none, none, none, np.ones(len(none), np.bool_))
     within_bar = np.array(options.within_bar or [False] * len(none))
+    exits = dict(zip(EXIT_FIELDS, options, strict=False))
     if options.rebalancing is None:
-        return Targets(*answer[:3], *options[:4], within_bar)._asdict()
+        return Targets(*answer[:3], rebalance=options.rebalance, within_bar=within_bar, **exits)._asdict()
     is_requested, tolerances = options.rebalancing
     requests = np.full(len(none), is_requested)
     weights = answer.signals * answer.sizes
-    return Weights(weights, requests, np.array(tolerances or none), *options[:3], within_bar)._asdict()
+    return Weights(weights, requests, np.array(tolerances or none), within_bar=within_bar, **exits)._asdict()
 
 
 def fingerprint(result: Any) -> object:
@@ -192,6 +206,8 @@ def _weights_answer(result: Weights, symbols: Sequence[str], *, is_spot: bool) -
         stop_loss=_for_each("stop_loss", result.stop_loss, symbols),
         take_profit=_for_each("take_profit", result.take_profit, symbols),
         trailing_stop=_for_each("trailing_stop", result.trailing_stop, symbols),
+        stop_price=_for_each("stop_price", result.stop_price, symbols),
+        target_price=_for_each("target_price", result.target_price, symbols),
         rebalance=np.zeros(len(symbols), np.bool_),
         rebalancing=rebalancing,
     )
@@ -250,17 +266,17 @@ def _options(targets: Targets, symbols: Sequence[str]) -> Options | None:
 def _constant_options(n: int, *values: float) -> Options | None:
     """Validate scalar exits and `rebalance`. Cached, as most strategies return the same values at every step."""
     options = _checked_options(("",) * n, *values)
-    for array in options[:4] if options else ():
+    for array in options[: len(EXIT_FIELDS) + 1] if options else ():
         array.flags.writeable = False
     return options
 
 
 def _checked_options(symbols: Sequence[str], *values: Any) -> Options | None:
-    stop_loss, take_profit, trailing_stop = exits = [
-        _for_each(name, value, symbols) for name, value in zip(Options._fields[:3], values, strict=False)
-    ]
-    rebalance = _for_each("rebalance", values[3], symbols, missing=1.0) == 1.0
-    options = _with_within_bar(Options(stop_loss, take_profit, trailing_stop, rebalance), values[4], symbols)
+    """Validate the fields of `Targets` after `limit_prices`."""
+    given = dict(zip(Targets._fields[3:], values, strict=True))
+    exits = [_for_each(name, given[name], symbols) for name in EXIT_FIELDS]
+    rebalance = _for_each("rebalance", given["rebalance"], symbols, missing=1.0) == 1.0
+    options = _with_within_bar(Options._make((*exits, rebalance, None, ())), given["within_bar"], symbols)
     if rebalance.all() and all(np.isnan(each).all() for each in exits):
         return None
     return options
@@ -268,10 +284,10 @@ def _checked_options(symbols: Sequence[str], *values: Any) -> Options | None:
 
 def _with_within_bar(options: Options, value: Any, symbols: Sequence[str]) -> Options:
     """Validate the field `within_bar`, and set it in `options` for the instruments that have an exit."""
-    if value is True and options.stop_loss is options.take_profit is options.trailing_stop is unset(len(symbols)):
+    if value is True and not options.has_exits:
         return options
     is_asked = _for_each("within_bar", value, symbols, missing=1.0) == 1.0
-    has_exit = np.fmax(np.fmax(options.stop_loss, options.trailing_stop), options.take_profit) > 0.0
+    has_exit = np.fmax.reduce(np.array(options[: len(EXIT_FIELDS)])) > 0.0
     within_bar = tuple((is_asked & has_exit).tolist())
     return options._replace(within_bar=within_bar) if any(within_bar) else options
 
@@ -282,6 +298,8 @@ _EXPECTED: Final = {
     "stop_loss": "a fraction above 0 and below 1, such as 0.05 for 5 %",
     "trailing_stop": "a fraction above 0 and below 1, such as 0.05 for 5 %",
     "take_profit": "a fraction above 0, such as 0.05 for 5 %",
+    "stop_price": "a price above 0, or NaN for none",
+    "target_price": "a price above 0, or NaN for none",
     "tolerance": "a fraction of equity from 0 to below 1, such as 0.05 for 5 percentage points",
     "rebalance": "True or False",
     "within_bar": "True or False",
@@ -299,7 +317,7 @@ def _is_invalid(name: str, values: Any) -> Any:
         return (values < 0.0) | (values >= 1.0)
     if name in ("sizes", "limit_prices"):
         return (values < 0.0) | (values == math.inf)
-    return (values <= 0.0) | (values >= (math.inf if name == "take_profit" else 1.0))
+    return (values <= 0.0) | (values >= (1.0 if name in ("stop_loss", "trailing_stop") else math.inf))
 
 
 def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = math.nan) -> NDArray[np.float64]:

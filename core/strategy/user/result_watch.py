@@ -73,7 +73,8 @@ class ResultWatch:
             if value > 1.0 and _looks_like_price(value, float(market.closes[at, -1])):
                 self._take_profit_problem = (
                     f"sets take_profit={value:g} for {market.symbols[at]}, which looks like a price but means a gain"
-                    f" of {100 * value:,.0f} %; give a fraction of the entry price, such as 0.1 for 10 %"
+                    f" of {100 * value:,.0f} %; give a fraction of the entry price, such as 0.1 for 10 %, or use"
+                    " target_price"
                 )
                 return
 
