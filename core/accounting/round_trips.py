@@ -19,13 +19,13 @@ from typing import Final
 
 import msgspec
 
+from core.model.closed_trades import TRANSFER_REASON
 from core.runtime.plain_text import Cell
 
 ROUND_TRIP_COLUMNS: Final = (
     *("instrument", "side", "entry_time", "exit_time", "exit_reason", "bars"),
     *("quantity", "entry_price", "exit_price", "fees", "profit", "return"),
 )
-TRANSFER_REASON: Final = "transfer"
 
 _DIGITS: Final = 12
 """Significant digits of a sum that are safe from floating-point error."""

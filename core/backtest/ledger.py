@@ -14,7 +14,9 @@ from core.backtest.broker import Order
 from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES
 from core.market.events import MarketData
 from core.market.spec import scaled
+from core.model.orders.rules import OrderGrid
 from core.model.records import OrderState
+from core.state.last_exits import LastExit, LastExits, ends_position
 from core.state.portfolio import Fill, Portfolio
 
 _CLOSES_AT_ONCE: Final = 1 << 18
@@ -34,6 +36,8 @@ class Ledger:
         """The lots held at the start and their cost in quanta, by instrument."""
         self.stop_prices: dict[int, int] = {}
         """The price in ticks at which each stop order was triggered, by the order's index."""
+        self.last_exits: LastExits = {}
+        self._grids = list(map(OrderGrid, data.spec.order_lots))
         self._turnover = 0
         self._data = data
         self._orders = array("q")
@@ -78,6 +82,13 @@ class Ledger:
             value += fill.quantity * fill.price
             fee += fill.fee
         self._turnover += value
+        at = order.instrument
+        left = self.portfolio.positions.item(at)
+        held = left - order.side * lots
+        if fills and order.side * held < 0:
+            price_ticks = fills[-1].price
+            if ends_position(before_lots=held, after_lots=left, price_ticks=price_ticks, grid=self._grids[at]):
+                self.last_exits = {**self.last_exits, at: LastExit(order.step + 1, price_ticks, reason)}
         self._orders.fromlist([*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee])
 
     def book_stop(

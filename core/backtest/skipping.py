@@ -16,6 +16,7 @@ from core.market.events import MarketData
 from core.model.cuts import Cut
 from core.model.stops import level_ticks
 from core.runtime.settings import Settings
+from core.state.last_exits import LastExits
 from core.state.limits import Limits
 from core.state.position_tracks import Tracks
 from core.strategy.decide import OWN_DECISION
@@ -42,10 +43,11 @@ class Holdings(NamedTuple):
     cash: int
     entry_prices: list[float]
     tracks: Tracks
+    last_exits: LastExits
 
     def books(self, data: MarketData, row: int) -> Books:
         """Return the books at `row`, with tracks that include the closes of the skipped bars."""
-        first, lots, cash, entry_prices, tracks = self
+        first, lots, cash, entry_prices, tracks, last_exits = self
         ticks, step = data.events.closes(first, row + 1), row - data.layout.first_trading_row
         if row > first:
             steps = [step - 1] * len(lots)
@@ -60,9 +62,8 @@ class Holdings(NamedTuple):
             fields = (steps, last, tracks.signals, tracks.targets, tracks.stops, *course, *weighted, tracks.distances)
             tracks = tuple.__new__(Tracks, fields)  # twice as fast as `Tracks(...)`
         closes, none = ticks[-1].tolist(), [0] * len(lots)
-        return Books(
-            step, closes, lots, none, none, lots, cash, cash + sum(map(mul, lots, closes)), entry_prices, tracks
-        )
+        equity = cash + sum(map(mul, lots, closes))
+        return Books(step, closes, lots, none, none, lots, cash, equity, entry_prices, tracks, last_exits=last_exits)
 
 
 class Skipper:

@@ -36,7 +36,7 @@ class _Prices(Market):
             "all_signals() cannot read positions, cash or equity; use the exits of Targets, or signals()"
         )
 
-    positions = cash = _held = property(_refuse)
+    positions = cash = _held = _levels = last_exits = property(_refuse)
 
 
 class SignalTable:

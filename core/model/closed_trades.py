@@ -11,6 +11,7 @@ from core.model.proposals import Reason
 EXITS_KEPT: Final = 30
 EXIT_LAYOUT: Final = struct.Struct("<IHBqddddII")
 """The fields of an `ExitRow`, in order."""
+TRANSFER_REASON: Final = "transfer"
 UNKNOWN_REASON: Final = "unknown"
 _REASON_WORDS: Final[dict[int | None, str]] = {
     **{reason: reason.name.lower().replace("_", " ") for reason in Reason},

@@ -34,6 +34,7 @@ __all__ = [
     "Book",
     "Forecast",
     "Indicators",
+    "LastExits",
     "Market",
     "Parameter",
     "Strategy",

@@ -14,6 +14,7 @@ from core.state.agreed_bars import AgreedBars
 from core.state.condition import InjectedCondition
 from core.state.exits import UnfinishedExits
 from core.state.generations import Generations
+from core.state.last_exits import LastExits, exit_rows
 from core.state.limits import Limits, limit_values
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
@@ -41,6 +42,7 @@ class HashedState(Protocol):
     live_bars: AgreedBars | None
     tracks: PositionTracks
     exits: UnfinishedExits
+    last_exits: LastExits
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
     rested_steps: dict[int, int]
@@ -92,6 +94,8 @@ def hash_state(state: HashedState) -> bytes:
         parts.append(repr(state.injected.to_row()).encode())
     if state.exits:
         parts.append(repr(state.exits.to_rows()).encode())
+    if state.last_exits:
+        parts.append(repr(("last exits", exit_rows(state.last_exits))).encode())
     if state.shortfalls:
         parts.append(repr(state.shortfalls.to_rows()).encode())
     if state.stops:

@@ -7,8 +7,10 @@ from typing import Any, Final, Protocol
 
 from core.model.orders import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
 from core.model.orders.ends import LATE_VETO_REASONS
+from core.model.orders.rules import OrderGrid
 from core.model.records import OrderState
 from core.model.rule_history import (
+    RULES_OF_EXIT_PRICES,
     RULES_OF_GENERATIONS,
     RULES_OF_KEPT_COINS,
     RULES_OF_OWN_UNITS,
@@ -18,10 +20,12 @@ from core.model.rule_history import (
 )
 from core.model.stops import Firing
 from core.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch
+from core.state.last_exits import BY_TRANSFER, LastExit, LastExits, ends_position
 from core.state.portfolio import ClosedTrade, Fill, TradingResults
 from core.state.shortfalls import Shortfalls
 from core.state.stop_reports import StopBooks, fire, firing_of_touch, move_stop_order, stop_fill
 from core.state.stops import StopOrder
+from core.state.venue_rules import VenueRules
 
 CLOSED_STATES: Final = frozenset(
     {OrderState.FILLED, OrderState.CANCELLED, OrderState.REJECTED, OrderState.EXPIRED, OrderState.DENIED}
@@ -38,6 +42,8 @@ class Books(StopBooks, Protocol):
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
     rested_steps: dict[int, int]
+    venue_rules: VenueRules
+    last_exits: LastExits
 
     @property
     def logs_stops(self) -> bool: ...
@@ -139,7 +145,11 @@ class _Booking:
             row = (sequence, trade_id, 0, price, 0, order, code)
         if quantity > 0:
             fill = Fill(name, trade_id, decision.instrument, decision.side, quantity, price, fee, decision.step)
+            before_lots = books.portfolio.positions.item(fill.instrument)
             books.portfolio.book(fill, self.closed_trades)
+            if has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=price):
+                reason = decision.batch().proposals["reason"].item(decision.position)
+                note_exit(books, fill.instrument, price_ticks=price, reason=reason)
             self.fills.append(fill)
         state = REPORT_STATES[code]
         if state in CLOSED_STATES:
@@ -169,7 +179,10 @@ class _Booking:
         sequence, trade_id, quantity, price, fee, _, code = row
         if quantity > 0:
             fill = stop_fill(books, stop, trade_id=trade_id, lots=quantity, price=price, fee=fee)
+            before_lots = books.portfolio.positions.item(fill.instrument)
             books.portfolio.book(fill, self.closed_trades)
+            if has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=price):
+                note_exit(books, fill.instrument, price_ticks=price, reason=stop.reason)
             self.fills.append(fill)
             self._fire(Firing(fill.instrument, -fill.side, stop.reason, name, sequence))
         if trade_id:
@@ -183,6 +196,23 @@ class _Booking:
         self.firings.append(firing)
 
 
+def has_ended(books: Books, at: int, *, before_lots: int, price_ticks: int) -> bool:
+    """Return whether the trade that was just booked has ended a position, and the log version records that."""
+    grids = books.venue_rules.grids
+    return books.rules >= RULES_OF_EXIT_PRICES and ends_position(
+        before_lots=before_lots,
+        after_lots=books.portfolio.positions.item(at),
+        price_ticks=price_ticks,
+        grid=grids[at] if grids else OrderGrid(books.spec.order_lots[at]),
+    )
+
+
+def note_exit(books: Books, at: int, *, price_ticks: int, reason: int, after_step: int = -1) -> None:
+    """Record an exit after the last decided step, or after `after_step` if that is later. Reports carry no time."""
+    step = max(books.decided_step.item(at), after_step) + 1
+    books.last_exits = {**books.last_exits, at: LastExit(step, price_ticks, reason)}
+
+
 def book_transfer(books: Books, at: int, *, lots: int, fee: int, state: str) -> Fill | None:
     """Book a TRANSFER report, whose cash is minus its `fee`. Return it as a fill if it has a price or a result."""
     step = books.decided_step.item(at)
@@ -193,7 +223,10 @@ def book_transfer(books: Books, at: int, *, lots: int, fee: int, state: str) -> 
     price = _last_price(books, at)
     if books.rules >= RULES_OF_PRICED_TRANSFERS:
         price = transfer_price_ticks(state, lots=lots, fee_quanta=fee) or price
+    before_lots = 0 if books.is_flat(at) else books.portfolio.positions.item(at)
     books.results.transferred(books.portfolio.transfer(at, lots, -fee, price))
+    if price > 1 and has_ended(books, at, before_lots=before_lots, price_ticks=price):
+        note_exit(books, at, price_ticks=price, reason=BY_TRANSFER)
     if not lots or price <= 1:
         return None
     return Fill(TRANSFER, 0, at, 1 if lots > 0 else -1, abs(lots), price, 0, step)

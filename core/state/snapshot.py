@@ -37,6 +37,7 @@ from core.state.condition import InjectedCondition
 from core.state.entries import OpenDecision
 from core.state.exits import UnfinishedExits
 from core.state.generations import Generations
+from core.state.last_exits import exit_rows, exits_from_rows
 from core.state.limits import NO_LIMIT, Limits, limit_in_units, limit_values, limits_for_equity
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill, Portfolio, TradingResults, cash_quanta
@@ -115,6 +116,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["condition"] = state.injected.to_row()
     if state.exits:
         values["exits"] = state.exits.to_rows()
+    if state.last_exits:
+        values["last_exits"] = exit_rows(state.last_exits)
     if state.shortfalls:
         values["shortfalls"] = state.shortfalls.to_rows()
     if state.stops:
@@ -168,6 +171,7 @@ def _restore_positions(state: SwarmState, values: dict[str, Any]) -> None:
         raise ValueError(f"the snapshot has {state.portfolio.instruments} instruments; this market has {instruments}")
     state.tracks = PositionTracks.from_row(values.get("tracks", ()), instruments)
     state.exits = UnfinishedExits(values.get("exits", ()))
+    state.last_exits = exits_from_rows(values.get("last_exits", ()))
     state.shortfalls = Shortfalls(values.get("shortfalls", ()))
     state.kept_lots = dict(values.get("kept", ()))
     state.remembered = RememberedValues.from_bytes(values.get("remembered", b""))
@@ -361,6 +365,7 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     # The latest tracks and the previous ones are the same.
     state.tracks = PositionTracks.from_row((*opening.tracks, *opening.tracks), len(spec.instruments))
     state.exits = UnfinishedExits(opening.exits)
+    state.last_exits = exits_from_rows(opening.last_exits)
     state.shortfalls = Shortfalls(opening.shortfalls)
     state.kept_lots = dict(opening.kept_lots)
     state.rested_steps = dict.fromkeys(opening.rested, -1)

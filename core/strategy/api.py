@@ -88,6 +88,19 @@ class Forecast(NamedTuple):
     """Confidence in the forecast, from 0 to 1."""
 
 
+class LastExits(NamedTuple):
+    """How each instrument's last position ended. Each field has n values."""
+
+    time: NDArray[np.datetime64]
+    """Time of the first bar that ended after the exit, like `Market.time`; NaT without an exit."""
+    price: NDArray[np.float64]
+    """Price of the exit's last fill; NaN without an exit."""
+    reason: NDArray[np.str_]
+    """The round trip's `exit_reason`, such as `signal`, `stop loss` or `take profit`; empty without an exit."""
+    bars_ago: NDArray[np.float64]
+    """Steps since that bar: 0 if it is the current one, and infinity without an exit."""
+
+
 class Book(NamedTuple):
     """The top levels of an order book. Each side is float64[k, 2]: price and quantity, best price first."""
 
@@ -161,14 +174,17 @@ class Market:
         held: Callable[[], Sequence[ArrayLike]] | None = None,
         past: Past | None = None,
         states: Sequence[str] = (),
+        levels: Callable[[], Sequence[ArrayLike]] | None = None,
+        last_exits: Callable[[], Sequence[ArrayLike]] | None = None,
     ) -> None:
         """To test a strategy, build a `Market` from only the closing prices, `closes`: float64[n, t], oldest first.
 
         The other arguments of `Market` are optional. `bars` is a function that is called when a strategy first reads
         the bars. `held` is a function that returns the arrays `entry_prices`, `bars_held`, `best_prices` and
-        `worst_prices`. Without `times`, the steps are one day apart. Tests rarely need `inputs` (the built-in
-        strategy's indicators, if already computed for these closes) or `past` (the price history, which tradetui
-        itself passes in place of `bars` and `times`).
+        `worst_prices`; `levels` returns `stop_prices` and `target_prices`, and `last_exits` a `LastExits`. Without
+        `times`, the steps are one day apart. Tests rarely need `inputs` (the built-in strategy's indicators, if already
+        computed for these closes) or `past` (the price history, which tradetui itself passes in place of `bars` and
+        `times`).
         """
         self.closes: NDArray[np.float64] = _locked(closes)
         """Closing prices, float64[n, t], oldest first; the last column is the current step."""
@@ -200,6 +216,8 @@ class Market:
         self._indicators: Indicators | None = None
         self._make_held = held
         self._held: tuple[NDArray[np.float64], ...] | None = None
+        self._make_levels = levels
+        self._make_last_exits = last_exits
         self._past = past
         self._wrap: Callable[[NDArray[Any]], NDArray[Any]] = np.asarray
         self._times: NDArray[np.datetime64] | None = None
@@ -303,6 +321,31 @@ class Market:
             facts = self._make_held() if self._make_held else (none, _zeros(len(self)), none, none)
             self._held = tuple(map(_locked, facts))
         return self._held[index]
+
+    @property
+    def stop_prices(self) -> NDArray[np.float64]:
+        """Level of each position's stop during this bar, however it was stated, float64[n]; NaN without one."""
+        return self._levels[0]
+
+    @property
+    def target_prices(self) -> NDArray[np.float64]:
+        """Level of each position's target during this bar, however it was stated, float64[n]; NaN without one."""
+        return self._levels[1]
+
+    @cached_property
+    def _levels(self) -> tuple[NDArray[np.float64], ...]:
+        return tuple(map(_locked, self._make_levels() if self._make_levels else np.full((2, len(self)), math.nan)))
+
+    @cached_property
+    def last_exits(self) -> LastExits:
+        """Time, price and reason of each instrument's last exit. `last_exits.bars_ago >= 5` is a cooldown."""
+        n = len(self)
+        none = (["NaT"] * n, [math.nan] * n, [""] * n, [math.inf] * n)
+        fields = self._make_last_exits() if self._make_last_exits else none
+        arrays = list(map(np.array, fields, ("datetime64[ns]", _FLOAT64, np.str_, _FLOAT64)))
+        for each in arrays:
+            each.flags.writeable = False
+        return LastExits._make(arrays)
 
     @property
     def indicators(self) -> Indicators:

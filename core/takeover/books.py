@@ -43,7 +43,7 @@ from core.model.orders import (
     transfer_price_ticks,
 )
 from core.model.phase import RunState
-from core.model.proposals import is_absent
+from core.model.proposals import Reason, is_absent
 from core.model.records import OrderState
 from core.model.scale import scale_of
 from core.runtime.session import Session, SessionError, gateway_name
@@ -55,7 +55,7 @@ from core.state.machine import SwarmState
 from core.state.order_requests import request_of
 from core.state.portfolio import TRADE_IDS_MAX, Fill
 from core.state.remembered import RememberedValues
-from core.state.reports import book_transfer, value_deposits_at
+from core.state.reports import book_transfer, has_ended, note_exit, value_deposits_at
 from core.state.shortfalls import Shortfall
 from core.state.signed_changes import MODE_OF, STRICTNESS, LimitsChange, ParametersChange, TradingChange, TradingState
 from core.state.snapshot import genesis_state, session_genesis
@@ -289,9 +289,18 @@ class FinalBooks:
                 self._note_filled(at, side, ordered_lots - booked_lots)
 
     def _book_fill(self, fill: Fill) -> None:
-        self._value_deposit(fill.instrument)
-        self._state.portfolio.apply([fill])
-        self._state.exits.shrink(self._state.portfolio)
+        state = self._state
+        at = fill.instrument
+        self._value_deposit(at)
+        before_lots = state.portfolio.positions.item(at)
+        # A journal stores no reason, but every sale for a stop or for `flatten` is a due exit.
+        closing = state.trading_change.closing if state.trading_change else ()
+        due = (each.reason for each in state.exits.due(closing, state.portfolio) if each.instrument == at)
+        reason = next(due, Reason.OWN.value)
+        state.portfolio.apply([fill])
+        state.exits.shrink(state.portfolio)
+        if has_ended(state, at, before_lots=before_lots, price_ticks=fill.price):
+            note_exit(state, at, price_ticks=fill.price, reason=reason, after_step=fill.step)
 
     def _value_deposit(self, at: int) -> None:
         """Give a price to coins that were deposited before the session's first bar."""
@@ -408,9 +417,13 @@ class FinalBooks:
         return self._state.portfolio.cash * self.scale.quantum.step
 
     def positions(self) -> dict[str, Position]:
-        """Return, by symbol, the open positions, and the signals and stops of the other symbols."""
+        """Return, by symbol, the open positions, and the signals, stops and last exits of the other symbols."""
         found = {symbol: self._position(at) for at, symbol in enumerate(self._symbols)}
-        return {symbol: each for symbol, each in found.items() if each.amount or each.signal or each.stays_flat}
+        return {
+            symbol: each
+            for symbol, each in found.items()
+            if each.amount or each.signal or each.stays_flat or each.last_exit
+        }
 
     def kept(self) -> dict[str, Decimal]:
         """Return, by symbol, what the owner keeps aside. It is empty if that is not on record, or without `keep`."""
@@ -446,6 +459,7 @@ class FinalBooks:
         return replace(
             position,
             distances=position.distances if state.logs_stops else None,
+            last_exit=converter.to_past_exit(at, state.last_exits.get(at)),
             former_strength=state.tracks.former_strength(at),
             has_rested=at in self._with_stop_order or state.has_rested(at),
         )

@@ -10,7 +10,8 @@ from decimal import Decimal
 from core.market.live.live_market import LiveMarket
 from core.model.scale import MarketScale
 from core.model.stops import NO_DISTANCES, Distances
-from core.runtime.session.takeover import OpenLot, Position
+from core.runtime.session.takeover import OpenLot, PastExit, Position
+from core.state.last_exits import LastExit
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import Tracks
 from core.state.shortfalls import Shortfall
@@ -111,6 +112,16 @@ class PositionConverter:
             math.ceil(ticks * position.tick_size / self.scale.ticks[at].step) for ticks in distances.prices
         )
         return distances._replace(stop_ticks=stop, target_ticks=target, kept_ticks=kept)
+
+    def to_past_exit(self, at: int, last: LastExit | None) -> PastExit | None:
+        """Return an exit for the next session; None on recorded prices, which that session plays from their start."""
+        if last is None or self.market is None:
+            return None
+        price = last.price_ticks * self.scale.ticks[at].step
+        return PastExit(decided_ms=self._closing_ms(last.step - 1), price=price, reason=last.reason)
+
+    def to_last_exit(self, at: int, past: PastExit) -> LastExit:
+        return LastExit(self._step_until(past.decided_ms) + 1, self._ticks(at, past.price), past.reason)
 
     def to_shortfall(self, at: int, position: Position) -> Shortfall:
         """Return the shortfall, rounded up, so that a larger lot leaves nothing to be bought again."""

@@ -17,10 +17,11 @@ from msgspec.structs import replace
 from numpy.typing import NDArray
 
 from core.accounting.ledger.records import BEFORE_ALL_STEPS, ZERO, Closes, Entry, Kind, SessionRecord
-from core.accounting.round_trips import TRANSFER_REASON, RoundTrip, TripFill, round_trips
+from core.accounting.round_trips import RoundTrip, TripFill, round_trips
 from core.accounting.trade_statistics import TradeStatistics, curve_results, trade_statistics
 from core.analysis.equity import buy_and_hold, drawdowns
 from core.market.symbols import plain_symbol
+from core.model.closed_trades import TRANSFER_REASON
 
 _TRANSFERS: Final = (Kind.TRANSFER, Kind.OPENING)
 

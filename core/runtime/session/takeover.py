@@ -45,11 +45,20 @@ class OpenLot(msgspec.Struct, frozen=True, kw_only=True):
     fee: Decimal
 
 
+class PastExit(msgspec.Struct, frozen=True, kw_only=True):
+    """A `core.state.last_exits.LastExit`, independent of any session's ticks and steps."""
+
+    decided_ms: int
+    """Closing time of the last bar before the exit."""
+    price: Decimal
+    reason: int
+
+
 class Position(msgspec.Struct, frozen=True, kw_only=True):
     """A position and the state of its stops, independent of any session's ticks, lots and steps."""
 
     amount: Decimal
-    """Units of the base asset; 0 if only its signal or its stop is left."""
+    """Units of the base asset; 0 if only its signal, its stop or its last exit is left."""
     entry_price: Decimal
     close: Decimal
     """The last price at which the session valued the position."""
@@ -85,6 +94,7 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     leaving: Decimal = Decimal(0)
     """What an unfinished exit must still trade, and that exit's `Reason`."""
     leaving_reason: int = 0
+    last_exit: PastExit | None = None
 
     @property
     def stays_flat(self) -> bool:
@@ -105,6 +115,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The equity from which that day's loss is measured."""
     exits: tuple[tuple[int, ...], ...] = ()
     """The rows of `core.state.exits.UnfinishedExits`: what is sold as soon as the swarm runs."""
+    last_exits: tuple[tuple[int, ...], ...] = ()
+    """A result of `core.state.last_exits.exit_rows`."""
     fired: tuple[tuple[int, int], ...] = ()
     """The instrument and the `Reason` of each stop that has fired unreported, while no swarm ran."""
     former_stops: tuple[tuple[int, int], ...] = ()

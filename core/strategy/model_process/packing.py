@@ -35,7 +35,8 @@ class PackedMarket(Struct, frozen=True):
     cash: float
     states: tuple[str, ...]
     table: bytes
-    """Positions, news, three rows of the patterns' forecast and four of the positions' courses, float64[9, n]."""
+    """Positions, news, three rows of the patterns' forecast and six about the positions, float64[11, n]."""
+    last_exits: list[list[Any]]
     books: list[Levels | str] | None
     """Each instrument's order book, or why it has none; None unless a strategy needs books."""
     live_bars: FitBars | None
@@ -59,13 +60,16 @@ def pack_market(market: Market, *, history: int, is_live: bool, checks_history: 
             live_bars = _latest_bars(market, HISTORY_ROWS)
     if is_live and live_bars is None:
         live_bars = _latest_bars(market, max(length, history))
+    courses: tuple[NDArray[np.float64], ...]
     courses = (market.entry_prices, market.bars_held, market.best_prices, market.worst_prices)
+    courses += (market.stop_prices, market.target_prices)
     return PackedMarket(
         step=market.step,
         length=length,
         cash=market.cash,
         states=market.states,
         table=b"".join(row.tobytes() for row in (market.positions, market.news, *market.patterns, *courses)),
+        last_exits=[field.tolist() for field in market.last_exits],
         books=None if market._make_book is None else [_packed_book(market, at) for at in range(len(market))],
         live_bars=live_bars,
     )
@@ -101,7 +105,9 @@ def unpack_market(packed: PackedMarket, data: MarketData, bars: BarHistory) -> M
         data.spec.symbols,
         positions=positions,
         cash=packed.cash,
-        held=partial(tuple, others[3:]),
+        held=partial(tuple, others[3:7]),
+        levels=partial(tuple, others[7:]),
+        last_exits=partial(tuple, packed.last_exits),
         step=packed.step,
         time_ns=data.time_ns(row) - data.date_offset_ns,
         past=past,

@@ -148,7 +148,8 @@ class Held:
 def _account(market: Market) -> dict[str, Any]:
     with contextlib.suppress(HistoryError):  # `all_signals` has no account.
         held = Held(market.entry_prices, market.bars_held, market.best_prices, market.worst_prices)
-        return {"positions": market.positions, "cash": market.cash, "held": held}
+        exits = {"levels": Held(market.stop_prices, market.target_prices), "last_exits": Held(*market.last_exits)}
+        return {"positions": market.positions, "cash": market.cash, "held": held, **exits}
     return {}
 
 

@@ -11,7 +11,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
+from core.model.proposals import Reason
+from core.model.stops import levels_of
 from core.state.entries import OpenDecision
+from core.state.last_exits import LastExit, LastExits
 from core.state.position_tracks import PositionTracks, Tracks
 from core.state.shortfalls import Shortfall
 from net.frozen import dataclass
@@ -63,6 +66,7 @@ class Books:
     expected_remainders: tuple[int, ...] = ()
     """The same once all orders in flight are filled. A strategy sees these instruments as flat."""
     shortfalls: Mapping[int, Shortfall] | None = None
+    last_exits: LastExits | None = None
 
     @property
     def cash(self) -> int:
@@ -141,6 +145,27 @@ class Books:
         entry, bars, best, worst = np.array(self.courses(), np.float64).T
         # Converted like the closes, so that a best price equals the close that set it.
         return spec.price(entry), bars, spec.price(best), spec.price(worst)
+
+    def levels(self, spec: MarketSpec) -> tuple[NDArray[np.float64], ...]:
+        """Return the stops and the targets that were in force during this bar, each float64[n]; NaN for none."""
+        ticks = np.full((2, len(self.closes)), math.nan)
+        for at, lots in enumerate(_without(self.expected_lots, self.expected_remainders)):
+            if lots:
+                side = 1 if lots > 0 else -1
+                entry = self.entry_prices[at] if lots * self.held_lots[at] > 0 else self.closes[at]
+                levels = levels_of(side, entry, self.tracks.best_close(at, side) or entry, self.tracks.distances[at])
+                ticks[:, at] = levels.stop_ticks or math.nan, levels.take_profit_ticks or math.nan
+        return tuple(spec.price(ticks))
+
+    def exits(self) -> LastExits:
+        """Return the last exits. A position whose closing order is still in flight counts as left at this close."""
+        exits = dict(self.last_exits or {})
+        if self.expected_lots is not self.held_lots:
+            expected_lots = _without(self.expected_lots, self.expected_remainders)
+            for at, lots in enumerate(_without(self.held_lots, self.remainders)):
+                if lots and lots * expected_lots[at] <= 0:
+                    exits[at] = LastExit(self.step, self.closes[at], self.tracks.stops[at] or Reason.OWN.value)
+        return exits
 
 
 class Holdings(Protocol):

@@ -142,6 +142,8 @@ class _BlankedMarket(Market):
     # The market of `all_signals` refuses these.
     positions = property(attrgetter("_whole.positions"))
     cash = property(attrgetter("_whole.cash"))
+    _levels = property(attrgetter("_whole._levels"))
+    last_exits = property(attrgetter("_whole.last_exits"))
 
     def _position_fact(self, index: int) -> NDArray[np.float64]:
         return self._whole._position_fact(index)

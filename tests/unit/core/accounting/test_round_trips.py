@@ -5,8 +5,8 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from core.accounting.round_trips import TRANSFER_REASON, TripFill, round_trips
-from core.model.closed_trades import reason_word
+from core.accounting.round_trips import TripFill, round_trips
+from core.model.closed_trades import TRANSFER_REASON, reason_word
 from core.model.proposals import Reason
 
 

@@ -63,17 +63,25 @@ def compare(file: Path, seed: int) -> None:
     if "sizes" in options and seed % 4 == 1:
         options["sizes"] = [options["sizes"], *[np.nan] * (n - 1)]
     options["rebalance"] = (random.random(n) < 0.5) if seed % 7 == 0 else bool(seed % 2)
+    if seed % 3 == 2 or seed % 5 == 0:  # Prices that lie on either side of the closes, and change with the signals.
+        anchors = np.nan_to_num(walks, nan=100.0).T[:, np.arange(ROWS) // 20 * 20]
+        table = table[:, :ROWS]
+        prices = {"stop_price": anchors * (1 - 0.01 * np.sign(table)), "target_price": anchors * (1 + 0.03 * table)}
+        options["within_bar"] = bool(seed % 2)
+    else:
+        prices = {}
     seen: list[bytes] = []
 
     class Vectorised(Strategy):
         history = 30
 
         def all_signals(self, market: Market) -> Targets:
-            return Targets(table[:, (market.times - start) // hour], **options)
+            bars = (market.times - start) // hour
+            return Targets(table[:, bars], **options, **{name: each[:, bars] for name, each in prices.items()})
 
     def signals(market: Market) -> Any:
         facts = market.positions, market.entry_prices, market.bars_held, market.best_prices, market.worst_prices
-        others = market.step, market.time, market.cash, market.states
+        others = market.step, market.time, market.cash, market.states, market.stop_prices, market.last_exits
         seen.append(np.array(facts).tobytes() + market.closes.tobytes() + str(others).encode())
         return Vectorised().signals(market)
 

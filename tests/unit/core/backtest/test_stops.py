@@ -183,3 +183,93 @@ def test_the_loss_at_a_stop_counts_towards_the_daily_limit(tmp_path: Path) -> No
     strategy = strategy_of(lambda market: Targets([1, market.step > 0], sizes=0.01, rebalance=False, **STOP))
     outcome = run(strategy, data, "close", daily_loss_fraction_max=0.0004)
     assert [step for step, _, _ in exits(outcome)[:2]] == [1, 2], "B is bought only on the day after the stop"
+
+
+def stating(side: int, *by_step: dict[str, float], **options: Any) -> type[Strategy]:
+    """Return a strategy of 100 shares that gives the exits of `by_step` in turn, and then repeats the last."""
+    options = {"sizes": 0.01, "rebalance": False} | options
+    return strategy_of(lambda market: Targets([side], **options, **by_step[min(market.step, len(by_step) - 1)]))
+
+
+def mirrored(side: int, *prices: float) -> tuple[float, ...]:
+    return tuple(100 + side * (price - 100) for price in prices)
+
+
+def bar_to(side: int, open_: float, worst: float, close: float) -> Bar:
+    open_, worst, close = mirrored(side, open_, worst, close)
+    return open_, max(open_, worst, close), min(open_, worst, close), close
+
+
+both_sides = pytest.mark.parametrize("side", [1, -1])
+
+
+@both_sides
+@pytest.mark.parametrize(("level", "step", "price"), [(100, 3, 100), (103, 3, 103), (111, 2, 110)])
+def test_a_stop_price_may_lock_in_a_profit_or_have_passed(tmp_path, side, level, step, price):
+    level, price = mirrored(side, level, price)
+    data = prices(tmp_path, bar_to(side, 100, 100, 110), bar_to(side, 110, 110, 110), bar_to(side, 110, 99, 110))
+    assert exits(run(stating(side, {}, {"stop_price": level}), data, "next-open")) == [(step, price, "stop loss")]
+
+
+@both_sides
+def test_a_target_price_may_be_worse_than_the_entry(tmp_path, side):
+    (level,) = mirrored(side, 97)
+    data = prices(tmp_path, bar_to(side, 100, 95, 95), bar_to(side, 95, 95, 98))
+    assert exits(run(stating(side, {}, {"target_price": level}), data, "close")) == [(2, level, "take profit")]
+
+
+@both_sides
+def test_no_position_opens_while_the_close_is_beyond_its_stop(tmp_path, side):
+    (level,) = mirrored(side, 101)
+    data = prices(tmp_path, QUIET, bar_to(side, 100, 100, 102))
+    assert run(stating(side, {"stop_price": level}), data, "close").orders["step"].tolist() == [2, 2]
+
+
+@both_sides
+@pytest.mark.parametrize("first", ["stop_loss", "trailing_stop", "stop_price"])
+@pytest.mark.parametrize("then", ["stop_loss", "trailing_stop", "stop_price"])
+def test_a_stop_only_tightens_until_it_is_removed(tmp_path, side, first, then):
+    level, loose_level = mirrored(side, 95, 80)
+    tight = {first: level if first == "stop_price" else 0.05}
+    loose = {then: loose_level if then == "stop_price" else 0.2}
+    data = prices(tmp_path, QUIET, QUIET, bar_to(side, 100, 90, 100))
+    kept = run(stating(side, tight, loose), data, "close")
+    assert [each[:2] for each in exits(kept)] == [(3, level)]
+    assert sum("a looser stop was ignored for 1 position," in each for each in kept.warnings) == 1
+    removed = run(stating(side, tight, {}, loose), data, "close")
+    assert [each[2] for each in exits(removed)] == ["final close"]
+    assert not any("looser" in each for each in removed.warnings)
+
+
+def test_buying_more_at_a_lower_price_leaves_the_stop_where_it_is(tmp_path):
+    strategy = strategy_of(lambda market: Targets([1], sizes=0.01 if market.step < 1 else 0.05, **STOP))
+    outcome = run(strategy, prices(tmp_path, bar_to(1, 100, 96, 96), bar_to(1, 96, 94, 96)), "close")
+    assert exits(outcome)[1:] == [(2, 95, "stop loss")]
+    assert not any("looser" in each for each in outcome.warnings)
+
+
+def test_the_stop_price_of_a_reversal_does_not_stop_the_old_position(tmp_path):
+    strategy = strategy_of(
+        lambda market: Targets([1 if market.step < 2 else -1], 0.01, stop_price=95 if market.step < 2 else 105)
+    )
+    assert [each[2] for each in exits(run(strategy, prices(tmp_path), "next-open"))] == ["signal", "final close"]
+
+
+@both_fills
+@pytest.mark.parametrize(
+    ("signals", "bar", "price", "reason"), [((1,), DIP, 95, "stop loss"), ((1, 0), QUIET, 100, "signal")]
+)
+def test_a_strategy_sees_its_levels_and_its_last_exit(tmp_path, fill, signals, bar, price, reason):
+    seen = {}
+
+    def signals_of(market: Market) -> Targets:
+        seen[market.step] = market
+        return holding(*signals, target_price=120)().signals(market)
+
+    run(strategy_of(signals_of), prices(tmp_path, QUIET, bar), fill)
+    assert [seen[1].stop_prices[0], seen[1].target_prices[0]] == [95, 120]
+    assert np.isnan([seen[2].stop_prices, seen[2].target_prices]).all()
+    time, _, no_reason, bars_ago = seen[1].last_exits
+    assert (np.isnat(time[0]), no_reason[0], bars_ago[0]) == (True, "", np.inf)
+    for step in (2, 4):
+        assert [field[0] for field in seen[step].last_exits] == [seen[2].time, price, reason, step - 2]

@@ -274,3 +274,21 @@ def test_a_signal_that_ends_at_a_close_beyond_the_stop_sells_at_any_price():
     position.decide(target=0, lots=-100, close=940)
     position.assert_closes(100)
     assert not position.stays_flat
+
+
+def test_the_last_exit_is_the_fill_that_ends_the_position():
+    position = Position(Distances(within_bar=True, stop_ticks=950, target_ticks=1_200))
+    assert position.state.stop_levels(0) == (1, 950, 1_200, None)
+    name = position.rest_stop()
+    position.reported(name, OrderState.PARTIALLY_FILLED, lots=40, price=949)
+    assert position.state.last_exits == {}
+    position.reported(name, OrderState.FILLED, lots=60, price=948)
+    assert position.state.last_exits == {0: (1, 948, Reason.STOP_LOSS)}
+
+
+def test_an_exit_in_flight_is_the_last_exit_until_it_fills():
+    position = Position()
+    (sale,) = position.decide(target=0, lots=-100).accepted
+    assert Basis.of(position.state).books(2, [990], {}).exits() == {0: (2, 990, Reason.OWN)}
+    position.reported(sale.client_order_id, OrderState.FILLED, lots=100, price=999)
+    assert Basis.of(position.state).books(2, [990], {}).exits() == {0: (2, 999, Reason.OWN)}

@@ -30,7 +30,7 @@ def test_every_field_survives(target: int, stop: int) -> None:
         lows=[95],
         weights_ppm=[250_000],
         drifting_since=[4],
-        distances=[Distances(0.05, 2.0, 0.1)],
+        distances=[Distances(0.05, 2.0, 0.1, stop_ticks=90, target_ticks=150, kept_ticks=105)],
     )
     shortfall = Shortfall(commission_lots=1, transferred_lots=20, is_drained=True)
     market = MARKET
