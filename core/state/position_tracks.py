@@ -140,8 +140,8 @@ class Tracks(NamedTuple):
     @classmethod
     def from_rows(cls, rows: Sequence[Sequence[Any]]) -> Tracks:
         """Undo `to_rows`. Raises ValueError or TypeError for other values."""
-        columns = list(zip(*rows, strict=True))
-        fields = [list(map(int, values)) for values in columns[:_FIELDS_WITHOUT_DISTANCES]]
+        columns = zip(*(row[:_FIELDS_WITHOUT_DISTANCES] for row in rows), strict=True)
+        fields = [list(map(int, values)) for values in columns]
         if len(fields) == _FIELDS_WITHOUT_WEIGHTS:
             fields += [[0] * len(rows), [0] * len(rows)]
         distances = [_distances_of(*row[_FIELDS_WITHOUT_DISTANCES:]) for row in rows]
