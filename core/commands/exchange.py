@@ -126,6 +126,13 @@ def add_exchange_command(commands: Commands) -> None:
         "refuse a sale whose price or stop trigger is below this fraction of the last price; Binance has 0.8 for "
         "BTCUSDT",
     )
+    add_number(
+        exchange,
+        "--price-range FRACTION",
+        0.85,
+        "let a sale or a triggered stop expire instead of trading below this fraction of the recent average price, as "
+        "Binance does in BTCUSDT; 0 turns this off",
+    )
     exchange.add_argument(
         "--ed25519", action="store_true", help="make the exchange's API key an Ed25519 key instead of a shared secret"
     )
@@ -347,8 +354,9 @@ def _settings(arguments: argparse.Namespace, scale: MarketScale, folder: Path) -
 
     if not 0 <= arguments.older_trades <= OLDER_TRADES_MAX:
         raise ValueError(f"--older-trades {arguments.older_trades}: must be 0 to {OLDER_TRADES_MAX:,}")
-    if not 0 <= arguments.price_floor < 1:
-        raise ValueError(f"--price-floor {arguments.price_floor:g}: must be at least 0 and below 1, such as 0.8")
+    for flag, fraction in (("--price-floor", arguments.price_floor), ("--price-range", arguments.price_range)):
+        if not 0 <= fraction < 1:
+            raise ValueError(f"{flag} {fraction:g}: must be at least 0 and below 1, such as 0.8")
     if not 0 <= arguments.port <= 65_535:
         raise ValueError(f"--port {arguments.port}: must be 0 to 65535")
     balances = dict(_balance(text) for text in arguments.balance) or {scale.quote_asset: Decimal(1_000_000)}
@@ -369,6 +377,7 @@ def _settings(arguments: argparse.Namespace, scale: MarketScale, folder: Path) -
             commission=Commission(arguments.fees_in),
             price_band=PRICE_BAND,
             price_floor=arguments.price_floor,
+            price_range=arguments.price_range,
             # The folder of the keys outlasts a restart and a new key, as an account does.
             uid_base=zlib.crc32(bytes(_keys_file(arguments.ed25519).parent.resolve())),
         ),

@@ -24,6 +24,9 @@ class OpenStops:
         self._reduced: dict[int, OrderRequest] = {}
         """By instrument, the last order that was reduced at the venue, with its new quantity. The journal keeps the
         decided terms, so every gateway learns this from the venue."""
+        self._irreducible: dict[int, str] = {}
+        """By instrument, the id of the last order that the venue reduces no further. The venue counts the amendments,
+        including those of earlier gateways and sessions, so every gateway learns this from one refusal."""
 
     def __bool__(self) -> bool:
         return bool(self._by_instrument)
@@ -39,6 +42,12 @@ class OpenStops:
         is_open = stop.client_order_id in self._by_instrument.get(stop.instrument, {})
         if is_open and 0 < lots < self.as_resting(stop).quantity_lots:
             self._reduced[stop.instrument] = replace(stop, quantity_lots=lots)
+
+    def mark_irreducible(self, stop: OrderRequest) -> None:
+        self._irreducible[stop.instrument] = stop.client_order_id
+
+    def is_irreducible(self, stop: OrderRequest) -> bool:
+        return self._irreducible.get(stop.instrument) == stop.client_order_id
 
     def reduced_orders(self) -> Iterable[OrderRequest]:
         """Return each instrument's last reduced order, with its new quantity."""

@@ -254,6 +254,7 @@ class ExitObstacle(StrEnum):
     LOCKED = "locked"
     DUST = "dust"
     PRICE_BAND = "price band"
+    FAR_STOP = "far stop"
     RATE_LIMIT = "rate limit"
     NO_VENUE = "no venue"
     IN_DOUBT = "in doubt"
@@ -276,6 +277,10 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.LOCKED: "no more is free of your sales; if one is open, cancel that order at the exchange",
     ExitObstacle.DUST: "it is dust: the venue accepts no order this small",
     ExitObstacle.PRICE_BAND: "the venue's price band has not followed the price yet",
+    ExitObstacle.FAR_STOP: (
+        "this partial sale would cost the stop order, which the venue neither reduces any more nor would accept again; "
+        "a tighter stop ends this, and the whole position can still be sold"
+    ),
     ExitObstacle.RATE_LIMIT: "the venue's rate limit allows no order yet",
     ExitObstacle.NO_VENUE: "the venue or the gateway is not connected",
     ExitObstacle.IN_DOUBT: "one of its orders is in doubt",

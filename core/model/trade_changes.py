@@ -80,7 +80,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (UNFILLED, "partial fill"): ("too little was offered within the limit price", "limit_prices, venue_depth_notional"),
     (UNFILLED, "cash"): ("the step's sales brought in less cash than planned", ""),
     (UNFILLED, "kept coins"): ("the sale would have taken the account below the coins that you keep", ""),
-    (UNFILLED, "far stop"): ("the sale could not fill, and would have cost a stop far below the price", "limit_prices"),
+    (UNFILLED, "far stop"): ("the sale would have cost a stop order far below the price", "limit_prices"),
     (UNFILLED, "stop fired"): ("the position's stop fired while the order waited to be sent", ""),
     (UNFILLED, "reason unknown"): ("the order ended before the gateway's restart or failover", ""),
     (UNFILLED, "cancelled"): ("the order was cancelled before it was filled", ""),

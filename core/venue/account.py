@@ -40,6 +40,10 @@ class VenueOrder:
     """The order's new client id after a cancel, if the exchange renames cancelled orders."""
     trigger_ticks: int = 0
     """The trigger of a stop order; 0 for any other order."""
+    amendments: int = 0
+    """How often the quantity was reduced in place."""
+    has_left_range: bool = False
+    """Whether the order expired because its next trade would have been outside the price range."""
 
     @property
     def name(self) -> str:
@@ -81,6 +85,7 @@ class VenueOrder:
             (*self.trades, trade),
             self.cancel_id,
             self.trigger_ticks,
+            self.amendments,
         )
 
 

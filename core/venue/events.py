@@ -91,6 +91,8 @@ class OrderEnded:
     order_id: int
     status: str
     cancel_client_order_id: str
+    has_left_range: bool = False
+    """Whether the order expired because its next trade would have been outside the price range."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +144,9 @@ _FIELDS: Final[dict[type[Any], Callable[[Any], tuple[Any, ...]]]] = {
 }
 _STOP_FIELDS: Final = _FIELDS[OrderAccepted]
 _ORDER_FIELDS: Final = attrgetter(*(name for name in OrderAccepted.__slots__ if name != "trigger_ticks"))
-# Omit an empty `trigger_ticks` or `base_lots`, so that earlier releases can read the event.
+_RANGE_FIELDS: Final = _FIELDS[OrderEnded]
+# Omit a last field that has its default, so that earlier releases can read the event.
+_FIELDS[OrderEnded] = lambda event: _RANGE_FIELDS(event)[: 6 if event.has_left_range else 5]
 _FIELDS[OrderAccepted] = lambda event: _STOP_FIELDS(event) if event.trigger_ticks else _ORDER_FIELDS(event)
 _FIELDS[AccountOpened] = lambda event: astuple(event)[: 5 if event.base_lots else 4]
 

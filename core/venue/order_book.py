@@ -37,6 +37,8 @@ class Outcome(StrEnum):
     """A post-only order would have crossed; the book is unchanged."""
     SELF_TRADE = "self trade"
     """Ended by self-trade prevention."""
+    OUT_OF_RANGE = "out of range"
+    """A sale expired because its next trade would have been below the price range."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,8 +50,9 @@ CLIENT_ORDER_ID = -2039
 API_KEY = -2015
 
 
-def filter_failure(name: str) -> VenueReject:
-    return VenueReject(FILTER, f"Filter failure: {name}")
+def filter_failure(name: str, code: int = FILTER) -> VenueReject:
+    """A filter that only the matching engine can check fails with the code of the request, such as `NEW_ORDER`."""
+    return VenueReject(code, f"Filter failure: {name}")
 
 
 def invalid_symbol() -> VenueReject:

@@ -158,6 +158,8 @@ class ExchangeState:
             return self._apply_accepted(event)
         if isinstance(event, OrderEnded):
             order = replace(self._known(event.order_id), status=OrderStatus(event.status), update_ms=event.time_ms)
+            if event.has_left_range:
+                order = replace(order, has_left_range=True)
             if self._renames_cancelled and event.cancel_client_order_id:
                 order = replace(order, cancel_id=event.cancel_client_order_id)
                 self._by_client[order.owner, order.cancel_id] = order.order_id
@@ -213,6 +215,7 @@ class ExchangeState:
             price_ticks=event.price_ticks,
             quantity_lots=event.quantity_lots,
             update_ms=event.time_ms,
+            amendments=order.amendments + int(event.keeps_place),
         )
         if order.leaves <= 0:
             # Earlier versions journalled amendments to a quantity that was already executed.

@@ -54,11 +54,9 @@ class StopBook:
         return list(self.waiting.get(instrument, {}).values())
 
     def check(self, owner: int, new: NewOrder, rules: InstrumentRules) -> None:
-        """Raise VenueReject if the instrument takes no stop orders, or no more of them from this account."""
-        if not rules.stop_orders_max:
-            raise rejects.unsupported_order("STOP_LOSS")
+        """Raise VenueReject if the instrument takes no more stop orders from this account."""
         if sum(order.owner == owner for order in self.orders(new.instrument)) >= rules.stop_orders_max:
-            raise rejects.filter_failure("MAX_NUM_ALGO_ORDERS")
+            raise rejects.filter_failure("MAX_NUM_ALGO_ORDERS", rejects.NEW_ORDER)
 
     def next_triggered(self, instrument: int, prices: list[int]) -> VenueOrder | None:
         """Return the first stop order that consecutive trades at `prices` trigger, or None. The oldest wins a tie."""

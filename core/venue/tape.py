@@ -126,6 +126,8 @@ class Tape:
         laps, row = divmod(pace.first_row, len(self._row_ends_us))
         self._origin_us = laps * self._lap_us + int(self._row_ends_us[row]) - bar_us
         self._us_per_ms = max(1, round(pace.speed * 1_000))
+        self.bar_ms = bar_us // self._us_per_ms
+        """The usual duration of a row on the exchange's clock."""
         self._prints = _prints_of(data, self._row_ends_us, bar_us) * copies
         self.now_ms = pace.start_ms
         """The time that the market has reached; `PublicMarket` advances it."""
@@ -227,8 +229,8 @@ class Tape:
         places = sorted({int(prices.argmin()), int(prices.argmax())})
         return [int(prices[place]) for place in places]
 
-    def first_trigger(self, order: VenueOrder, after_ms: int, until_ms: int) -> tuple[int, int] | None:
-        """Return the number and price of the first recorded trade in (`after_ms`, `until_ms`] that triggers a stop.
+    def first_trigger(self, order: VenueOrder, after_ms: int, until_ms: int) -> tuple[int, int, int] | None:
+        """Return the number, price and time of the first recorded trade in (`after_ms`, `until_ms`] to trigger a stop.
 
         The last trade is left out: `closes` gives its price more cheaply, and it is usually the only one.
         """
@@ -236,9 +238,10 @@ class Tape:
         stop = self._recorded_before(order.instrument, until_ms + 1) - 1
         if first >= stop:
             return None
-        for number, price in enumerate(self._recorded(order.instrument, first, stop).price.tolist(), first):
+        trades = self._recorded(order.instrument, first, stop)
+        for index, price in enumerate(trades.price.tolist()):
             if is_triggered(order, price):
-                return number, price
+                return first + index, price, self._times_ms(trades.time_us).item(index)
         return None
 
     @property

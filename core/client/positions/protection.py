@@ -103,8 +103,8 @@ def _obstacles(snapshot: SwarmSnapshot) -> dict[str, str]:
             reason += "; `tradetui reduce` lets stops act"
         return {row.instrument: reason for row in positions}
 
-    # The strategy's limit price does not bind a stop.
-    stuck = (each for each in waiting_exits(snapshot) if each.obstacle is not ExitObstacle.LIMIT_PRICE)
+    only_for_strategy = (ExitObstacle.LIMIT_PRICE, ExitObstacle.FAR_STOP)  # Neither binds a stop.
+    stuck = (each for each in waiting_exits(snapshot) if each.obstacle not in only_for_strategy)
     known = {each.instrument: each.obstacle.text for each in stuck if each.is_notable}
     known |= {each.symbol: f"the symbol is {each.state}" for each in instruments_out(snapshot)}
     found = {}

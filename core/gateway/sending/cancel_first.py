@@ -12,7 +12,8 @@ traded.
 
 A stop far below the price could not be placed again, because of the venue's price band. A sale that the
 quote cannot fill leaves such a stop as it is, and expires. For a sale that leaves a position, the stop is only reduced
-to that position. It is cancelled if the venue does not confirm the reduction.
+to that position. If the venue does not confirm that, as after Binance's tenth amendment of an order, a rebalancing
+expires. Only an exit from the whole position cancels the stop.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from core.gateway.rules.watch import RulesWatch
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.source import Book
 from core.model.orders import Order, OrderRequest
-from core.model.orders.ends import FAR_STOP, STOP_FIRED
+from core.model.orders.ends import FAR_STOP, STOP_FIRED, STOP_NOT_REDUCED
 from core.model.proposals import STOP_REASONS, Reason
 from core.model.records import OrderState
 from core.state.entries import DecisionBatch
@@ -36,7 +37,7 @@ CANCELLING_MS: Final = 1_000
 """No stop is cancelled for an order with less time than this until its deadline: the order might not follow."""
 NOT_CONFIRMED: Final = "the venue did not confirm in time that the position's stop was cancelled"
 NOT_TRADED: Final = "the symbol is not traded now"
-_URGENT_REASONS: Final = STOP_REASONS | {Reason.FLATTEN}
+URGENT_REASONS: Final = STOP_REASONS | {Reason.FLATTEN}
 
 Objection = Callable[[OrderRequest], str]
 """Returns why a queued order must no longer be sent, or an empty string."""
@@ -70,10 +71,12 @@ class Canceller(Protocol):
 class SaleOutlook:
     """What decides the fate of a stop order that is in the way of a sale."""
 
-    left_lots: Callable[[OrderRequest], int]
-    """Returns what a stop order may still offer beside the sale and the others under way."""
+    left_lots: Callable[[int], int]
+    """Returns what an instrument's stop order may still offer beside the sales under way."""
     awaiting_price: Container[str]
     """The result of `sales_awaiting_price`. The queue reads no book itself, because a new quote may withdraw orders."""
+    closing: Container[str]
+    """The result of `closing_sales`."""
 
 
 @dataclass(slots=True)
@@ -127,9 +130,9 @@ class CancelFirst:
         if queued is None:
             return False
         if queued.left_lots is None and queued.outlook is not None:
-            queued.left_lots = max(queued.outlook.left_lots(request), 0)
+            queued.left_lots = max(queued.outlook.left_lots(request.instrument), 0)
         stops = self._in_the_way(request)
-        if not stops or self._objection(queued) or self._would_waste(queued, stops):
+        if not stops or self._objection(queued) or self._reason_to_spare(queued, stops):
             return False
         left_ms = queued.request.deadline_ms - self._clock_ms()
         if left_ms >= CANCELLING_MS and not self._canceller.obstacle(queued.request):
@@ -148,31 +151,55 @@ class CancelFirst:
             self._canceller.try_sale(request)
         if any(self._canceller.is_under_way(each.client_order_id) for each in (request, stop.request)):
             return
-        if not queued.has_reduced and (lots := self._lots_to_keep(queued, stop)):
+        if self._may_reduce(queued, stop) and (lots := self._lots_beside(queued, stop)):
             queued.has_reduced = True
             self._canceller.reduce_stop(stop.request, lots)
         else:
             self._canceller.cancel_stop(stop, f"to make room for order {request.client_order_id}")
 
-    def _lots_to_keep(self, queued: _Queued, stop: Order) -> int:
+    def _may_reduce(self, queued: _Queued, stop: Order) -> bool:
+        if self._stops.is_irreducible(stop.request):
+            return False
+        return not queued.has_reduced or self._canceller.is_under_way(stop.request.client_order_id)
+
+    def _lots_beside(self, queued: _Queued, stop: Order) -> int:
+        return self._lots_to_keep(stop, queued.request.limit_ticks, queued.left_lots or 0)
+
+    def _lots_to_keep(self, stop: Order, price_ticks: int, left_lots: int) -> int:
         """Return the largest quantity with which a stop may rest beside a sale; 0 if it should be cancelled."""
-        if not queued.left_lots or (terms := self._terms_if_far(queued, stop)) is None:
+        if left_lots <= 0 or (terms := self._terms_if_far(stop, price_ticks)) is None:
             return 0
-        lots = queued.left_lots - queued.left_lots % terms.step_lots
+        lots = left_lots - left_lots % terms.step_lots
         return lots if terms.reaches_minimums(lots, stop.request.trigger_ticks) else 0
 
-    def _terms_if_far(self, queued: _Queued, stop: Order) -> StopTerms | None:
+    def _terms_if_far(self, stop: Order, price_ticks: int) -> StopTerms | None:
         """Return the venue's limits on a stop that rests far below a sale's price, or None for any other stop."""
         terms = self._canceller.reducible_terms(stop.request)
         if terms is None or stop.state is not OrderState.ACCEPTED:
             return None
-        return terms if is_far(stop.request.trigger_ticks, queued.request.limit_ticks, terms.price_floor) else None
+        return terms if is_far(stop.request.trigger_ticks, price_ticks, terms.price_floor) else None
 
-    def _would_waste(self, queued: _Queued, stops: list[Order]) -> bool:
-        """Return whether a far stop would make room for a sale that cannot fill."""
-        if queued.outlook is None or queued.request.client_order_id not in queued.outlook.awaiting_price:
-            return False
-        return any(self._terms_if_far(queued, stop) is not None for stop in stops)
+    def _reason_to_spare(self, queued: _Queued, stops: list[Order]) -> str:
+        """Return why a sale is not worth the loss of a far stop in its way, or an empty string."""
+        if queued.outlook is None:
+            return ""
+        sale = queued.request
+        for stop in stops:
+            if sale.client_order_id in queued.outlook.awaiting_price and self._terms_if_far(stop, sale.limit_ticks):
+                return FAR_STOP
+            is_rebalancing = sale.client_order_id not in queued.outlook.closing and self._lots_beside(queued, stop) > 0
+            if is_rebalancing and not self._may_reduce(queued, stop):
+                return STOP_NOT_REDUCED
+        return ""
+
+    def blocks_rebalancing(self, instrument: int, price_ticks: int, left_lots: int) -> bool:
+        """Return whether a sale that leaves `left_lots` is certain to expire because a stop cannot be reduced."""
+        for stop in self._stops.in_instrument(instrument):
+            resting_lots = self._stops.as_resting(stop.request).quantity_lots
+            must_shrink = 0 < self._lots_to_keep(stop, price_ticks, left_lots) < resting_lots
+            if must_shrink and self._stops.is_irreducible(stop.request):
+                return True
+        return False
 
     def awaits_response(self, request: OrderRequest) -> bool:
         """Return whether the trial, cancel or reduction for which an order waits is in flight."""
@@ -189,8 +216,8 @@ class CancelFirst:
         stops = self._in_the_way(request)
         if not stops:
             return ""
-        if self._would_waste(queued, stops):
-            return FAR_STOP
+        if reason := self._reason_to_spare(queued, stops):
+            return reason
         if queued.has_waited:
             return NOT_CONFIRMED
         return self._canceller.obstacle(queued.request) or DEADLINE_PASSED
@@ -216,7 +243,7 @@ class CancelFirst:
         return [each for each in same_side if queued is None or not self._fits_beside(queued, each)]
 
     def _fits_beside(self, queued: _Queued, stop: Order) -> bool:
-        return self._stops.as_resting(stop.request).quantity_lots <= self._lots_to_keep(queued, stop)
+        return self._stops.as_resting(stop.request).quantity_lots <= self._lots_beside(queued, stop)
 
 
 def is_far(trigger_ticks: int, price_ticks: int, price_floor: float) -> bool:
@@ -238,12 +265,23 @@ def sales_awaiting_price(
         return set()
     awaiting = set()
     for request in requests:
-        if request.side > 0 or batch.proposals["reason"].item(request.position) in _URGENT_REASONS:
+        if request.side > 0 or batch.proposals["reason"].item(request.position) in URGENT_REASONS:
             continue
         bids, _ = book(request.instrument)
         if bids and bids[0][0] < request.limit_ticks:
             awaiting.add(request.client_order_id)
     return awaiting
+
+
+def closing_sales(requests: Iterable[OrderRequest], batch: DecisionBatch) -> set[str]:
+    """Return the ids of the sales that belong to an exit from a whole position, even if a limit has cut them."""
+    closing = set()
+    for request in requests:
+        row = batch.proposals[request.position]
+        has_no_target = batch.decides_step and row["target"] <= 0  # An exit between two bars names no target.
+        if request.side < 0 and (has_no_target or int(row["reason"]) in URGENT_REASONS):
+            closing.add(request.client_order_id)
+    return closing
 
 
 def objecting_to_halts(

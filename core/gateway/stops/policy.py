@@ -14,6 +14,7 @@ from typing import Final
 from core.gateway.connector import StopTerms
 from core.gateway.stops.budget import MOVES_SHARE, SHARE, OrderBudget
 from core.model.orders import OrderRequest
+from core.model.orders.ends import exceeds_count
 from core.model.orders.rules import OrderGrid
 from core.model.protection import StopCause
 from core.state.stops import WantedStop
@@ -25,6 +26,8 @@ CLOSING_PAUSE_S: Final = 2.0
 """A position that is being closed gets a stop order only once it has not shrunk for this long."""
 REFUSAL_PAUSES_S: Final = (2.0, 8.0, 30.0, 120.0, 300.0)
 """The pauses after the refusals of one series, which ends when the venue accepts an order."""
+COUNT_PAUSE_MAX_S: Final = 30.0
+"""The longest pause while the account has too many open orders. Only a real order shows that this has ended."""
 TRIAL_PAUSE_S: Final = 2.0
 """The pause after a failed trial (`core.gateway.stops.trials`). It does not grow, because a trial costs little."""
 
@@ -105,6 +108,8 @@ class _Refusals:
         if not is_trial:
             self.orders += 1
             self.pause_s = REFUSAL_PAUSES_S[: self.orders][-1]
+        if exceeds_count(reason):
+            self.pause_s = min(self.pause_s, COUNT_PAUSE_MAX_S)
 
     def holds_back(self, order: WantedStop, now_s: float) -> bool:
         """Return whether an order must wait. Other terms may have ended the cause, so they are tried soon."""

@@ -37,7 +37,8 @@ LACKS_CASH: Final = "too little cash"
 KEPT_COINS: Final = "it would have sold coins that you keep"
 """Follows `NEVER_REACHED` in the reason for a sale that `core.gateway.sending.kept_first` withheld."""
 FAR_STOP: Final = "its limit price is above the bid, and the stop order in its way might not be accepted again"
-"""Follows `NEVER_REACHED` in the reason for a sale that `core.gateway.sending.cancel_first` withheld."""
+STOP_NOT_REDUCED: Final = "the stop order in its way was not reduced, and might not be accepted again"
+"""These follow `NEVER_REACHED` in the reason for a sale that `core.gateway.sending.cancel_first` withheld."""
 STOP_FIRED: Final = "the position's stop fired after this order was decided"
 """The reason for a denial. It follows `NEVER_REACHED` if the order was already in the gateway's queue."""
 UNBOOKED_TRADE: Final = "a trade by hand was not booked yet, so the day's loss was unknown"
@@ -173,6 +174,21 @@ def is_outside_band(reason: str) -> bool:
     return "PERCENT_PRICE" in reason
 
 
+def expired_outside_range(reason: str) -> bool:
+    """Return whether the venue accepted an order, but would not let it trade so far from its reference price."""
+    return EXPIRY_REASONS["EXECUTION_RULE_PRICE_RANGE_EXCEEDED"] in reason
+
+
+def exceeds_count(reason: str) -> bool:
+    """Return whether the venue refused a request because of a limit on open orders or on an order's amendments."""
+    return "MAX_NUM_" in reason
+
+
+def refuses_every_reduction(reason: str) -> bool:
+    """Return whether the refusal of a far stop order's reduction would also meet the next one."""
+    return exceeds_count(reason) or is_outside_band(reason) or "amend is not supported" in reason
+
+
 def awaited_rate_limit(reason: str) -> bool:
     return AWAITS_RATE_LIMIT in reason
 
@@ -203,7 +219,7 @@ def classify_end(state: OrderState, reason: str, *, has_fills: bool) -> tuple[st
         return UNFILLED, "cash"
     if reason.endswith(KEPT_COINS):
         return UNFILLED, "kept coins"
-    if reason.endswith(FAR_STOP):
+    if reason.endswith((FAR_STOP, STOP_NOT_REDUCED)):
         return UNFILLED, "far stop"
     if was_overtaken_by_stop(reason):
         return UNFILLED, "stop fired"

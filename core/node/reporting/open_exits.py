@@ -29,6 +29,9 @@ class OpenExits:
     def __init__(self, state: SwarmState) -> None:
         self._state = state
         self._waits: dict[int, _Wait] = {}
+        self._reported_lots: dict[int, int] = {}
+        """By instrument, the position whose withheld rebalancing has had its alert. A price that hovers at the edge of
+        the no-trade band ends and begins that wait again and again."""
 
     def update(
         self, *, attempted: Mapping[int, ExitObstacle], withheld: Mapping[int, ExitObstacle], refused: Iterable[int]
@@ -49,11 +52,15 @@ class OpenExits:
             obstacles[due.instrument] = attempted.get(due.instrument) or self._last_obstacle(due.instrument)
         for at in obstacles.keys() & state.generations.in_doubt.values():
             obstacles[at] = ExitObstacle.IN_DOUBT
+        for at, wait in self._waits.items():
+            if at not in obstacles and wait.is_overdue and wait.obstacle is ExitObstacle.FAR_STOP:
+                self._reported_lots[at] = wait.held_lots
         self._waits = {at: self._continued(at, obstacle) for at, obstacle in sorted(obstacles.items())}
         waiting = []
         for at, wait in self._waits.items():
             if wait.is_overdue or at in attempted:
-                is_notable = wait.is_overdue and wait.obstacle is not ExitObstacle.DUST
+                is_repeated = wait.obstacle is ExitObstacle.FAR_STOP and self._reported_lots.get(at) == wait.held_lots
+                is_notable = wait.is_overdue and wait.obstacle is not ExitObstacle.DUST and not is_repeated
                 waiting.append(WaitingExit(state.spec.symbols[at], wait.obstacle, is_notable))
         return tuple(waiting)
 

@@ -84,8 +84,8 @@ class PublicMarket:
         stops = self.exchange.stops
         for at in list(stops.waiting):
             trades = {self.tape.first_trigger(order, after_ms, now_ms) for order in stops.orders(at)}
-            for _, price in sorted(trade for trade in trades if trade is not None):
-                self.exchange.move_price(at, price, now_ms)
+            for _, price, traded_ms in sorted(trade for trade in trades if trade is not None):
+                self.exchange.move_price(at, price, now_ms, traded_ms=traded_ms)
 
     def inject_trade(self, at: int, price_ticks: int) -> None:
         """Move an instrument's price by a public trade of the smallest quantity, until its next trade."""

@@ -25,6 +25,7 @@ from core.venue.order_book import BUY
 from core.venue.settings import Commission, ExchangeSettings
 
 _NO_LIQUIDITY: Final = "INSUFFICIENT_LIQUIDITY"
+_OUT_OF_RANGE: Final = "EXECUTION_RULE_PRICE_RANGE_EXCEEDED"
 _PREVENTION_NONE = "NONE"
 _NO_RATES: Final = dict.fromkeys(("maker", "taker", "buyer", "seller"), "0.00000000")
 _EVERY_PERMISSION: Final = "every permission"
@@ -102,12 +103,16 @@ class Answers:
         }
         if order.trigger_ticks:
             fields["stopPrice"] = self._stop_price(order)
-        if self._has_expired_after_trigger(order):
-            fields["expiryReason"] = _NO_LIQUIDITY
+        if reason := self._expiry_reason(order):
+            fields["expiryReason"] = reason
         return fields
 
-    def _has_expired_after_trigger(self, order: VenueOrder) -> bool:
-        return order.trigger_ticks > 0 and order.status is OrderStatus.EXPIRED and self._settings.as_documented
+    def _expiry_reason(self, order: VenueOrder) -> str:
+        if order.status is not OrderStatus.EXPIRED or not self._settings.as_documented:
+            return ""
+        if order.has_left_range:
+            return _OUT_OF_RANGE
+        return _NO_LIQUIDITY if order.trigger_ticks else ""
 
     def _stop_price(self, order: VenueOrder) -> str:
         return self.scale.ticks[order.instrument].text(order.trigger_ticks) if order.trigger_ticks else "0"
@@ -351,6 +356,8 @@ class Answers:
         ]
         if rules.stop_orders_max:
             filters.append({"filterType": "MAX_NUM_ALGO_ORDERS", "maxNumAlgoOrders": rules.stop_orders_max})
+        if settings.as_documented:
+            filters.append({"filterType": "MAX_NUM_ORDER_AMENDS", "maxNumOrderAmends": settings.amendments_max})
         if not settings.as_documented and not settings.market_lots_max:
             return filters
         filters.append(
@@ -429,8 +436,8 @@ class Answers:
             "W": order.working_ms,
             "V": str(self._settings.self_trade_prevention),
         }
-        if self._has_expired_after_trigger(order):
-            report["eR"] = _NO_LIQUIDITY
+        if reason := self._expiry_reason(order):
+            report["eR"] = reason
         if report["W"] is None:
             del report["W"]
         return report

@@ -122,9 +122,9 @@ def test_a_takeover_keeps_the_lost_fraction_after_a_transfer(tmp_path, monkeypat
 
 
 async def sell_in_a_dip(rig) -> None:
-    """Sell all AAA by hand at 85."""
+    """Sell all AAA by hand at 86."""
     sold = await rig.account.balance("AAA")
-    rig.account.venue.control.inject("price AAAUSDT 85")
+    rig.account.venue.control.inject("price AAAUSDT 86")
     await rig.account.trade_by_hand("AAAUSDT", -sold)
     rig.account.venue.control.inject("price AAAUSDT 100")
 
@@ -248,7 +248,7 @@ def test_a_round_trip_by_hand_between_sessions_blocks_purchases(tmp_path, monkey
             await sell_in_a_dip(rig)
             await rig.account.trade_by_hand("AAAUSDT", Decimal(int(sold * bought_back)))
             rig.follow(await rig.account.start())
-            assert await booked_loss(rig) == pytest.approx(15 * float(sold), rel=0.03)
+            assert await booked_loss(rig) == pytest.approx(14 * float(sold), rel=0.03)
             await rig.trade_bars(3)
             assert await rig.held("BBB") <= held
 

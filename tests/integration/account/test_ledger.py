@@ -79,7 +79,7 @@ def test_the_profit_of_five_sessions_is_the_accounts_gain(tmp_path: Path) -> Non
                 if number == 0:
                     account.venue.control.inject("deposit USDT 500")
                 if number == 3:
-                    account.venue.control.inject("price BBBUSDT 45")
+                    account.venue.control.inject("price BBBUSDT 46")
                     await asyncio.sleep(1)
             ledger = read_ledger(sessions[-1])
             assert ledger.symbols["AAAUSDT"].price == Decimal("102.22")

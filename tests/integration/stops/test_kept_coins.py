@@ -222,7 +222,8 @@ def test_the_owners_stop_stands_in_even_if_it_came_before_the_cancel(stage: Stag
 @pytest.mark.parametrize("then", ["resumed", "new session"])
 def test_only_a_stop_of_the_owner_stands_in_for_one_that_has_never_rested(stage: Stage, then: str, kind: str) -> None:
     async def play() -> None:
-        async with stage.situation(has_transfers=kind == "STOP_LOSS") as swarm:
+        no_range = ("--price-range=0",)  # It would hold up each sale below 85.
+        async with stage.situation(exchange=no_range, has_transfers=kind == "STOP_LOSS") as swarm:
             await swarm.buy(stop_loss=0.22)  # The price band keeps this stop from resting.
             await swarm.shown_as("watched")
             await swarm.account.crash(swarm.rig.swarm)

@@ -9,10 +9,11 @@ import asyncio
 
 import pytest
 
+from core.gateway.stops.policy import COUNT_PAUSE_MAX_S
 from core.model.protection import StopCause
 from core.venue.order_book import OrderBook
 from core.venue.stop_orders import match_at_market
-from tests.support.stops.exchange import AMEND, CANCEL, PLACE, TEST
+from tests.support.stops.exchange import CANCEL, PLACE, TEST
 from tests.support.stops.situation import BOUGHT, CANCELLED, KEPT, RESTS, SOLD, Situation, Stage, at_100
 from tests.support.waiting import until
 
@@ -106,21 +107,6 @@ def test_a_far_stop_that_covers_only_a_part_gives_way_only_to_a_sale_that_needs_
     asyncio.run(play())
 
 
-@pytest.mark.full
-def test_if_the_stop_cannot_be_reduced_the_sale_is_made_and_the_stop_returns_within_reach(stage: Stage) -> None:
-    async def play() -> None:
-        async with stage.situation({"AAA": rises_to_130}) as swarm:
-            with swarm.requests.refusing(AMEND):
-                await sell_40_after_the_rise(swarm)
-            await swarm.expect(BOUGHT, CANCELLED, SOLD_PART)
-            await swarm.alerted("price band", within_s=15)
-            swarm.exchange.move(115)
-            await swarm.expect(BOUGHT, CANCELLED, SOLD_PART, REDUCED, within_s=RETRY_S)
-            assert len(swarm.requests.refusals(PLACE)) == 1
-
-    asyncio.run(play())
-
-
 @pytest.mark.ci_cases("ccxt")
 def test_an_order_stays_if_its_successor_would_be_refused(stage: Stage) -> None:
     async def play() -> None:
@@ -200,8 +186,30 @@ def test_a_refused_stop_is_placed_as_soon_as_the_cause_has_ended(stage: Stage, p
             if pause == "max-stops":
                 assert any("MAX_NUM_ALGO_ORDERS" in text for text in swarm.alerts()), swarm.rig.summary()
                 await swarm.account.request(CANCEL, symbol="AAAUSDT", origClientOrderId="mine")
-            must_reconnect = (stage.mode, pause) == ("ccxt", "throttle")
-            await swarm.expect(BOUGHT, RESTS, within_s=15 if must_reconnect else RETRY_S)
+            within_s = RETRY_S
+            if pause == "max-stops":  # No test order shows the end of this cause.
+                within_s += COUNT_PAUSE_MAX_S
+            elif stage.mode == "ccxt":  # It must reconnect.
+                within_s = 15
+            await swarm.expect(BOUGHT, RESTS, within_s=within_s)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft-resting", "ccxt-watched")
+@pytest.mark.parametrize("stop", ["resting", "watched"])
+def test_a_fired_stop_is_sold_as_soon_as_the_price_range_allows_it(stage: Stage, stop: str) -> None:
+    async def play() -> None:
+        exchange = ("--inject=max-stops AAAUSDT 0",) if stop == "watched" else ()
+        async with stage.situation(exchange=exchange) as swarm:
+            await swarm.buy()
+            await swarm.shown_as(stop)
+            swarm.exchange.move(83)
+            await asyncio.sleep(9)  # Doubling pauses would now have reached 8 s.
+            assert swarm.exchange.owned() == 100
+            await swarm.alerted("price band")
+            swarm.exchange.move(86)
+            await until(lambda: swarm.exchange.owned() == 0, 3, swarm.rig.summary, every_s=0.2)
 
     asyncio.run(play())
 
@@ -213,7 +221,7 @@ def test_a_fired_stop_is_sold_as_soon_as_the_band_has_followed_the_price(stage: 
             await swarm.buy()
             await swarm.shown_as("watched")
             with swarm.requests.refusing("LIMIT"):
-                swarm.exchange.move(75)
+                swarm.exchange.move(90)
                 await asyncio.sleep(9)  # Doubling pauses would now have reached 8 s.
             await swarm.expect(BOUGHT, SOLD, within_s=3)
             await swarm.alerted("price band")

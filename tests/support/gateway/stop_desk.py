@@ -43,6 +43,7 @@ class StopVenue(FakeConnector):
         self.terms: StopTerms | None = StopTerms()
         self.local_refusal: Refusal | None = None
         self.trial_refusal: Refusal | None = None
+        self.reduction_refusal: Refusal | None = None
         self.loses_reductions = False
         """Whether the response to a stop order's reduction is lost."""
         self.record: list[str] = []
@@ -70,6 +71,9 @@ class StopVenue(FakeConnector):
 
     async def reduce_stop(self, request: OrderRequest, lots: int) -> Refusal | None:
         await asyncio.sleep(ROUND_TRIP_S)
+        if self.reduction_refusal is not None:
+            self.record.append(f"refuse {lots}")
+            return self.reduction_refusal
         self.record.append(f"reduce to {lots}")
         self._resting[request.client_order_id] = replace(request, quantity_lots=lots)
         if self.loses_reductions:
@@ -166,10 +170,14 @@ class StopDesk(Desk):
         self.guard.stop_offers.add(LEADER, payload)
         return payload
 
-    def decision(self, side: Side, lots: int, instrument: int = 0, *, lifetime_ms: int = LIFETIME_MS) -> bytes:
+    def decision(
+        self, side: Side, lots: int, instrument: int = 0, *, lifetime_ms: int = LIFETIME_MS, target_lots: int = 0
+    ) -> bytes:
         """Return a step's order whose plan knew every report so far."""
+        rows = proposals(self._index, (instrument, side, lots, 100))
+        rows["target"] = target_lots
         decided = replace(
-            batch(proposals(self._index, (instrument, side, lots, 100))),
+            batch(rows),
             judged_index=self._index,
             planned_index=self._index,
             generation=1,

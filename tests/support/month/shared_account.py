@@ -290,7 +290,7 @@ async def play_month(folder: Path, patch: pytest.MonkeyPatch, *, seed: int, roun
         {"AAA": lambda bar: closes[bar] if 0 <= bar < len(closes) else steady(bar)},
         None,
         toggles=chance.choice([RAFT, BYZANTINE]),
-        exchange=(f"--balance=AAA={KEPT}",),
+        exchange=(f"--balance=AAA={KEPT}", "--price-range=0"),  # The range would hold up a sale after a deep fall.
         step="1d",
         strategy=str(strategy),
     ) as rig:

@@ -13,6 +13,7 @@ from core.gateway.sending.cancel_first import NOT_CONFIRMED, sales_awaiting_pric
 from core.model.orders.ends import CANCELLED_BY_GATEWAY, why_not_filled
 from core.model.proposals import Reason, Side
 from core.model.records import OrderState
+from core.model.trade_changes import UNFILLED
 from tests.support.gateway.stop_desk import StopDesk, run
 
 pytestmark = pytest.mark.virtual
@@ -233,6 +234,33 @@ def test_each_sale_reduces_the_stop_further_and_an_unconfirmed_reduction_proves_
         desk.execute(desk.decision(Side.SELL, 30))
         await asyncio.sleep(1)
         assert desk.venue.record[5:] == ["reduce to 40", "cancel 100", "sell 30"]
+
+    run(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    ("refusal", "record"),
+    [
+        (Refusal(-2038, "Filter failure: MAX_NUM_ORDER_AMENDS"), ["refuse 90"]),
+        (Refusal(-1021, "Timestamp for this request is outside of the recvWindow."), ["refuse 90", "refuse 80"]),
+        (None, ["reduce to 90", "reduce to 80"]),
+    ],
+    ids=["for good", "for now", "no response"],
+)
+def test_a_stop_that_is_not_reduced_outlasts_a_rebalancing_but_no_exit(tmp_path, refusal, record):
+    async def work(desk: StopDesk) -> None:
+        desk.venue.terms = StopTerms(price_floor=0.95)
+        desk.venue.reduction_refusal = refusal
+        desk.venue.loses_reductions = True
+        await desk.protect()
+        for lots in (10, 20):
+            sale = desk.execute(desk.decision(Side.SELL, lots, target_lots=100 - lots))
+            await asyncio.sleep(1)
+            assert why_not_filled(desk.order(sale)) == (UNFILLED, "far stop")
+        assert desk.venue.record[1:] == record
+        desk.execute(desk.decision(Side.SELL, 30, target_lots=0))  # A limit has cut this exit.
+        await asyncio.sleep(1)
+        assert desk.venue.record[-2:] == ["cancel 100", "sell 30"]
 
     run(tmp_path, work)
 
