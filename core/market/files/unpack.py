@@ -18,6 +18,7 @@ from typing import IO, Any, Final
 
 from core.market.errors import MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, UnpackBudget, long_line
+from net.extras import install_command
 
 PACKED: Final = {".gz": "gzip", ".zst": "zstd"}
 _PIECE_BYTES: Final = 1 << 20
@@ -91,7 +92,8 @@ def feather_as_parquet(path: Path, scratch: Path, budget: UnpackBudget) -> Path:
         import pyarrow
         import pyarrow.parquet
     except ImportError:
-        remedy = f"Install the extra `feather`, or pyarrow; in a folder, without={path.name} in data_reading skips it"
+        skipping = f"in a folder, without={path.name} in data_reading skips it"
+        remedy = f"Install it with {install_command('feather')}; {skipping}"
         raise MarketDataError(path, "reading Feather files needs the package pyarrow", remedy) from None
     target = Path(tempfile.mkdtemp(dir=scratch)) / "feather.parquet"
     try:

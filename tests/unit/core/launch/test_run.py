@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
@@ -10,6 +11,15 @@ import pytest
 
 from core.launch import run
 from tests.support.tui.fits import FAILED, READY, fitted_swarm
+
+
+@dataclass
+class Snapshot:
+    cycles: list[Any]
+    results: Any
+    orders_sent_total: int
+    orders_filled_total: int
+    orders_rejected_total: int
 
 
 def polls_until_settled(ordered: int, told: list[tuple[int, int, int]], results: Any = None) -> int:
@@ -21,9 +31,10 @@ def polls_until_settled(ordered: int, told: list[tuple[int, int, int]], results:
         sent, filled, rejected = told[min(asked, len(told) - 1)]
         asked += 1
         totals = {"orders_sent_total": sent, "orders_filled_total": filled, "orders_rejected_total": rejected}
-        return SimpleNamespace(cycles=[SimpleNamespace(orders_sent=ordered, step=0)], results=results, **totals)
+        return Snapshot(cycles=[SimpleNamespace(orders_sent=ordered, step=0)], results=results, **totals)
 
-    asyncio.run(run._settle(SimpleNamespace(snapshot=snapshot, ask_gateway_to_report=lambda: None)))
+    client = SimpleNamespace(snapshot=snapshot, ask_gateway_to_report=lambda: None)
+    asyncio.run(run._settle(client, run.EarlierTotals()))
     return asked
 
 

@@ -69,10 +69,10 @@ def test_freqtrades_feather_file_equals_its_json_file(tmp_path):
     assert (data.events.rest[:, 0] == data.events.rest[:, 1]).all()
 
 
-def test_a_feather_file_without_pyarrow_names_the_extra(tmp_path, monkeypatch):
+def test_a_feather_file_without_pyarrow_says_how_to_install_it(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     (tmp_path / "ETH_USDT-1h.feather").write_bytes(b"ARROW1")
-    with pytest.raises(MarketDataError, match="extra `feather`"):
+    with pytest.raises(MarketDataError, match="install .pyarrow"):
         load_market(tmp_path)
 
 

@@ -74,7 +74,7 @@ def test_the_market_file_is_read_as_data_and_goes_on_after_a_kill(tmp_path: Path
     again.append(steps[2])
     again.close()
     assert read_steps(path, MARKET).tolist() == np.array(steps).tolist()
-    data = load_market(path)
+    data = load_market(path, reading="jumps=real")
     assert data.spec.symbols == TRADED.symbols
     assert len(data.ts_ns) == ROWS + 3
     assert data.closes(ROWS, ROWS + 3).tolist() == [[50.5] * 3, [0.0007] * 3]

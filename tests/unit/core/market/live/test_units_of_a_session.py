@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from core.market.choices import Wanted
-from core.market.live.opening import _traded
+from core.market.live.opening import traded_units
 from core.market.live.source import Listing, UnitScale
 from core.market.spec import Instruments
 
@@ -14,7 +14,7 @@ IN_CENTS = UnitScale(Instruments(("AAA",), 0.01, 1.0))
 
 
 def order_steps(lots: dict[str, float], cash: float = 1e6) -> list[float]:
-    traded = _traded(KRAKEN, Wanted(cash, lots))
+    traded = traded_units(KRAKEN, Wanted(cash, lots))
     return [lot * count for lot, count in zip(traded.lot_sizes, traded.order_lots, strict=True)]
 
 

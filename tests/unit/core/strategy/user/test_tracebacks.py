@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from core.backtest.grid import Task, run_task
+from core.backtest.live.terms import LiveTerms
 from core.backtest.outcome import FillRule
 from core.backtest.period import Period
 from core.public.tradetui import backtest
@@ -60,5 +61,5 @@ def test_a_notebook_gets_the_traceback(tmp_path: Path, method: str, attribute: s
 
 def test_a_worker_returns_the_traceback(tmp_path: Path) -> None:
     settings = load_settings(strategy=failing(tmp_path, "signals"), data=write_walk(tmp_path / "a.csv"))
-    trial = run_task(Task(settings, FillRule.CLOSE, Period(100, 110), {}, "traceback"))
+    trial = run_task(Task(settings, FillRule.CLOSE, LiveTerms(()), Period(100, 110), {}, "traceback"))
     assert FRAME in pickle.loads(pickle.dumps(trial)).traceback
