@@ -111,7 +111,8 @@ class PositionOutcomes(LogFollower):
         if recovered:
             return
         if self._stops != before:
-            fired |= {at: reason for at, reason in enumerate(self._stops) if reason and not before[at]}
+            signals = self._state.tracks.latest.signals  # Without one, the level has only prevented an entry.
+            fired |= {at: reason for at, reason in enumerate(self._stops) if reason and not before[at] and signals[at]}
         fired |= {each.instrument: each.reason for _, part in applied.parts for each in part.firings}
         for at, reason in fired.items():
             if reason != Reason.TAKE_PROFIT:
@@ -155,6 +156,8 @@ class PositionOutcomes(LogFollower):
 
     def _unheld(self, at: int) -> Unheld | None:
         if reason := self._state.tracks.latest.stops[at]:
+            if not self._state.tracks.latest.signals[at]:
+                return Unheld(f"the close is already beyond its {reason_word(reason)}")
             return Unheld(f"its {reason_word(reason)} was reached, and the signal has not changed since")
         failures = self._failures.get(at)
         if failures is None:

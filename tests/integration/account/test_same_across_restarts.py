@@ -39,6 +39,7 @@ STOP_BAR = 2
 SYMBOLS = ("AAAUSDT", "BBBUSDT")
 VENUES = {"exchange": {}, "paper": {"venue_address": "", "venue_keys": "", "starting_cash": 10_000}}
 STRATEGY = """
+import numpy as np
 from tradetui import Strategy, Targets, remembered
 
 class Mine(Strategy):
@@ -48,7 +49,12 @@ class Mine(Strategy):
     def signals(self, market):
         self.rises += int(market.closes[1, -1] > market.closes[1, -2])
         signals = [market.step % 5 != 4, (market.step + self.rises) % 3 != 2]
-        return Targets(signals, sizes=0.1 + self.rises / 50, stop_loss=0.15, rebalance=False)
+        time, price, reason, bars_ago = market.last_exits
+        hours_ago = np.nan_to_num((market.time - time) / np.timedelta64(1, "h"))
+        sizes = 0.1 + self.rises / 50 + (reason == "stop loss") / 20 + 0.02 / (1 + bars_ago) + hours_ago / 300
+        sizes += np.nan_to_num(price / market.closes[:, -1]) / 50
+        # The stop acts only because it does not loosen.
+        return Targets(signals, sizes=sizes, stop_loss=0.15 + 0.3 * (market.bars_held > 0), rebalance=False)
 """
 
 

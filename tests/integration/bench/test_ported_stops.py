@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -13,6 +15,7 @@ import pytest
 from core.public.tradetui import backtest
 from core.strategy.api import Market, Targets
 from tests.support.market.backtests import HISTORY, strategy_of
+from tests.support.paths import REPOSITORY
 
 pytestmark = [pytest.mark.prove, pytest.mark.peers]
 CASH = 1e6
@@ -73,3 +76,45 @@ def test_the_same_bars_trigger(name: str, stop_loss: float, fill: str, fee_bps: 
     (tick,) = result["tick_sizes"].values()
     assert [order["average_price"] for order in stops] == pytest.approx(stopped.ExitPrice.tolist(), abs=tick)
     assert result.final_equity == pytest.approx(equity, rel=0.01)
+
+
+def guide_example_in_peer(bars: Any, first_row: int) -> Any:
+    backtesting = pytest.importorskip("backtesting")
+    talib = pytest.importorskip("talib")
+    gap = (talib.EMA(bars.Close, 10) - talib.EMA(bars.Close, 30)).to_numpy()
+    rsi = talib.RSI(bars.Close, 14).to_numpy()
+    risk = 2.5 * talib.ATR(bars.High, bars.Low, bars.Close, 14).to_numpy()
+
+    def trade(self: Any) -> None:
+        row = len(self.data) - 1
+        close = self.data.Close[-1]
+        has_paused = not self.closed_trades or row - self.closed_trades[-1].exit_bar >= 5
+        if self.position:
+            if gap[row] <= 0:
+                self.position.close()
+        elif row >= first_row and gap[row - 1] <= 0 < gap[row] and rsi[row] < 70 and has_paused:
+            self.buy(size=int(0.2 * self.equity / close), sl=close - risk[row], tp=close + 2 * risk[row])
+
+    strategy = type("Peer", (backtesting.Strategy,), {"init": lambda _: None, "next": trade})
+    return backtesting.Backtest(bars, strategy, cash=CASH).run()["_trades"]
+
+
+@pytest.mark.filterwarnings("ignore:Some trades remain open")
+@pytest.mark.parametrize("name", ["GOOG", "EURUSD"])
+def test_the_guides_example_makes_the_same_trades(tmp_path: Path, name: str) -> None:
+    bars = getattr(pytest.importorskip("backtesting.test"), name)
+    page = (REPOSITORY / "docs/guides/strategy.md").read_text(encoding="utf-8")
+    source = re.findall(r"```python\n(.*?)```", page.partition("\n### Exits\n")[2], re.DOTALL)[0]
+    file = tmp_path / "ema_rsi.py"
+    file.write_text(source, encoding="utf-8")
+    trades = guide_example_in_peer(bars, first_row=500)
+    result = backtest(file, bars, fee_bps=0, spread_bps=0, starting_cash=CASH, lot_sizes=1)
+    trips = [each for each in result.round_trip_rows if each["exit_reason"] != "final close"]
+    (tick,) = result["tick_sizes"].values()
+    profit = sum(each["profit"] for each in trips)
+    print(f"\n{name}: {len(trips)} and {len(trades)} trades, profit {profit:,.2f} and {trades.PnL.sum():,.2f}")
+    assert {each["exit_reason"] for each in trips} == {"signal", "stop loss", "take profit"}
+    assert [each["bars"] for each in trips] == (trades.ExitBar - trades.EntryBar).tolist()
+    assert [each["entry_price"] for each in trips] == pytest.approx(trades.EntryPrice.tolist(), abs=tick)
+    assert [each["exit_price"] for each in trips] == pytest.approx(trades.ExitPrice.tolist(), abs=tick)
+    assert [each["quantity"] for each in trips] == pytest.approx(trades.Size.tolist(), rel=0.001, abs=1)
