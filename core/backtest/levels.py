@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable, Sequence
+from itertools import compress
+from operator import ne
 
 import numpy as np
 from numpy.typing import NDArray
@@ -51,7 +53,8 @@ class Levels:
 
     def note_kept_stops(self, books: Books, distances: Sequence[Distances]) -> None:
         """Record the positions whose new `distances` state a looser stop than they have."""
-        for at, own in enumerate(distances):
+        for at in compress(range(len(distances)), map(ne, distances, books.tracks.distances)):
+            own = distances[at]
             if own.kept_ticks and is_loosening(books, at, own):
                 self._kept_stops.add((at, books.tracks.entry_step(at, books.held_lots[at])))
 

@@ -33,12 +33,15 @@ def distances_after(said: Said, books: Books, tick_sizes: Sequence[float]) -> li
     wanted = wanted.copy()
     votes = said.votes.sum(axis=1).tolist()
     for at, lots in compress(enumerate(books.held_lots), books.held_lots):
+        own = wanted[at]
         is_closing = votes[at] * lots <= 0
-        is_next_position = not is_closing and lots * books.expected_lots[at] <= 0
-        if is_closing and wanted[at] == NO_DISTANCES and _closes_at_any_price(said, at):
+        if own.has_stop:
+            is_open = is_closing or lots * books.expected_lots[at] > 0  # Otherwise these are the next position's.
+            if is_open and at not in books.remainders:
+                side, entry, best = _terms(books, at, is_trailing=bool(own.trailing_stop or logged[at].trailing_stop))
+                wanted[at] = _tightened(side, entry, best, logged[at], own)
+        elif is_closing and own == NO_DISTANCES and _closes_at_any_price(said, at):
             wanted[at] = logged[at]  # The order may fail, and the strategy after it.
-        elif wanted[at].has_stop and not is_next_position and at not in books.remainders:
-            wanted[at] = _tightened(books, at, wanted[at])
     return logged if wanted == logged else wanted
 
 
@@ -75,32 +78,30 @@ def _converted(fractions: bytes, within_bar: tuple[bool, ...]) -> list[Distances
     return list(map(Distances, *columns, within_bar))
 
 
-def _tightened(books: Books, at: int, wanted: Distances) -> Distances:
+@lru_cache(maxsize=1_024)  # The arguments change only with a fill, a new statement, or a trailing stop's new extreme.
+def _tightened(side: int, entry: float, best: float, logged: Distances, wanted: Distances) -> Distances:
     """Return an open position's `wanted` exits, with the level of its stop if that could otherwise loosen."""
-    logged = books.tracks.distances[at]
-    side, entry, best = _terms(books, at)
-    follows_entry = wanted.stop_loss or (wanted.trailing_stop and side * (entry - best) >= 0)
     level = levels_of(side, entry, best, logged).stop_ticks or 0
-    if wanted[:-1] == logged[:-1]:
-        is_new = follows_entry and side * level != logged.kept_ticks
-        return logged._replace(kept_ticks=side * level) if is_new else logged
     stated = levels_of(side, entry, best, wanted).stop_ticks or 0
     if level and (not stated or side * (level - stated) > 0):
         return wanted._replace(kept_ticks=side * level)
+    follows_entry = wanted.stop_loss or (wanted.trailing_stop and side * (entry - best) >= 0)
     return wanted._replace(kept_ticks=side * stated) if follows_entry else wanted
 
 
 def is_loosening(books: Books, at: int, distances: Distances) -> bool:
     """Return whether a held position's new `distances` have changed its stop to a level that is ignored."""
-    return distances.stated_stops != books.tracks.distances[at].stated_stops and is_stop_kept(
-        *_terms(books, at), distances
-    )
+    if distances.stated_stops == books.tracks.distances[at].stated_stops:
+        return False
+    return is_stop_kept(*_terms(books, at, is_trailing=True), distances)
 
 
-def _terms(books: Books, at: int) -> tuple[int, float, float]:
-    """Return a held position's side, its entry price, and its best close before this one."""
+def _terms(books: Books, at: int, *, is_trailing: bool) -> tuple[int, float, float]:
+    """Return a held position's side, its entry price, and for a trailing stop, its best close before this one."""
     side = 1 if books.held_lots[at] > 0 else -1
     entry = books.entry_prices[at]
+    if not is_trailing:
+        return side, entry, entry
     best = books.tracks.best_close(at, side) or entry
     if books.missed and at in books.missed:
         best = side * max(side * close for close in (best, *books.missed[at]))
@@ -143,7 +144,7 @@ def triggered_stops(books: Books, said: Said, signals: list[float], distances: S
 
 def _reached(books: Books, at: int, own: Distances) -> int:
     """Return the `Reason` of the exit that an open position has reached, or 0."""
-    side, entry, best = _terms(books, at)
+    side, entry, best = _terms(books, at, is_trailing=bool(own.trailing_stop))
     # A stop may have been reached at a missed close from which the price has since recovered.
     if books.missed and (missed := books.missed.get(at)):
         earlier_best = books.tracks.best_close(at, side) or entry
