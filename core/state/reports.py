@@ -207,9 +207,9 @@ def has_ended(books: Books, at: int, *, before_lots: int, price_ticks: int) -> b
     )
 
 
-def note_exit(books: Books, at: int, *, price_ticks: int, reason: int, after_step: int = -1) -> None:
-    """Record an exit after the last decided step, or after `after_step` if that is later. Reports carry no time."""
-    step = max(books.decided_step.item(at), after_step) + 1
+def note_exit(books: Books, at: int, *, price_ticks: int, reason: int) -> None:
+    """Record an exit in the bar after the last decided step. Reports carry no time."""
+    step = books.decided_step.item(at) + 1
     books.last_exits = {**books.last_exits, at: LastExit(step, price_ticks, reason)}
 
 

@@ -300,8 +300,7 @@ class FinalBooks:
         state.portfolio.apply([fill])
         state.exits.shrink(state.portfolio)
         if has_ended(state, at, before_lots=before_lots, price_ticks=fill.price):
-            after_step = fill.step if fill.client_order_id.startswith(STOP_PREFIX) else -1
-            note_exit(state, at, price_ticks=fill.price, reason=reason, after_step=after_step)
+            note_exit(state, at, price_ticks=fill.price, reason=reason)
 
     def _value_deposit(self, at: int) -> None:
         """Give a price to coins that were deposited before the session's first bar."""

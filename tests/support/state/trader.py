@@ -40,6 +40,7 @@ def state_of(instruments: int) -> Any:
         trading=TradingState.ACTIVE,
         trading_change=None,
         tracks=PositionTracks(instruments),
+        last_exits={},
         shortfalls=Shortfalls(),
         stops=StopOrders(),
         has_stops_within_bar=False,

@@ -39,7 +39,7 @@ def test_every_field_is_aligned_and_missing_symbols_get_its_default() -> None:
     assert answer.options is not None
     assert answer.options.rebalancing is None
     np.testing.assert_equal(
-        [*answer[:3], *answer.options[:4]],
+        [*answer[:3], *answer.options[:3], answer.options.rebalance],
         [[0, 0, 0], [NAN, NAN, 0.3], [NAN, 9, NAN], [0.1, NAN, NAN], [NAN, 2, NAN], [NAN, NAN, 0.2], [1, 0, 1]],
     )
 
