@@ -167,6 +167,8 @@ class StopsWanted(OrderBody):
     """On a recording, the next step, if its bar reaches a stop order and all earlier orders have their result."""
     untraded: tuple[int, ...] = ()
     """The instruments that the sender's log shows as halted or delisted."""
+    targets: tuple[WantedStop, ...] = ()
+    """On a live market, the targets to watch."""
 
 
 class PlayBar(OrderBody):

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from msgspec import UNSET
+
 from core.model.orders import PREFIX, STOP_PREFIX, OrderRequest, TimeInForce, client_order_id
-from core.model.proposals import ProposalRow
+from core.model.proposals import ProposalRow, Reason
 from core.state.entries import DecisionBatch, OpenDecision
 
 
@@ -15,7 +17,7 @@ def order_name(batch: DecisionBatch, epoch: int, index: int, position: int, dige
 
 def order_request(name: str, row: ProposalRow, epoch: int, index: int, position: int, deadline_ms: int) -> OrderRequest:
     """Return the order of a row. If `name` is that of a stop order, the row's price is its trigger."""
-    step, lots, price_ticks, _, _, instrument, side, _ = row
+    step, lots, price_ticks, _, _, instrument, side, reason = row
     is_stop = name.startswith(STOP_PREFIX)
     return OrderRequest(
         client_order_id=name,
@@ -30,6 +32,7 @@ def order_request(name: str, row: ProposalRow, epoch: int, index: int, position:
         position=position,
         deadline_ms=deadline_ms,
         trigger_ticks=price_ticks if is_stop else 0,
+        is_target=True if is_stop and reason == Reason.TAKE_PROFIT else UNSET,
     )
 
 

@@ -100,7 +100,7 @@ class _Booking:
     def book(self, row: tuple[Any, ...]) -> tuple[Any, ...]:
         """Book a row of REPORT_DTYPE, and return it as it was counted."""
         books = self._books
-        sequence, trade_id, quantity, price, _, order, _ = row
+        sequence, trade_id, quantity, price, _, order, code = row
         name = order.decode(errors="replace")
         if name in books.stops.orders:
             self._book_stop(books.stops.orders[name], row)
@@ -110,8 +110,9 @@ class _Booking:
             self._book_transfer(row)
         elif quantity > 0:
             self.strays.append(name)
-        elif name == TOUCH and (firing := firing_of_touch(books, trade_id, sequence)) is not None:
-            self._fire(firing)
+        elif name == TOUCH:
+            if (firing := firing_of_touch(books, trade_id, sequence, state=REPORT_STATES[code])) is not None:
+                self._fire(firing)
         elif name == BOOKED_BY_HAND and books.rules >= RULES_OF_PRICED_TRANSFERS:
             self._note_booked_by_hand(instrument=trade_id, last_trade_id=price)
         elif name == KEPT and books.rules >= RULES_OF_KEPT_COINS:

@@ -6,6 +6,9 @@
 4. The gateway reports a stop order's fill, or the touch of a watched level. Either *fires* the stop: the instrument
    stays flat until its signal changes, and the rest of the position becomes a due exit (`core.state.exits`).
 
+A target fires in the same way. On a live market it is always watched, because the stop order locks the coins. On a
+recording, it takes the place of the stop order for the one bar that reaches it (`core.node.gateways.next_bar`).
+
 A stop order may rest for weeks. So it reserves no exposure, and is an open decision only until it is acknowledged.
 """
 
@@ -17,11 +20,12 @@ from typing import NamedTuple
 import msgspec
 
 from core.model.orders import OrderRequest
+from core.model.proposals import Reason
 from core.model.stops import Firing
 
 
 class WantedStop(NamedTuple):
-    """The order that would protect a whole position, before it is fitted to the venue's rules."""
+    """The order that would close a whole position at its stop or target, before it is fitted to the venue's rules."""
 
     instrument: int
     side: int
@@ -31,6 +35,10 @@ class WantedStop(NamedTuple):
     trigger_ticks: int
     is_closing: bool = False
     """Whether the position is already being closed at any price, so that it needs an order only if that fails."""
+
+    @property
+    def is_target(self) -> bool:
+        return self.reason == Reason.TAKE_PROFIT
 
 
 class StopOrder(NamedTuple):

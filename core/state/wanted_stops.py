@@ -1,4 +1,4 @@
-"""Derives from the replicated state which stops should protect its positions (`core.state.stops`)."""
+"""Derives from the replicated state which stops and targets its positions should have (`core.state.stops`)."""
 
 from __future__ import annotations
 
@@ -40,6 +40,26 @@ def wanted_stops(state: SwarmState) -> list[WantedStop]:
                 is_closing=is_closing,
             )
             wanted.append(stop)
+    return wanted
+
+
+def wanted_targets(state: SwarmState) -> list[WantedStop]:
+    """Return the target of each position that has one within the bar, and that is not being closed already."""
+    distances = state.tracks.latest.distances
+    held = [at for at in state.portfolio.positions.nonzero()[0].tolist() if distances[at].within_bar]
+    closing = _closing_reasons(state) if held else {}
+    wanted = []
+    for at in held:
+        levels = state.stop_levels(at)
+        if levels is not None and levels.take_profit_ticks and at not in closing:
+            target = WantedStop(
+                instrument=at,
+                side=-levels.side,
+                lots=abs(state.portfolio.positions.item(at)),
+                reason=Reason.TAKE_PROFIT.value,
+                trigger_ticks=levels.take_profit_ticks,
+            )
+            wanted.append(target)
     return wanted
 
 

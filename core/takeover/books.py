@@ -241,7 +241,7 @@ class FinalBooks:
         elif report.name != TOUCH:
             self._read_order_report(report, is_logged=is_logged)
         elif not is_logged:
-            self._firings.touched(report.instrument, report.sequence)
+            self._firings.touched(report.instrument, report.sequence, state=report.state)
 
     def _read_transfer(self, report: Report, *, is_logged: bool) -> None:
         state = self._state

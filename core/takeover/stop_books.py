@@ -57,8 +57,8 @@ class StopFirings:
         """Fire the stop of an order with this side. Call this before the fill is booked."""
         self._fire(Firing(at, -side, self.reason_of(name, at), name, report))
 
-    def touched(self, at: int, report: int) -> None:
-        if (firing := firing_of_touch(self._state, at, report)) is not None:
+    def touched(self, at: int, report: int, *, state: str) -> None:
+        if (firing := firing_of_touch(self._state, at, report, state=state)) is not None:
             self._fire(firing)
 
     def _fire(self, firing: Firing) -> None:

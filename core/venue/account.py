@@ -44,6 +44,8 @@ class VenueOrder:
     """How often the quantity was reduced in place."""
     has_left_range: bool = False
     """Whether the order expired because its next trade would have been outside the price range."""
+    is_target: bool = False
+    """Whether a gain reaches the trigger, instead of a loss."""
 
     @property
     def name(self) -> str:
@@ -86,6 +88,7 @@ class VenueOrder:
             self.cancel_id,
             self.trigger_ticks,
             self.amendments,
+            is_target=self.is_target,
         )
 
 

@@ -62,6 +62,8 @@ class OrderAccepted:
     step: int
     trigger_ticks: int = 0
     """The trigger of a stop order; 0 for any other order."""
+    is_target: bool = False
+    """Whether a gain reaches the trigger, instead of a loss."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +145,7 @@ _FIELDS: Final[dict[type[Any], Callable[[Any], tuple[Any, ...]]]] = {
     kind: attrgetter(*kind.__slots__) for kind in _KINDS
 }
 _STOP_FIELDS: Final = _FIELDS[OrderAccepted]
-_ORDER_FIELDS: Final = attrgetter(*(name for name in OrderAccepted.__slots__ if name != "trigger_ticks"))
+_ORDER_FIELDS: Final = attrgetter(*OrderAccepted.__slots__[: OrderAccepted.__slots__.index("trigger_ticks")])
 _RANGE_FIELDS: Final = _FIELDS[OrderEnded]
 # Omit a last field that has its default, so that earlier releases can read the event.
 _FIELDS[OrderEnded] = lambda event: _RANGE_FIELDS(event)[: 6 if event.has_left_range else 5]

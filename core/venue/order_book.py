@@ -73,6 +73,8 @@ class NewOrder:
     time_in_force: TimeInForce
     trigger_ticks: int = 0
     """The trigger of a stop order, which is a market order; 0 for any other order."""
+    is_target: bool = False
+    """Whether a gain reaches the trigger, instead of a loss."""
 
 
 def match_quote(new: NewOrder, quote: tuple[int, int] | None, maker: int) -> Match | None:

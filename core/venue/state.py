@@ -197,7 +197,7 @@ class ExchangeState:
             event.time_ms,
         )
         if event.trigger_ticks:
-            order = replace(order, trigger_ticks=event.trigger_ticks)
+            order = replace(order, trigger_ticks=event.trigger_ticks, is_target=event.is_target)
         self._by_client[order.owner, order.client_order_id] = order.order_id
         self._next_order_id = order.order_id + 1
         self._orders[order.order_id] = order

@@ -1,10 +1,10 @@
 """The venue's stop orders: which it accepts, which of them a price triggers, and how they trade on a recorded bar.
 
 A stop order is a market order that waits outside the order book until a trade reaches its trigger: at or below it for a
-sale, at or above it for a purchase. It then trades at once, and any remainder expires. An open stop order has therefore
-never been triggered, so the journal needs no event for the trigger.
+sale, at or above it for a purchase, and the other way round for a target. It then trades at once, and any remainder
+expires. An open stop order has therefore never been triggered, so the journal needs no event for the trigger.
 
-Source: Binance Spot API documentation, order type STOP_LOSS and "Filters".
+Source: Binance Spot API documentation, order types STOP_LOSS and TAKE_PROFIT, and "Filters".
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from core.model.orders import TimeInForce
-from core.model.stop_fills import stop_fill_ticks
+from core.model.stop_fills import stop_fill_ticks, target_fill_ticks
 from core.venue import rejects
 from core.venue.account import VenueOrder
 from core.venue.instrument_rules import InstrumentRules
@@ -74,14 +74,16 @@ class StopBook:
             if bar is None:
                 continue
             for order in self.orders(instrument):
-                price = stop_fill_ticks(order.side, order.trigger_ticks, *bar)
+                fill_ticks = target_fill_ticks if order.is_target else stop_fill_ticks
+                price = fill_ticks(order.side, order.trigger_ticks, *bar)
                 if price is not None:
                     triggered.append((order, price))
         return triggered
 
 
 def is_triggered(order: NewOrder | VenueOrder, price_ticks: int) -> bool:
-    return order.side * (price_ticks - order.trigger_ticks) >= 0
+    direction = -order.side if order.is_target else order.side
+    return direction * (price_ticks - order.trigger_ticks) >= 0
 
 
 def book_of(levels: Iterable[Level], *, side: int, maker: int, order_lots: int) -> OrderBook:

@@ -9,7 +9,7 @@ from core.client.swarm_facts import STALE_AFTER_S, instruments_out, market_of, w
 from core.client.trading_verdict import Activity, trading_verdict
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import PAUSED, ExitObstacle
-from core.model.protection import Cover, Protection, checked_protection
+from core.model.protection import Cover, Protection, StopCause, checked_protection
 from core.model.records import ExitCheck, PositionRow, StopState, SwarmSnapshot, VenueState
 from core.runtime.plain_text import plain
 from core.state.signed_changes import FOLDER_LOST
@@ -40,7 +40,7 @@ def protections(snapshot: SwarmSnapshot, now_ns: int = 0) -> dict[str, Protectio
 
     `now_ns` is the current Unix time, if the snapshot may be old.
     """
-    obstacles = _obstacles(snapshot)
+    obstacles = _obstacles(snapshot, [row for row in snapshot.positions if row.has_stop])
     doubt = _doubt(snapshot, now_ns)
     untraded = {each.symbol: each.state for each in instruments_out(snapshot) if each.state != InstrumentState.LATE}
     found = {}
@@ -70,6 +70,14 @@ def stops_off(snapshot: SwarmSnapshot) -> dict[str, str]:
     return {symbol: each.reason for symbol, each in protections(snapshot).items() if each.cover is Cover.OFF}
 
 
+def can_take_profit(snapshot: SwarmSnapshot, row: PositionRow, now_ns: int) -> bool:
+    """Return whether a position would be closed at its target now. No order rests for it, so that needs the swarm."""
+    check = snapshot.stop_checks.get(row.instrument)
+    if _doubt(snapshot, now_ns) or (check is not None and check.cause is StopCause.NO_QUOTE):
+        return False
+    return not _obstacles(snapshot, [replace(row, exits=None)])
+
+
 def has_stops_within_bar(snapshot: SwarmSnapshot) -> bool:
     return bool(snapshot.stop_checks) or any(map(_is_within_bar, snapshot.positions))
 
@@ -89,9 +97,8 @@ def _doubt(snapshot: SwarmSnapshot, now_ns: int) -> str:
     return "the swarm sends no updates" if now_ns - snapshot.taken_ns > STALE_AFTER_S * 1e9 else ""
 
 
-def _obstacles(snapshot: SwarmSnapshot) -> dict[str, str]:
-    """Return a short reason, by symbol, for each position with a stop that the swarm itself could not close now."""
-    positions = [row for row in snapshot.positions if row.has_stop]
+def _obstacles(snapshot: SwarmSnapshot, positions: list[PositionRow]) -> dict[str, str]:
+    """Return a short reason, by symbol, for each of these positions that the swarm itself could not close now."""
     if not positions:
         return {}
     verdict = trading_verdict(snapshot)

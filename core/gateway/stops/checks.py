@@ -46,6 +46,8 @@ class StopChecks:
         return cause in _SHOULD_REST or (at in self._once_covered and cause not in _BLOCKS_SALES)
 
     def of_order(self, request: OrderRequest) -> StopCheck:
+        if request.is_target:  # It stands in for a recording's stop order during a bar that cannot reach the stop.
+            return StopCheck(Cover.RESTING)
         return StopCheck(
             Cover.RESTING,
             trigger_price=request.trigger_ticks * self._spec.tick_sizes[request.instrument],

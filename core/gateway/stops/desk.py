@@ -1,6 +1,6 @@
 """Exchanges the messages about stops with the nodes, and decides when `StopKeeper` reviews them.
 
-A review follows each change. A timer runs only while a stop does not rest, or the log lacks a stop's report.
+A review follows each change. A timer runs only while a level is watched, or the log lacks a stop's report.
 """
 
 from __future__ import annotations
@@ -61,7 +61,8 @@ class StopDesk:
     def reported(self, report: ExecutionReport) -> None:
         self._last_report = report.sequence
         is_stop = report.client_order_id.startswith(STOP_PREFIX)
-        if is_stop or report.client_order_id == TOUCH or report.instrument in self._wanted.stops:
+        has_level = report.instrument in self._wanted.stops or report.instrument in self._wanted.targets
+        if is_stop or report.client_order_id == TOUCH or has_level:
             self._owed_report = report.sequence
         if is_stop and report.state is OrderState.ACCEPTED:
             self._acknowledged_s[report.instrument] = time.monotonic()
@@ -71,7 +72,8 @@ class StopDesk:
 
     def review_soon(self) -> None:
         """Review the stops once the current callback has ended. Without any stop, this does nothing."""
-        has_work = self._parts.stops_wanted or self._wanted.stops or self._owed_report or self._requests
+        has_levels = self._wanted.stops or self._wanted.targets
+        has_work = self._parts.stops_wanted or has_levels or self._owed_report or self._requests
         if has_work and self._soon is None and not self._is_closed:
             self._soon = asyncio.get_running_loop().call_soon(self._review)
 

@@ -1,17 +1,23 @@
-"""Decides which stops the swarm wants, from the reports of nodes that may lag or lie. No I/O."""
+"""Decides which stops and targets the swarm wants, from the reports of nodes that may lag or lie. No I/O."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from core.state.order_messages import StopsWanted
 from core.state.stops import WantedStop
 from net.consensus.membership import weak_quorum
 
 
+class _Exits(NamedTuple):
+    stop: WantedStop | None = None
+    target: WantedStop | None = None
+
+
 class WantedStops:
-    """Holds, for each instrument, the newest stop on which f + 1 voters agree.
+    """Holds, for each instrument, the newest stop and target on which f + 1 voters agree.
 
     A stop outlasts that agreement, so its level is still watched while the nodes are behind or unreachable.
     """
@@ -23,6 +29,8 @@ class WantedStops:
         """By instrument, the number of the latest report of a fill, a transfer or a touch."""
         self._agreed_index: dict[int, int] = {}
         self.stops: dict[int, WantedStop] = {}
+        self.targets: dict[int, WantedStop] = {}
+        """A change of the position ends its target until the nodes agree again, because its level may have moved."""
         self.outdated: set[int] = set()
         """The instruments whose position has changed since their entry in `stops` was agreed."""
         self.unwanted: set[str] = set()
@@ -35,11 +43,13 @@ class WantedStops:
 
     def position_changed(self, instrument: int, report: int) -> None:
         self._changed_by[instrument] = report
+        self.targets.pop(instrument, None)
         if instrument in self.stops:
             self.outdated.add(instrument)
 
     def drop(self, instrument: int) -> None:
         self.stops.pop(instrument, None)
+        self.targets.pop(instrument, None)
         self.outdated.discard(instrument)
 
     def tally(self, by_node: Mapping[int, StopsWanted], voters: Sequence[int]) -> None:
@@ -52,28 +62,37 @@ class WantedStops:
         self.untraded = {at for at, count in untraded.items() if count >= quorum}
         self.last_report = max(self.last_report, _reached((each.last_report for each in reports), quorum))
         self.step = max(self.step, _reached((each.step for each in reports), quorum))
-        tables = [{stop.instrument: stop for stop in report.stops} for report in reports]
+        tables = [_exits_in(report) for report in reports]
         mentions = Counter(at for table in tables for at in table)
-        for at in sorted(self.stops.keys() | {at for at, count in mentions.items() if count >= quorum}):
-            indices: defaultdict[WantedStop | None, list[int]] = defaultdict(list)
+        mentioned = {at for at, count in mentions.items() if count >= quorum}
+        for at in sorted(mentioned.union(self.stops, self.targets)):
+            indices: defaultdict[_Exits, list[int]] = defaultdict(list)
             for report, table in zip(reports, tables, strict=True):
                 if report.last_report >= self._changed_by.get(at, self._first_report):
-                    indices[table.get(at)].append(report.applied_index)
-            for stop, applied in indices.items():
-                self._adopt_if_newest(at, stop, _reached(applied, quorum))
+                    indices[table.get(at, _Exits())].append(report.applied_index)
+            for exits, applied in indices.items():
+                self._adopt_if_newest(at, exits, _reached(applied, quorum))
 
     def matches(self, report: StopsWanted) -> bool:
         """Return whether a node's report is exactly what has been agreed."""
         has_same_stops = set(report.stops) == set(self.stops.values())
         return has_same_stops and not self.outdated and set(report.unwanted) == self.unwanted
 
-    def _adopt_if_newest(self, instrument: int, stop: WantedStop | None, index: int) -> None:
+    def _adopt_if_newest(self, instrument: int, exits: _Exits, index: int) -> None:
         if index < self._agreed_index.get(instrument, 0):
             return
         self._agreed_index[instrument] = index
         self.drop(instrument)
-        if stop is not None:
-            self.stops[instrument] = stop
+        if exits.stop is not None:
+            self.stops[instrument] = exits.stop
+        if exits.target is not None:
+            self.targets[instrument] = exits.target
+
+
+def _exits_in(report: StopsWanted) -> dict[int, _Exits]:
+    stops = {each.instrument: each for each in report.stops}
+    targets = {each.instrument: each for each in report.targets}
+    return {at: _Exits(stops.get(at), targets.get(at)) for at in stops.keys() | targets.keys()}
 
 
 def _reached(numbers: Iterable[int], quorum: int) -> int:

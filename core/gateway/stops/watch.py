@@ -1,4 +1,4 @@
-"""Compares the levels of the stops that do not rest with every quote of the venue.
+"""Compares the targets, and the stops that do not rest, with every quote of the venue.
 
 Without a heartbeat, a stalled stream looks like a quiet market. Its last quote is therefore never compared with a new
 level, which may have trailed past it. The book is requested from the venue instead.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from core.gateway.connector import BookSource
@@ -29,10 +29,12 @@ REQUEST_PAUSE_S: Final = 2.0
 
 
 def is_touched(stop: WantedStop, bid: int, ask: int, band_bps: int) -> bool:
-    """Return whether the middle of a quote is at or beyond the stop's level.
+    """Return whether the middle of a quote is at or beyond a stop, or the position could be closed at a target.
 
     The middle of an emptied book is no price. If the spread exceeds the price band, both sides must reach the level.
     """
+    if stop.is_target:
+        return ask <= stop.trigger_ticks if stop.side > 0 else bid >= stop.trigger_ticks
     if stop.side * (bid + ask - 2 * stop.trigger_ticks) < 0:
         return False
     far_side = bid if stop.side > 0 else ask
@@ -50,14 +52,17 @@ class LevelWatch:
         self._source = source
         self._touched = touched
         self._requests = ExitQuotes(self._books, lambda text: parts.feed.event(Severity.WARNING, text))
-        self._stops: Mapping[int, WantedStop] = {}
+        self._stops: dict[int, list[WantedStop]] = {}
         self._quoted_s: dict[int, float] = {}
         """By watched instrument, the monotonic time of its latest quote, or else of the start of its watch."""
         self._requested_s: dict[int, float] = {}
         self._task: asyncio.Task[None] | None = None
 
-    def follow(self, stops: Mapping[int, WantedStop]) -> None:
-        """Watch exactly these stops. Call this about once per second while there are any."""
+    def follow(self, levels: Iterable[WantedStop]) -> None:
+        """Watch exactly these stops and targets. Call this about once per second while there are any."""
+        stops: dict[int, list[WantedStop]] = {}
+        for each in levels:
+            stops.setdefault(each.instrument, []).append(each)
         # Reading a book delivers its deferred quotes, which are older than the new level.
         books = {at: self._books.book(at) for at in stops} if self._has_heartbeat else {}
         self._stops = stops
@@ -68,12 +73,14 @@ class LevelWatch:
             self._request_silent_book()
 
     def on_quote(self, instrument: int, bids: Sequence[Level], asks: Sequence[Level]) -> None:
-        stop = self._stops.get(instrument)
-        if stop is None or not bids or not asks:
+        stops = self._stops.get(instrument)
+        if stops is None or not bids or not asks:
             return
         self._quoted_s[instrument] = time.monotonic()
-        if is_touched(stop, bids[0][0], asks[0][0], self._guard.limits.price_band_bps) and self._is_open(instrument):
-            self._touched(stop)
+        band_bps = self._guard.limits.price_band_bps
+        for stop in stops:
+            if is_touched(stop, bids[0][0], asks[0][0], band_bps) and self._is_open(instrument):
+                self._touched(stop)
 
     def has_quotes(self, instrument: int) -> bool:
         """Return whether a touch of a watched instrument's level would be seen."""

@@ -11,6 +11,8 @@ from enum import StrEnum
 from operator import attrgetter
 from typing import Final
 
+from msgspec import UNSET, UnsetType
+
 from core.model.records import OrderState
 from core.model.records import OrderState as S
 from net.frozen import dataclass
@@ -51,6 +53,9 @@ class OrderRequest:
     """Unix time after which the order must not reach the venue; 0 for none. Not stored in the gateway's journal."""
     trigger_ticks: int = field(default=0, kw_only=True)
     """The price at which a stop order, which rests until then, becomes a market order; 0 for any other order."""
+    is_target: bool | UnsetType = field(default=UNSET, compare=False, kw_only=True)
+    """True if a gain reaches the trigger, instead of a loss. Only a recording has such orders. Otherwise it is unset,
+    which keeps it out of the state hash. Not stored in the gateway's journal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,7 +247,10 @@ STOP_PREFIX: Final = "ts-"
 """Replaces `PREFIX` in the id of a stop order, so that no release cancels it as the leftover of an earlier gateway."""
 
 TOUCH: Final = "touch"
-"""Used as the client order id in a report that the price reached a watched stop at `last_price_ticks`."""
+"""Used as the client order id in a report that the price reached a watched level at `last_price_ticks`."""
+
+TARGET_TOUCH: Final = S.PARTIALLY_FILLED
+"""The state of a TOUCH report whose level is a target. In any other state, the level is a stop."""
 
 TRANSFER: Final = "transfer"
 """Used as the client order id in a report of a balance change that none of our orders caused. In such a report,

@@ -10,12 +10,13 @@ from msgspec.structs import replace
 
 from core.market.events import MarketData
 from core.model.messages import OrderKind
-from core.node.gateways.next_bar import is_between_steps, reached_stops
+from core.node.gateways.next_bar import is_between_steps, reached_stops, stops_for_next_bar
 from core.node.wakeup import Wakeup
 from core.state.machine import SwarmState
 from core.state.open_orders import orders_under_way, stops_under_way
 from core.state.order_messages import PlayBar, SignStops, StopsDue, StopsSigned, StopsWanted, Wire
-from core.state.wanted_stops import untraded_instruments, unwanted_stops, wanted_stops
+from core.state.stops import WantedStop
+from core.state.wanted_stops import untraded_instruments, unwanted_stops, wanted_stops, wanted_targets
 from net.messages import Application
 
 STOP_KINDS: Final = frozenset({OrderKind.STOPS, OrderKind.STOP_ORDERS})
@@ -63,16 +64,20 @@ class StopLink:
     def _report(self) -> StopsWanted:
         state = self._state
         report = StopsWanted(
-            stops=wanted_stops(state),
+            stops=self.wanted_orders(),
             unwanted=unwanted_stops(state),
             last_report=state.last_report,
             applied_index=state.applied_index,
             step=max(0, min(state.decided_step.tolist())),
             untraded=tuple(untraded_instruments(state)),
+            targets=tuple(wanted_targets(state)) if state.spec.is_live else (),
         )
         if not state.spec.is_live and not orders_under_way(state) and self.reached_stops():
             report.due_bar = state.cycles_done
         return report
+
+    def wanted_orders(self) -> list[WantedStop]:
+        return wanted_stops(self._state) if self._state.spec.is_live else stops_for_next_bar(self._state, self._data)
 
     def reached_stops(self) -> list[str]:
         return reached_stops(self._state, self._data)

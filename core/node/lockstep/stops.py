@@ -1,4 +1,4 @@
-"""Makes the stops that act within a bar fill on a recording as they do in a backtest.
+"""Makes the stops and targets that act within a bar fill on a recording as they do in a backtest.
 
 Once the previous step's fills are in the log, and before the strategy is called, the leader takes two steps:
 
@@ -22,11 +22,11 @@ from core.node.leadership.stops import RESEND_S, StopSender
 from core.node.leadership.trading_parts import TradingParts
 from core.state.open_orders import open_ids
 from core.state.order_messages import StopsSigned
-from core.state.wanted_stops import unwanted_stops, wanted_stops
+from core.state.wanted_stops import unwanted_stops
 
 NOT_OVER_FIX: Final = (
-    "stops act only at the close, so the trades differ from a backtest's: a recording needs stop orders, which are"
-    " not sent over FIX; set gateway_protocol to binance"
+    "stops and targets act only at the close, so the trades differ from a backtest's: a recording needs stop orders,"
+    " which are not sent over FIX; set gateway_protocol to binance"
 )
 
 
@@ -67,14 +67,14 @@ class RecordedStops:
 
     def _situation(self) -> Hashable:
         state = self._state
-        stops = (*wanted_stops(state), *state.stops.orders, *unwanted_stops(state))
+        stops = (*self._link.wanted_orders(), *state.stops.orders, *unwanted_stops(state))
         return stops, state.generations.current.number, state.trading_pressed_ns
 
     def _rest_as_wanted(self) -> bool:
         state = self._state
         orders = state.stops.orders
         placed = [(each.instrument, each.side, each.quantity_lots, each.trigger_ticks) for each, _ in orders.values()]
-        wanted = [(each.instrument, each.side, each.lots, each.trigger_ticks) for each in wanted_stops(state)]
+        wanted = [(each.instrument, each.side, each.lots, each.trigger_ticks) for each in self._link.wanted_orders()]
         return sorted(placed) == wanted and open_ids(state).isdisjoint(orders)
 
     async def _repeat(self, attempt: Callable[[], Awaitable[bool]], subject: str) -> None:

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from core.market.live.quiet_period import QUIET
 from core.model.closed_trades import reason_word
-from core.model.proposals import Reason
 from core.model.records import Severity
 from core.node.followers import LogFollower
 from core.state.entries import Applied
@@ -49,7 +48,7 @@ class StopEvents(LogFollower):
         fired = {each.instrument for _, part in applied.parts for each in part.firings}
         if self._state.spec.is_live:
             # A step finds the touches that nobody watched. Its close may be far from the level by then.
-            fired |= {at for at in new if tracks.distances[at].within_bar and new[at] != Reason.TAKE_PROFIT}
+            fired |= {at for at in new if tracks.distances[at].within_bar}
         was_empty = not self._triggered
         for at, reason in new.items():
             self._triggered.append((at, reason, None if at in fired else tracks.closes[at]))

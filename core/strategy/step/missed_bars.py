@@ -204,11 +204,15 @@ class MissedBars:
             self._has_unwatched_bars = True
             if at in remainders or not traded(at):
                 continue
-            bars = []
-            for number, bar in self._known(at, range(first, step + 1)).items():
-                bars.append((bar.close, bar.low, bar.high) if number in unwatched else (bar.close, 0, 0))
             entry = self._loosest_entry_price(at, side, basis)
             best = tracks.best_close(at, side) or entry
+            # The entry price of the looser stop gives the nearer target, which may not have been in force.
+            counts_target = self._first_entry_prices[at] in (0.0, basis.entry_prices[at])
+            bars = []
+            for number, bar in self._known(at, range(first, step + 1)).items():
+                low = bar.low if number in unwatched and (side > 0 or counts_target) else 0
+                high = bar.high if number in unwatched and (side < 0 or counts_target) else 0
+                bars.append((bar.close, low, high))
             if prices := prices_until_touch(side, entry, best, distances=tracks.distances[at], bars=bars):
                 found[at] = prices
         return found

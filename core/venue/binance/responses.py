@@ -51,12 +51,14 @@ def order_type(order: VenueOrder) -> str:
         return "LIMIT_MAKER"
     if order.price_ticks:
         return "LIMIT"
+    if order.is_target:
+        return "TAKE_PROFIT"
     return "STOP_LOSS" if order.trigger_ticks else "MARKET"
 
 
 def _order_types(rules: InstrumentRules) -> list[str]:
     types = ["LIMIT", "LIMIT_MAKER", "MARKET"]
-    return [*types, "STOP_LOSS"] if rules.stop_orders_max else types
+    return [*types, "STOP_LOSS", "TAKE_PROFIT"] if rules.stop_orders_max else types
 
 
 def _working_time(order: VenueOrder) -> int:

@@ -18,18 +18,22 @@ async def flatten(swarm: Situation) -> None:
     await swarm.rig.swarm.client.close_positions((0,), "a test")
 
 
-@pytest.mark.ci_cases("raft-flatten")
+@pytest.mark.ci_cases("raft-flatten", "raft-take-profit")
 @pytest.mark.parametrize("exit_by", ["flatten", "take-profit"])
 def test_the_stop_returns_while_the_sale_is_refused(stage: Stage, exit_by: str) -> None:
     async def play() -> None:
-        async with stage.situation({"AAA": lambda bar: 110 if bar >= 3 else at_100(bar)}) as swarm:
+        async with stage.situation() as swarm:
             await swarm.enter(take_profit=0.08)
             swarm.exchange.position().allow_cancel()  # The journal does not show a refused sale.
             with swarm.requests.refusing("LIMIT"):
-                leaving = asyncio.create_task(flatten(swarm) if exit_by == "flatten" else swarm.trade())
+                if exit_by == "flatten":
+                    await flatten(swarm)
+                else:
+                    swarm.exchange.move(109)
+                    await asyncio.sleep(1)
+                    swarm.exchange.move(103)  # The touch has vanished before the sale.
                 await swarm.expect(BOUGHT, CANCELLED, RESTS, within_s=15)
             await swarm.expect(BOUGHT, CANCELLED, CANCELLED, SOLD, within_s=10)
-            await leaving
 
     asyncio.run(play())
 

@@ -123,7 +123,7 @@ def test_a_new_session_reports_a_stop_that_it_cannot_keep(stage) -> None:
 
 @pytest.mark.parametrize(
     ("close", "targets", "expected"),
-    [(110, {"take_profit": 0.08}, []), (94, {"within_bar": False}, [HAS_FIRED])],
+    [(110, {"take_profit": 0.08, "within_bar": False}, []), (94, {"within_bar": False}, [HAS_FIRED])],
     ids=["take_profit", "stop_loss"],
 )
 @pytest.mark.ci_cases("take_profit")

@@ -91,7 +91,8 @@ class BinanceMessages:
             "newOrderRespType": "FULL",
         }
         if request.trigger_ticks:
-            params.update(type="STOP_LOSS", stopPrice=f"{trigger_price(request, scale, self._rules):f}")
+            kind = "TAKE_PROFIT" if request.is_target else "STOP_LOSS"
+            params.update(type=kind, stopPrice=f"{trigger_price(request, scale, self._rules):f}")
         elif request.limit_ticks == 0:
             params["type"] = "MARKET"
         elif request.time_in_force is TimeInForce.POST_ONLY:

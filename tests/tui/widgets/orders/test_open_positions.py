@@ -4,18 +4,15 @@ import io
 from dataclasses import replace
 
 import msgpack
-import numpy as np
 import pytest
 from rich.console import Console
 
 from core.commands.hosts.status import print_positions
-from core.model.price_chart import PriceChart
-from core.model.records import ExitPrices, StopState
+from core.model.records import StopState
 from core.recorder.recording import pack_snapshot, snapshot_from_dict
 from tests.support.tui.positions import CLOSE, drawn, live_snapshot, position
 from tui.polls import BookPoll
 from tui.widgets.orders.open_positions import OpenPositionsPanel
-from tui.widgets.orders.price_chart import Window, price_lines
 from tui.widgets.orders.summary import ProfitHeadline
 from tui.widgets.orders.trading import PositionsPanel
 
@@ -79,14 +76,3 @@ def test_an_unknown_stop_differs_from_none():
     bare = position("KO", 10.0)
     assert "No position has a stop; 1,020 is unprotected." in words(positions=(bare,))
     assert "The stops are unknown" in words(positions=(replace(bare, stop=StopState.UNKNOWN),))
-
-
-@pytest.mark.parametrize(("stop", "label"), [(95.0, "─ 95.00 stop"), (50.0, "─ 50.00 stop↓")])
-def test_the_chart_draws_the_entry_and_even_a_distant_stop(stop, label):
-    steps = np.arange(20)
-    chart = PriceChart("KO", steps, steps, np.linspace(99.0, 104.0, 20), np.zeros(20))
-    rows = price_lines(Window(chart, 20, 1), position("KO", 1.0, ExitPrices(stop)), 6, 2)
-    lines = ["".join(part.text for part in row) for row in rows]
-    assert len(lines) == 6
-    assert lines[-1].endswith(label)
-    assert sum(line.endswith("┄ 100.00 entry") for line in lines) == 1

@@ -63,6 +63,24 @@ def test_a_stop_fills_at_its_level_or_a_worse_open(tmp_path: Path, fill: str, si
 
 
 @both_fills
+@pytest.mark.parametrize("stop_loss", [0.05, np.nan])
+@pytest.mark.parametrize(
+    ("side", "bar", "price"),
+    [
+        (1, (101, 110, 99, 100), 110),
+        (1, (113, 114, 99, 100), 113),
+        (-1, (99, 101, 88, 100), 90),
+        (-1, (87, 101, 86, 100), 87),
+    ],
+)
+def test_a_target_fills_at_its_level_or_a_better_open_and_the_same_signal_stays_flat(
+    tmp_path: Path, fill: str, stop_loss: float, side: int, bar: Bar, price: int
+) -> None:
+    outcome = run(holding(side, stop_loss=stop_loss, take_profit=0.1), prices(tmp_path, QUIET, QUIET, bar), fill)
+    assert exits(outcome) == [(3, price, "take profit")]
+
+
+@both_fills
 def test_a_lone_close_fills_at_that_close(tmp_path: Path, fill: str) -> None:
     data = write_bars(tmp_path / "a.csv", [100] * (HISTORY + 3) + [90, 100, 100])
     assert exits(run(holding(1), data, fill)) == [(3, 90, "stop loss")]

@@ -94,7 +94,7 @@ def test_bad_orders_are_refused_by_code(changes: dict[str, Any], code: int) -> N
 
 @pytest.mark.parametrize(
     ("kind", "words", "price"),
-    [("TAKE_PROFIT", "Take profit", None), ("TAKE_PROFIT_LIMIT", "Take profit limit", "101.00")],
+    [("STOP_LOSS_LIMIT", "Stop loss limit", "98.00"), ("TAKE_PROFIT_LIMIT", "Take profit limit", "101.00")],
 )
 def test_an_order_that_waits_for_a_price_is_refused_in_the_documented_words(
     kind: str, words: str, price: str | None
