@@ -347,14 +347,16 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Open positions", "The title says which prices are used: the middle of the current quotes, or else the last "
          "close. “Entry” is the average price of the lots that are still open, first in, first out, and “profit” is "
          "measured from it, after entry fees. › marks the instrument of the price chart and the book."),
-        ("Stops", "A stop “at close”, like a take-profit, acts when a bar closes at or beyond it. Any other "
+        ("Stops", "A stop “at close” acts when a bar closes at or beyond it. Any other "
          "stop is “resting” as an order at the venue, or “watched” by the running swarm. It is “unconfirmed” while no "
          "gateway can tell which, “passed” while only the quote is beyond it, “triggered” until the position is "
          "closed, and “off” while it cannot act. “At risk” is the loss from the shown price to the stop; a gap, the "
          "spread and fees add to it. “Dust” is too small to sell."),
         ("Price", "The chart shows the closes of one instrument, followed by its current quote on a live market. ▲ "
-         "bought and ▼ sold mark our fills. Lines mark the entry and the stop; an arrow means that the level is beyond "
-         "the scale. Recorded prices are traded in a loop, and the prices start again with each pass."),
+         "bought and ▼ sold mark our fills. Lines mark the entry, the target, and the level at which the stop would "
+         "act: that of its order, if one rests. A dotted level cannot act now, or is unconfirmed. An arrow means that "
+         "the level is beyond the scale. "
+         "Recorded prices are traded in a loop, and the prices start again with each pass."),
         ("Round trips", "A round trip is one position from entry to exit. The figures are those of `tradetui pnl`, "
          "after fees, since the bot's first start. They are read from the session's folder every 10 s or more, so a "
          "replay and a swarm on other hosts have none. Below them are the last 30 orders that reduced a position. "
