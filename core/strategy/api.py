@@ -556,13 +556,13 @@ class Targets(NamedTuple):
     stop_loss: Any = math.nan
     """Exit when the price is worse than the entry price by this fraction. NaN: no such exit."""
     take_profit: Any = math.nan
-    """Exit when the close is better than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is better than the entry price by this fraction. NaN: no such exit."""
     trailing_stop: Any = math.nan
     """Exit when the price is worse than the best close since entry by this fraction. NaN: no such exit."""
     rebalance: Any = True
     """If False, trade to the full size when the signal changes sign, and otherwise leave the position alone."""
     within_bar: Any = True
-    """If False, stops act only at a bar's close, and do not rest at the exchange."""
+    """If False, stops and targets act only at a bar's close, and no stop rests at the exchange."""
     stop_price: Any = math.nan
     """Exit when the price falls to this level, or for a short position, rises to it. NaN: no such exit."""
     target_price: Any = math.nan
@@ -584,11 +584,11 @@ class Weights(NamedTuple):
     stop_loss: Any = math.nan
     """Exit when the price is worse than the entry price by this fraction. NaN: no such exit."""
     take_profit: Any = math.nan
-    """Exit when the close is better than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is better than the entry price by this fraction. NaN: no such exit."""
     trailing_stop: Any = math.nan
     """Exit when the price is worse than the best close since entry by this fraction. NaN: no such exit."""
     within_bar: Any = True
-    """If False, stops act only at a bar's close, and do not rest at the exchange."""
+    """If False, stops and targets act only at a bar's close, and no stop rests at the exchange."""
     stop_price: Any = math.nan
     """Exit when the price falls to this level, or for a short position, rises to it. NaN: no such exit."""
     target_price: Any = math.nan
