@@ -670,6 +670,11 @@ class OpenDecision:
         """The trigger of a stop order, which is its `limit_price`; 0 for any other order."""
         return self.limit_price if self.client_order_id.startswith(STOP_PREFIX) else 0
 
+    @property
+    def reason(self) -> int:
+        reason: int = self.batch().proposals["reason"].item(self.position)
+        return reason
+
     def batch(self) -> DecisionBatch:
         """Return the batch that holds this decision."""
         batch = decode(payloads_of(self.committed.entry)[self.part])

@@ -149,8 +149,7 @@ class _Booking:
             before_lots = books.portfolio.positions.item(fill.instrument)
             books.portfolio.book(fill, self.closed_trades)
             if has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=price):
-                reason = decision.batch().proposals["reason"].item(decision.position)
-                note_exit(books, fill.instrument, price_ticks=price, reason=reason)
+                note_exit(books, fill.instrument, price_ticks=price, reason=decision.reason)
             self.fills.append(fill)
         state = REPORT_STATES[code]
         if state in CLOSED_STATES:

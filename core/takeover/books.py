@@ -126,6 +126,8 @@ class FinalBooks:
         self._fractions = Holdings()
         self._seen_trades: dict[int, int] = {}
         self._balanced_at: list[int] = []
+        self._reasons: dict[tuple[int, ...], int] = {}
+        """The `Reason` of each order of an unmarked entry, by its `terms_of`."""
         unmarked = unmarked_payloads(self._state, sources.books, sent=self._read_journal(sources))
 
         self._last_steps = _last_steps(self._state, unmarked)
@@ -221,6 +223,8 @@ class FinalBooks:
         match payload:
             case DecisionBatch() if payload.decides_step:
                 apply_without_orders(state, payload, entry.index)
+                for step, lots, price, _, _, at, side, reason in payload.proposals.tolist():
+                    self._reasons[at, side, lots, price, step] = reason
             case Withdrawal():
                 apply_withdrawal(state, payload, mode=MODE_OF[state.toggles.consensus], epoch=epoch, term=entry.term)
             case RulesUpdate():
@@ -278,7 +282,7 @@ class FinalBooks:
             if not is_logged:
                 if report.name.startswith(STOP_PREFIX):
                     self._firings.filled(report.name, at=at, side=report.side, report=report.sequence)
-                self._book_fill(fill)
+                self._book_fill(fill, reason=self._reason_of(report))
         if report.state in FINAL:
             booked_lots = self._booked_lots.pop(report.name, 0)
             if not is_logged:
@@ -288,15 +292,21 @@ class FinalBooks:
                 _, side, ordered_lots, _, _ = report.terms
                 self._note_filled(at, side, ordered_lots - booked_lots)
 
-    def _book_fill(self, fill: Fill) -> None:
+    def _reason_of(self, report: Report) -> int:
+        """Return the `Reason` of a report's order. A journal stores none, so without the log the due exit decides."""
+        state = self._state
+        if decision := state.open_decisions.get(report.name):
+            return decision.reason
+        if report.terms is not None and tuple(report.terms) in self._reasons:
+            return self._reasons[tuple(report.terms)]
+        due = state.exits.due(state.trading_change.closing if state.trading_change else (), state.portfolio)
+        return next((each.reason for each in due if each.instrument == report.instrument), Reason.OWN.value)
+
+    def _book_fill(self, fill: Fill, *, reason: int) -> None:
         state = self._state
         at = fill.instrument
         self._value_deposit(at)
         before_lots = state.portfolio.positions.item(at)
-        # A journal stores no reason, but every sale for a stop or for `flatten` is a due exit.
-        closing = state.trading_change.closing if state.trading_change else ()
-        due = (each.reason for each in state.exits.due(closing, state.portfolio) if each.instrument == at)
-        reason = next(due, Reason.OWN.value)
         state.portfolio.apply([fill])
         state.exits.shrink(state.portfolio)
         if has_ended(state, at, before_lots=before_lots, price_ticks=fill.price):
