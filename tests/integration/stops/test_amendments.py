@@ -9,6 +9,8 @@ import asyncio
 
 import pytest
 
+from core.model.orders.exit_pauses import PAUSE_MAX_S
+from tests.support.agreement.rig import PATIENCE_S
 from tests.support.status import read_status
 from tests.support.stops.exchange import AMEND, CANCEL
 from tests.support.stops.situation import Situation, Stage, at_100
@@ -95,5 +97,29 @@ def test_after_the_last_amendment_a_rebalancing_is_withheld_and_an_exit_is_not(s
                 await is_withheld(swarm)
             await swarm.trade(signals=0)
             assert swarm.exchange.owned() == 0
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("stage", ["bft"], indirect=True)
+def test_a_withheld_rebalancing_is_reported_once_costs_no_leader_and_ends_with_a_tighter_stop(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation({"AAA": rises_to_130}) as swarm:
+            await swarm.enter()
+            await swarm.trade()
+            with swarm.requests.refusing(AMEND):
+                for coins, wait_s in ((60, 2 * PATIENCE_S), (100, 2), (60, ALERT_S)):
+                    swarm.want(sizes=size_at_130(swarm, coins), rebalance=True)
+                    await swarm.rig.close_bar()
+                    await asyncio.sleep(wait_s)
+            check_protected(swarm)
+            assert len(exit_alerts(swarm)) == 1
+            assert swarm.rig.leader == swarm.rig.first_leader
+
+            swarm.want(stop_price=125)
+            await swarm.rig.close_bar()
+            await until(lambda: swarm.exchange.owned() == 60, PAUSE_MAX_S + 5, swarm.rig.summary, every_s=0.5)
+            await until(lambda: swarm.exchange.history()[-1] == "stop 60 at 125: rests", 5, swarm.rig.summary)
 
     asyncio.run(play())

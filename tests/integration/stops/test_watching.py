@@ -52,7 +52,8 @@ def test_after_any_other_refusal_the_position_is_kept_and_watched(stage: Stage, 
             await swarm.buy()
             await asyncio.sleep(sized(13, full=100))
             refusals = swarm.requests.refusals(PLACE)
-            assert 1 <= len(refusals) <= sized(3, full=4)
+            in_100_s = 6 if rule == "MAX_NUM_ALGO_ORDERS" else 4  # Only a real order shows that a slot is free.
+            assert 1 <= len(refusals) <= sized(3, full=in_100_s)
             assert all(rule in text for text in refusals)
             assert len([text for text in swarm.alerts() if "stop" in text]) == 1, swarm.rig.summary()
             # Below the minimum, the level is watched too, but the exchange refuses a sale until the price recovers.
