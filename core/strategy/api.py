@@ -342,7 +342,8 @@ class Market:
         n = len(self)
         none = (["NaT"] * n, [math.nan] * n, [""] * n, [math.inf] * n)
         fields = self._make_last_exits() if self._make_last_exits else none
-        arrays = list(map(np.array, fields, ("datetime64[ns]", _FLOAT64, np.str_, _FLOAT64)))
+        kinds = ("datetime64[ns]", "float64", "str", "float64")
+        arrays = [np.array(values, kind) for values, kind in zip(fields, kinds, strict=True)]
         for each in arrays:
             each.flags.writeable = False
         return LastExits._make(arrays)

@@ -266,7 +266,7 @@ def _options(targets: Targets, symbols: Sequence[str]) -> Options | None:
 def _constant_options(n: int, *values: float) -> Options | None:
     """Validate scalar exits and `rebalance`. Cached, as most strategies return the same values at every step."""
     options = _checked_options(("",) * n, *values)
-    for array in options[: len(EXIT_FIELDS) + 1] if options else ():
+    for array in (*options[:5], options.rebalance) if options else ():
         array.flags.writeable = False
     return options
 

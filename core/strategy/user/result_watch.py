@@ -30,6 +30,8 @@ _GAIN_MAX: Final = 10.0
 """A `take_profit` of this or more, +1,000 %, is hardly meant as a gain."""
 _NEVER_MIN: Final = 999.0
 """From here on, a `take_profit` far above the price is taken to mean "never"."""
+_PRICE_SHARE_MIN: Final = 0.1
+"""An exit's price below this share of the close, and below 1, is hardly meant as a price."""
 
 
 class ResultWatch:
@@ -43,6 +45,7 @@ class ResultWatch:
         self._history_problem = ""
         self._sizes: NDArray[np.float64] | None = None
         self._sizes_problem = ""
+        self._price_problem = ""
 
     def look(self, answer: Answer, market: Market) -> None:
         """Note the strategy's result at `market`. A result that repeats the previous one may be left out."""
@@ -53,6 +56,9 @@ class ResultWatch:
         if answer.options is not None and answer.options.take_profit is not self._take_profit:
             self._take_profit = answer.options.take_profit
             self._check_take_profit(self._take_profit, market)
+        if answer.options is not None and answer.options.has_prices and not self._price_problem:
+            self._check_prices("stop_price", answer.options.stop_price, market)
+            self._check_prices("target_price", answer.options.target_price, market)
         if answer.sizes is not self._sizes and not self._sizes_problem:
             self._sizes = answer.sizes
             self._check_sizes(answer.sizes)
@@ -65,6 +71,14 @@ class ResultWatch:
                     " fraction of equity, such as 0.5 for 50 %"
                 )
                 return
+
+    def _check_prices(self, name: str, prices: NDArray[np.float64], market: Market) -> None:
+        for at, price in enumerate(prices.tolist()):
+            if price < 1.0 and price < _PRICE_SHARE_MIN * market.closes.item(at, -1):
+                self._price_problem = (
+                    f"sets {name}={price:g} for {market.symbols[at]}, which looks like a fraction but means a price;"
+                    " for fractions of the entry price, use stop_loss and take_profit"
+                )
 
     def _check_take_profit(self, values: NDArray[np.float64], market: Market) -> None:
         if self._take_profit_problem or values is unset(len(values)):
@@ -103,6 +117,8 @@ class ResultWatch:
     def warnings(self, name: str) -> Iterator[str]:
         if self._sizes_problem:
             yield f"{name} {self._sizes_problem}"
+        if self._price_problem:
+            yield f"{name} {self._price_problem}"
         if self._take_profit_problem:
             yield f"{name} {self._take_profit_problem}"
         if self._history_problem and not self._has_changed:

@@ -291,3 +291,9 @@ def test_a_strategy_sees_its_levels_and_its_last_exit(tmp_path, fill, signals, b
     assert (np.isnat(time[0]), no_reason[0], bars_ago[0]) == (True, "", np.inf)
     for step in (2, 4):
         assert [field[0] for field in seen[step].last_exits] == [seen[2].time, price, reason, step - 2]
+
+
+@pytest.mark.parametrize(("stop_price", "warnings"), [(0.05, 1), (5.0, 0)])
+def test_a_fraction_as_a_stop_price_is_pointed_out(tmp_path, stop_price, warnings):
+    outcome = run(stating(1, {"stop_price": stop_price}), prices(tmp_path), "close")
+    assert sum("looks like a fraction" in each for each in outcome.warnings) == warnings
