@@ -10,6 +10,7 @@ from core.market.load import load_market
 from core.market.shipped import SHIPPED_MARKETS
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, load_settings, read_settings, write_settings
+from core.runtime.strategy_source import parse_parameters
 
 
 def test_flags_beat_environment_beats_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -103,3 +104,14 @@ def test_injected_delays_are_captions() -> None:
     assert "venue latency 3 ms (injected)" in captions
     assert "durability none" in captions
     assert load_settings().captions() == ("sample headlines",)
+
+
+def test_a_given_parameter_leaves_the_files_others_unless_the_strategy_is_another(tmp_path):
+    file = tmp_path / "live.toml"
+    file.write_text("[strategy_parameters]\nfast = 20\nslow = 60\n", encoding="utf-8")
+
+    def parameters(**flags):
+        return parse_parameters(load_settings(file, **flags).strategy_parameters)
+
+    assert parameters(strategy_parameters={"slow": 100}) == {"fast": 20, "slow": 100}
+    assert parameters(strategy_parameters="slow=100", strategy="other.py") == {"slow": 100}
