@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from pathlib import Path
 from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.market.live.history.cache import Span, open_cache
@@ -13,11 +17,15 @@ from core.market.live.history.panel import file_panel, history_panel
 from core.market.live.live_market import LiveMarket, parse_market
 from core.market.live.opening import traded_units
 from core.market.live.source import Listing
-from core.market.spec import Instruments, MarketSpec
+from core.market.spec import PLACES_MOST, Instruments, MarketSpec
 from core.market.symbols import bare_symbol
 from core.model.orders.rules import InstrumentRules, OrderGrid, grid_of
 from core.runtime.settings import ConfigError, Settings
 from core.venue.settings import FeeSchedule
+
+_CLOSE: Final = 4
+"""The column of the close in a cached bar, which begins with its time."""
+_ROUNDING_SHARE_MAX: Final = 1e-4
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +59,8 @@ class LiveTerms:
         if not self.listings:
             return ()
         listings = {each.symbol: each for each in self.listings}
-        return tuple(grid_of(_rules(listings[symbol]), spec, at) for at, symbol in enumerate(spec.symbols))
+        each = enumerate(zip(spec.symbols, spec.tick_sizes, strict=True))
+        return tuple(grid_of(_rules(replace(listings[name], tick_size=tick)), spec, at) for at, (name, tick) in each)
 
     def market_data(self, settings: Settings, recorded: MarketData | None) -> MarketData:
         """Return the market's symbols of `recorded`, or the cached bars. Raises ConfigError and MarketDataError."""
@@ -65,7 +74,8 @@ class LiveTerms:
             return recorded
         names = [bare_symbol(symbol) for symbol in recorded.spec.symbols]
         instruments = [names.index(bare_symbol(each.symbol)) for each in self.listings]
-        return file_panel(recorded, instruments, self._units(settings))
+        closes = recorded.closes(0, len(recorded.ts_ns))[instruments]
+        return file_panel(recorded, instruments, self._units(settings, closes))
 
     def _cached_bars(self, settings: Settings) -> MarketData:
         history = self.history
@@ -77,7 +87,7 @@ class LiveTerms:
             address=settings.price_address,
             step=settings.step,
             start_ms=history.start_ms,
-            traded=self._units(settings),
+            traded=self._units(settings, [bars[:, _CLOSE] for bars in series]),
             quote=self.listings[0].quote,
             maker_ppm=self.fees.maker_ppm,
             taker_ppm=self.fees.taker_ppm,
@@ -85,13 +95,28 @@ class LiveTerms:
         )
         return history_panel(market, self.listings, series)
 
-    def _units(self, settings: Settings) -> Instruments:
-        # A symbol that is halted today still has a history.
-        return traded_units([replace(each, obstacle="") for each in self.listings], settings.wanted_units)
+    def _units(self, settings: Settings, closes: Iterable[NDArray[np.float64]]) -> Instruments:
+        listings = [
+            # A symbol that is halted today still has a history.
+            replace(listing, obstacle="", tick_size=_fitting_tick(listing.tick_size, prices))
+            for listing, prices in zip(self.listings, closes, strict=True)
+        ]
+        return traded_units(listings, settings.wanted_units)
 
 
 NO_TERMS: Final = LiveTerms(())
 """Leaves a recording as it is, with the default fees and no order rules."""
+
+
+def _fitting_tick(tick_size: float, closes: NDArray[np.float64]) -> float:
+    """Return today's tick size, or a finer one if rounding to it would distort prices from a time of finer ticks."""
+    tick = Decimal(str(tick_size))
+    for _ in range(PLACES_MOST):
+        ticks = closes / float(tick)
+        if not np.any(np.abs(ticks - np.rint(ticks)) > _ROUNDING_SHARE_MAX * ticks):
+            break
+        tick /= 10
+    return float(tick)
 
 
 def _rules(listing: Listing) -> InstrumentRules:

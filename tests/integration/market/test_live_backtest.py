@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import re
 import signal
 import threading
 from collections.abc import AsyncIterator, Iterator
@@ -224,6 +225,7 @@ def exchange_in_thread(folder: Path) -> Iterator[None]:
 def test_a_file_replaces_the_history_under_the_exchanges_names_and_rules(tmp_path: Path) -> None:
     write_prices(tmp_path / "own.csv", ("AAA_USDT", "BBB_USDT", "CCC_USDT", "DDD_USDT"), seed=5)
     write_prices(tmp_path / "other.csv", ("X", "Y", "Z"))
+    own = (tmp_path / "own.csv").read_text(encoding="utf-8")
 
     async def test() -> None:
         async with exchange(tmp_path):
@@ -233,6 +235,10 @@ def test_a_file_replaces_the_history_under_the_exchanges_names_and_rules(tmp_pat
             assert set(orders_of(outcome, "instrument")) == {("AAAUSDT",), ("BBBUSDT",)}
             assert (outcome.fee_bps, outcome.curve.equity[0], outcome.dates[0]) == (4, 2_000, "2021-01-01")
             assert "fee" not in said
+            cheap = tmp_path / "cheap.csv"  # Today's tick would round these prices to a few values.
+            cheap.write_text(re.sub(r"\d+\.\d+", lambda price: f"{float(price[0]) / 1_000:.7f}", own), encoding="utf-8")
+            scaled, _ = await backtest(tmp_path, flags | {"data": cheap}, start="2021-01-01")
+            assert scaled.data.closes(0, 1)[0] == pytest.approx(outcome.data.closes(0, 1)[0] / 1_000, rel=2e-4)
             outcome, said = await backtest(tmp_path, {"data": tmp_path / "other.csv"}, start="2021-01-01")
             assert "without the exchange's order rules" in said
             assert set(orders_of(outcome, "instrument")) == {("X",), ("Y",), ("Z",)}
