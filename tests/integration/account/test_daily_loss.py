@@ -248,7 +248,7 @@ def test_a_round_trip_by_hand_between_sessions_blocks_purchases(tmp_path, monkey
             await sell_in_a_dip(rig)
             await rig.account.trade_by_hand("AAAUSDT", Decimal(int(sold * bought_back)))
             rig.follow(await rig.account.start())
-            assert await booked_loss(rig) == pytest.approx(14 * float(sold), rel=0.03)
+            assert await booked_loss(rig) == pytest.approx(14 * float(sold) + FIRST_COMMISSIONS, rel=0.03)
             await rig.trade_bars(3)
             assert await rig.held("BBB") <= held
 
