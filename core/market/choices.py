@@ -59,7 +59,7 @@ class Choices:
     jumps: str = ""
     """Whether jumps that look like changes of unit are `splits` or `real`."""
     bars: str = ""
-    """If closes lie outside their bars: whether to read only the `closes`, or to `widen` the bars."""
+    """If opens or closes lie outside their bars: whether to read only the `closes`, or to `widen` the bars."""
     files: str = ""
     """Whether to `join` files that follow each other in time into one instrument, or to keep them `separate`."""
     currency: str = ""

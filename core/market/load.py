@@ -30,6 +30,7 @@ from core.market.files.sheet import FEATHER, open_sheet, stem
 from core.market.files.summary import paragraph, remarks
 from core.market.files.table import FORMATS, column_names
 from core.market.files.ticks import load_ticks, ticks_of
+from core.market.files.wide import check_wide
 from core.market.shipped import SHIPPED_MARKETS
 from core.market.spec import Instruments
 from core.market.sql import connect
@@ -128,6 +129,8 @@ def _load_recognised(
             sheet = open_sheet(connection, file, Path(copies), budget)
             sheet = with_column_levels(sheet, choices) if has_levels and choices.as_released else sheet
             prices = read_prices(sheet, choices, rows_most, is_stored=traded is not None)
+        if may_refuse:
+            check_wide(prices, choices)
         if prices.instrument is None:
             prices = replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
         read.append(prices)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from core.market.errors import MarketDataError
 from core.market.files.calendars import named
@@ -16,34 +18,50 @@ from core.market.units import PriceRange
 
 BARS: Final = ("open", "high", "low", "volume")
 _ROUNDING: Final = 1e-4
-"""Share of its price by which a close may lie outside its bar, in addition to its last decimal place."""
+"""Share of its price by which an open or close may lie outside its bar, in addition to the last decimal place."""
+_LAST_PLACE_SHARE_MAX: Final = 0.002
+"""A last place above a cent counts only up to this share of the price, because a price may be round by chance."""
 _DRIFT_MIN: Final = 0.01
 _DRIFT_BARS_MIN: Final = 10
 
 
-def check_closes(table: Table, prices: Prices, symbols: Sequence[str]) -> None:
-    """Refuse closes that lie outside their bars by more than rounding explains."""
-    close = table["price"]
-    for name, sign, side in (("low", 1.0, "below"), ("high", -1.0, "above")):
-        if name not in table.columns:
+def last_place(prices: NDArray[np.float64]) -> float:
+    """Return the value of the last decimal place that `prices` use, such as 0.01. They must be finite and above 0."""
+    return float(10.0 ** -np.count_nonzero(~PriceRange.of(prices).exact))
+
+
+def check_ranges(table: Table, prices: Prices, symbols: Sequence[str]) -> None:
+    """Refuse closes and opens that lie outside their bars by more than rounding explains."""
+    parts = (("close", "price"), ("open", "open"))
+    bounds = (("low", -1.0, "below"), ("high", 1.0, "above"))
+    for (part, column), (bound, sign, side) in itertools.product(parts, bounds):
+        if column not in table.columns or bound not in table.columns:
             continue
-        beyond = sign * (table[name] - close) - _ROUNDING * close
-        rows = np.flatnonzero(beyond > 0.0)
-        rows = rows[np.isfinite(table[name][rows]) & (table[name][rows] > 0.0)]  # Others mark a missing price.
-        if len(rows):
-            last_place = 10.0 ** -np.count_nonzero(~PriceRange.of(close[rows]).exact)
-            rows = rows[beyond[rows] > np.minimum(last_place, 0.01)]
+        rows = _rows_beyond(table[column], table[bound], sign)
         if len(rows):
             row = int(rows[0])
             problem = (
-                f"the close {close[row]:g} of {symbols[table['instrument'][row]]} lies {side} the bar's {name}"
-                f" {table[name][row]:g}, as in {len(rows):,} of {len(table):,} bars"
+                f"the {part} {table[column][row]:g} of {symbols[table['instrument'][row]]} lies {side} the bar's"
+                f" {bound} {table[bound][row]:g}, as in {len(rows):,} of {len(table):,} bars"
             )
             remedy = (
                 "If only the closes are adjusted, set data_reading to bars=closes, which reads no open, high and low;"
-                " if a few highs or lows are wrong, to bars=widen, which extends them to the close"
+                " if a few highs or lows are wrong, to bars=widen, which extends them to the open and the close"
             )
-            table.refuse(row, prices.bars[name], problem, remedy)
+            table.refuse(row, prices.bars[bound], problem, remedy)
+
+
+def _rows_beyond(values: NDArray[np.float64], bounds: NDArray[np.float64], sign: float) -> NDArray[np.intp]:
+    """Return the rows in which `values` lie above (`sign` 1) or below (-1) `bounds`, apart from rounding."""
+    with np.errstate(invalid="ignore"):
+        beyond = sign * (values - bounds) - _ROUNDING * values
+    rows = np.flatnonzero(beyond > 0.0)
+    rows = rows[np.isfinite(beyond[rows]) & (values[rows] > 0.0) & (bounds[rows] > 0.0)]  # Others mark a missing price.
+    if not len(rows):
+        return rows
+    coarser = max(last_place(values[rows]), last_place(bounds[rows]))
+    place_max = np.maximum(0.01, _LAST_PLACE_SHARE_MAX * values[rows])
+    return rows[beyond[rows] > np.minimum(coarser, place_max)]
 
 
 def check_opens(table: Table, prices: Prices) -> None:

@@ -86,7 +86,7 @@ def check_skipped(directory: Path, files: Sequence[Path], choices: Choices) -> t
 def _may_hold_prices(path: Path) -> bool:
     if path.is_dir():
         return any(is_recording(file) and _holds_rows(file) for file in path.glob("*"))
-    return path.suffix.lower() not in _NEVER_DATA
+    return path.suffix.lower() not in _NEVER_DATA and path.name.lower() != "thumbs.db"
 
 
 def with_parts_joined(directory: Path, files: Sequence[Prices], choices: Choices, *, may_refuse: bool) -> list[Prices]:

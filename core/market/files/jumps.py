@@ -16,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.errors import MarketDataError
+from core.market.files.bars import last_place
 from core.market.files.calendars import day, named
 from core.market.files.names import quote_currency
 from core.market.files.table import Table
@@ -33,6 +34,9 @@ _SPLIT_TOLERANCE: Final = 0.06
 _LONG_BAR_NS: Final = 20 * 86_400 * 10**9
 _LONG_BAR_RATIO_MIN: Final = 0.55
 """Within a month, shares do lose a third or double. Ratios from this one up to `_ANY_RATIO` then suggest no split."""
+_ORDINARY_TICKS_MAX: Final = 2
+_COMMON_JUMPS_MIN: Final = 3
+"""A jump up to `_ANY_RATIO` is common if its size occurs this often in each direction, which splits do not."""
 _NEARBY_BARS: Final = 10
 _CONTRAST_MIN: Final = 6.5
 _INEXACT_CONTRAST_MIN: Final = 10.0
@@ -48,6 +52,23 @@ class _Jump:
     """New shares per old share, if the jump is a split."""
     text: str
     is_change_of_unit: bool
+
+
+def _are_ordinary(prices: NDArray[np.float64], jumps: NDArray[np.intp]) -> NDArray[np.bool_]:
+    """Mark the jumps that span only a tick or two, as those of a penny share do, or that are common in `prices`.
+
+    `prices` are one instrument's, and `jumps` holds the index of the price before each jump.
+    """
+    before = prices[jumps]
+    after = prices[jumps + 1]
+    is_small = np.rint(np.abs(after - before) / last_place(prices)) <= _ORDINARY_TICKS_MAX
+    moves = np.sort(np.log(after / before))
+    sizes = np.abs(np.log(after / before))
+    is_common = sizes <= np.log(_ANY_RATIO)
+    for move in (sizes, -sizes):
+        alike = np.searchsorted(moves, move + _SPLIT_TOLERANCE) - np.searchsorted(moves, move - _SPLIT_TOLERANCE)
+        is_common &= alike >= _COMMON_JUMPS_MIN
+    return np.asarray(is_small | is_common)
 
 
 class Histories:
@@ -100,9 +121,13 @@ class Histories:
     def _jumps(self) -> Iterator[_Jump]:
         price = self._table["price"][self._order]
         ratios = np.where(self._continues, price[1:] / price[:-1], 1.0)
-        for at in np.flatnonzero((ratios > _FACTOR_MIN) | (ratios < 1.0 / _FACTOR_MIN)).tolist():
-            if self._is_between_bars(at + 1, ratios[at]) and (jump := self._judged(at, ratios)):
-                yield jump
+        large = np.flatnonzero((ratios > _FACTOR_MIN) | (ratios < 1.0 / _FACTOR_MIN))
+        for instrument in np.unique(self._instrument[large]):
+            start, stop = np.searchsorted(self._instrument, [instrument, instrument + 1])
+            own = large[(start <= large) & (large < stop)]
+            for at in own[~_are_ordinary(price[start:stop], own - start)].tolist():
+                if self._is_between_bars(at + 1, ratios[at]) and (jump := self._judged(at, ratios)):
+                    yield jump
 
     def _is_between_bars(self, index: int, ratio: float) -> bool:
         """Return whether most of the move by `ratio` happened before the bar `index` opened."""

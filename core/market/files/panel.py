@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from core.market.choices import Choices
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
-from core.market.files.bars import BARS, check_closes, check_opens, complete_bars
+from core.market.files.bars import BARS, check_opens, check_ranges, complete_bars
 from core.market.files.calendars import closes_at, named, rows_of_steps, steps_to_play
 from core.market.files.jumps import Histories
 from core.market.files.limits import own_columns_max
@@ -68,7 +68,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     may_refuse = recording.wanted.may_refuse and not choices.exact
     if may_refuse and not choices.bars:
         for file, part in zip(files, tables, strict=True):
-            check_closes(part, file, symbols)
+            check_ranges(part, file, symbols)
             check_opens(part, file)
     has_opens = any("open" in prices.bars for prices in files)
     keeps_late = choices.gaps == "absent"
@@ -107,7 +107,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     said += adjustments
     if BARS[0] in table.columns:
         bars = Table(table.file, {name: table[name][played] for name in BARS})
-        rest = _rest_of_bars(bars, units, row, instrument[played], close)
+        rest = _rest_of_bars(bars, units, row, instrument[played], close, widens_to_opens=not choices.as_version_7)
         if unusable := len(row) - np.count_nonzero(rest[:, :, 0]):
             said += (f"bars reduced to their close, because open, high or low is missing or impossible: {unusable}",)
     elif any(each.bars for each in files):
@@ -207,7 +207,13 @@ def _adjust(table: Table, histories: Histories, choices: Choices, may_refuse: bo
 
 
 def _rest_of_bars(
-    table: Table, units: Instruments, row: NDArray[np.int64], instrument: NDArray[np.int64], close: NDArray[np.int64]
+    table: Table,
+    units: Instruments,
+    row: NDArray[np.int64],
+    instrument: NDArray[np.int64],
+    close: NDArray[np.int64],
+    *,
+    widens_to_opens: bool,
 ) -> NDArray[np.int64]:
     """Return the bars' fields other than the close, int64 [steps, instruments, 4].
 
@@ -219,7 +225,10 @@ def _rest_of_bars(
     bars = np.zeros((len(cells), 4), np.int64)
     with np.errstate(invalid="ignore"):
         first, high, low = (np.rint(table[name] / ticks) for name in BARS[:3])
-        # A close may lie outside its bar through rounding, with `bars=widen`, or in a stored session.
+        # An open or close may lie outside its bar through rounding, with `bars=widen`, or in a stored session.
+        if widens_to_opens:
+            np.minimum(low, first, out=low)
+            np.maximum(high, first, out=high, where=high > 0)
         np.minimum(low, last, out=low)
         np.maximum(high, last, out=high)
         good = (low >= 1) & (low <= first) & (first <= high) & (high < _TICKS_MOST)

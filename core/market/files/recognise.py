@@ -56,6 +56,7 @@ _BAR_TICKERS: Final = {"c", "o", "h", "l", "v", "u", "low"}
 _TICKERS_TOO: Final = {*_BAR_TICKERS, "open", "high", "vol", "px", "size", "sym", "tic", "mid", "bid", "ask", "id"}
 """Names of fields that are also tickers, such as C (Citigroup) and LOW (Lowe's)."""
 _FIELDS: Final = {*_NO_INSTRUMENT, *_TICKERS_TOO, "vw", "n", "oi"}
+_ROW_NUMBERS: Final = ("", "Unnamed: 0", "index", "__index_level_0__")
 _MANY_TICKERS: Final = 20
 """With this many columns not named like fields, a table is always read as having one column per instrument."""
 
@@ -64,10 +65,11 @@ NO_VALUE: Final = ("", ".", "-", "na", "n/a", "nan", "null", "none")
 """Cell texts that mark a missing price."""
 _CLOCK: Final = re.compile(r"\d{1,2}:\d{2}(:\d{2}([.,]\d+)?)?( ?[AaPp][Mm])?|\d{6}|0")
 _DATE: Final = (
-    r"(\d{4}[-/.]\d{1,2}[-/.]\d{1,2}|\d{1,2}[-/.]\d{1,2}[-/.]\d{4}"
+    r"(\d{4}[-/.]\d{1,2}[-/.]\d{1,2}|\d{1,2}[-/.]\d{1,2}[-/.]\d\d(\d\d)?"
     r"|\d{1,2}[- ][A-Za-z]{3,9}\.?[- ,]+\d{2,4}|[A-Za-z]{3,9}\.? \d{1,2},? \d{4})"
 )
 _DAY: Final = re.compile(_DATE + r"|(19|20)\d{6}")
+SHORT_YEAR: Final = re.compile(r"\d\d?[-/.]\d\d?[-/.]\d\d\b")
 DATE_TEXT: Final = re.compile(_DATE + r"([^\d].*)?")
 
 
@@ -138,6 +140,11 @@ def has_only_days(texts: Sequence[str]) -> bool:
     return bool(texts) and all(_DAY.fullmatch(text.removesuffix(" 00:00:00")) for text in texts)
 
 
+def are_hours_and_minutes(texts: Sequence[str]) -> bool:
+    """Return whether `texts` are times of day such as 930 and 1600. Numbers below 100 alone might be hours."""
+    return all(re.fullmatch(r"\d{1,4}", text) for text in texts) and any(int(text) >= 100 for text in texts)
+
+
 def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
     """Infer the column names of a headerless export from its first rows, or return None if the format is unknown.
 
@@ -206,11 +213,20 @@ def with_price_before_volume(names: Sequence[str], sample: Sequence[Sequence[str
     return tuple(names)
 
 
-def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], price: str = "", layout: str = "") -> Form:
+def recognise(
+    names: Sequence[str],
+    sample: Sequence[Sequence[str | None]],
+    price: str = "",
+    layout: str = "",
+    *,
+    as_version_7: bool = False,
+) -> Form:
     """Identify each column's role from its name, the `sample` rows and the user's choices. Raises Unrecognised."""
     columns = _Columns(names, sample)
     time, clock = columns.time()
     others = [place for place in range(len(names)) if place not in (time, clock)]
+    if not as_version_7:
+        others = [place for place in others if not columns.is_row_number(place)]
     if layout == "wide" and others:
         return Form(Kind.WIDE, _needed(time, "date", names), clock, prices=tuple(others))
     if time is not None and not price and not layout and (doubtful := columns.tickers_named_as_fields(others)):
@@ -255,6 +271,8 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
     if instrument is not None and plain_name(names[instrument]) == "instrument":
         raise _missing("close", names)
     used = [place for place in others if not columns.is_blank(place)]
+    if time is not None and chosen is not None and not as_version_7:
+        return Form(Kind.PANEL, time, clock, instrument, (chosen,))
     if time is not None and used and all(columns.is_ticker(place) for place in used):
         notice = "" if used == others else "columns without a name are left out, because their first rows are empty"
         return Form(Kind.WIDE, time, clock, prices=tuple(used), notice=notice)
@@ -362,6 +380,8 @@ class _Columns:
             clocks = self.texts(clock)
             if clocks and all(_CLOCK.fullmatch(re.sub(ZONE_SUFFIX, "", text[:100])) for text in clocks):
                 return date, clock
+            if are_hours_and_minutes(clocks) and has_only_days(self.texts(date)) and not self._is_unique(date):
+                return date, clock
         filled = {name for place, name in enumerate(self._plain) if self.is_filled(place)}
         time = self.find(TIMES)
         if time is not None and not self.is_filled(time):
@@ -408,6 +428,11 @@ class _Columns:
     def is_ticker(self, place: int) -> bool:
         """Return whether a column holds mostly numbers and is not named like a field of a bar or quote."""
         return self._plain[place] not in _NO_INSTRUMENT and self._has_numbers(place)
+
+    def is_row_number(self, place: int) -> bool:
+        """Return whether a column is the row index that pandas saves by default."""
+        texts = self.texts(place)
+        return place == 0 and self._names[0] in _ROW_NUMBERS and bool(texts) and all(map(str.isdecimal, texts))
 
     def is_blank(self, place: int) -> bool:
         """Return whether a column has no name and no sampled value, as after a separator at the end of each line."""

@@ -298,6 +298,9 @@ def _json_objects(
 ) -> Sheet:
     if not all(isinstance(row, dict) for row in rows):
         raise Unrecognised("a row of the market data file is not a JSON object", _JSON_REMEDY)
+    if len(rows) == 1 and rows[0] and all(isinstance(value, dict | list) for value in rows[0].values()):
+        remedy = 'Save one object per row, as pandas does with reset_index().to_json(path, orient="records")'
+        raise Unrecognised("the file is a single JSON object of whole columns or tables, not a list of rows", remedy)
     names = tuple(dict.fromkeys(name for row in rows for name in row))
     if not names:
         raise Unrecognised("the file is empty", _JSON_REMEDY)

@@ -17,9 +17,11 @@ from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.calendars import day
 from core.market.files.recognise import (
     EARLIEST_S,
+    SHORT_YEAR,
     Form,
     Kind,
     Unrecognised,
+    are_hours_and_minutes,
     day_comes_first,
     has_only_days,
     is_date,
@@ -235,6 +237,8 @@ class TimeColumn:
     def _time_text(self) -> str:
         places = (place for place in (self._form.time, self._form.clock) if place is not None)
         texts = [f"CAST({self._sheet.identifiers[place]} AS VARCHAR)" for place in places]
+        if self._form.clock is not None and are_hours_and_minutes(self._sheet.texts(self._form.clock)):
+            texts[1] = f"lpad({texts[1]}, greatest(4, length({texts[1]}))::INTEGER, '0')"
         return texts[0] if len(texts) == 1 else f"concat({texts[0]}, ' ', {texts[1]})"
 
     @cached_property
@@ -307,6 +311,15 @@ class TimeColumn:
             return "year-first"
         if date[0].isalpha() or re.match(r"\d+[- ][A-Za-z]", date):
             return "name-first" if date[0].isalpha() else "day-name"
+        if SHORT_YEAR.match(date):
+            if self._choices.dates:
+                return f"short {self._choices.dates}"
+            raise Unrecognised(
+                f"the date {date!r} is ambiguous",
+                "Set data_reading to dates=day-first or dates=month-first if the year comes last, or save the dates"
+                " with four-digit years",
+                self._sheet.names[self._form.time],
+            )
         found = self._sheet.query(f"SELECT {year_last_evidence(text)} FROM {{}}").fetchone()
         assert found is not None
         first = day_comes_first(found[0] or 0, found[1] or 0, found[2], self._choices.dates)

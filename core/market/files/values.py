@@ -11,11 +11,15 @@ from typing import Final
 from core.market.sql import literal
 
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_SHORT_YEAR: Final = r"([0-47-9]\d|69)"
+"""The years 1969 to 2049. A history that begins earlier is refused, instead of being continued in the future."""
 _SHAPES: Final = {
     "year-first": (r"(\d{4})[-/.](\d{1,2})[-/.](\d{1,2})", "ymd"),
     "together": (r"(\d{4})(\d{2})(\d{2})", "ymd"),
     "day-first": (r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", "dmy"),
     "month-first": (r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", "mdy"),
+    "short day-first": (r"(\d{1,2})[-/.](\d{1,2})[-/.]" + _SHORT_YEAR, "dmy"),
+    "short month-first": (r"(\d{1,2})[-/.](\d{1,2})[-/.]" + _SHORT_YEAR, "mdy"),
     "day-name": (r"(\d{1,2})[- ]([A-Za-z]{3,9})\.?[- ,]+(\d{4}|\d{2})", "dmy"),
     "name-first": (r"([A-Za-z]{3,9})\.? (\d{1,2}),? (\d{4})", "mdy"),
 }
@@ -65,7 +69,7 @@ def date_text(column: str, shape: str) -> str:
     """Return SQL that converts a date, with optional time, AM/PM and offset (default UTC), to Unix nanoseconds.
 
     `shape` is `year-first`, `day-first`, `month-first`, `together` (as in 20241231), or, for dates with an English
-    month name, `day-name` or `name-first`.
+    month name, `day-name` or `name-first`. `short day-first` and `short month-first` have two-digit years.
     """
     date, order = _SHAPES[shape]
     clock = _CLOCK.format(between="[TD ,;]*" if shape == "together" else "[TD ,;]+")
@@ -77,9 +81,10 @@ def date_text(column: str, shape: str) -> str:
         return f"coalesce(TRY_CAST({found}['{name}'] AS BIGINT), 0)"
 
     year, month, half = f"{found}['y']", f"{found}['m']", f"lower({found}['half'])"
+    if "name" in shape or "short" in shape:
+        year = f"concat(CASE WHEN length({year}) > 2 THEN '' WHEN {year} > '68' THEN '19' ELSE '20' END, {year})"
     if "name" in shape:
         names = ", ".join(f"'{name}'" for name in _MONTHS)
-        year = f"concat(CASE WHEN length({year}) > 2 THEN '' WHEN {year} > '68' THEN '19' ELSE '20' END, {year})"
         month = f"list_position([{names}], lower({month}[:3]))"
     hour, noon = number("hour"), f"{number('hour')} % 12"
     hour = f"CASE {half} WHEN '' THEN {hour} WHEN 'p' THEN {noon} + 12 ELSE {noon} END"
@@ -139,6 +144,13 @@ def number(column: str, *, comma: bool) -> str:
     text = CLEAN.format(column)
     plain = f"replace(replace({text}, '.', ''), ',', '.')" if comma else f"replace({text}, ',', '')"
     return f"CASE WHEN regexp_matches({text}, '{right}') THEN TRY_CAST({plain} AS DOUBLE) END"
+
+
+def with_exponent(column: str) -> str:
+    """Return SQL that rewrites thousands, millions and billions: `336.19M` becomes `336.19e6`."""
+    for letter, exponent in (("K", 3), ("M", 6), ("B", 9)):
+        column = rf"regexp_replace({column}, '(\d) ?{letter}$', '\1e{exponent}')"
+    return column
 
 
 def without_cell_format(column: str) -> str:

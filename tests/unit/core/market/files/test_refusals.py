@@ -38,6 +38,11 @@ def closes(data: MarketData) -> np.ndarray:
     return data.closes(0, ROWS)[0]
 
 
+def bar_at(data: MarketData, row: int) -> list[float]:
+    bar = data.events.bars(row)
+    return [float(data.spec.price(part)[0]) for part in (bar.open, bar.high, bar.low, bar.close)]
+
+
 def assert_refused(path: Path, problem: str, *options: str) -> None:
     """Assert that each option settles the refusal, and that a session of log version 7 needs none."""
     with pytest.raises(MarketDataError, match=problem) as refusal:
@@ -78,6 +83,116 @@ def test_a_close_outside_its_bar(tmp_path: Path) -> None:
     path = write(tmp_path / "a.csv", "open,high,low,close", lambda row: f"101,103,99,{100 if row > 2 else 90}")
     assert_refused(path, "row 1, column low: .* 3 of 200 bars", "bars=closes", "bars=widen")
     assert read(path, "bars=closes").events.rest is None
+
+
+def test_an_open_outside_its_bar(tmp_path: Path) -> None:
+    path = write(tmp_path / "a.csv", "open,high,low,close", lambda row: f"{105 if row == 7 else 101},103,99,100")
+    assert_refused(path, "row 8, column high: the open 105", "bars=closes", "bars=widen")
+    assert bar_at(read(path, "bars=widen"), 7) == pytest.approx([105, 105, 99, 100])
+    assert bar_at(load_market(path, wanted=replace(NEW, as_version_7=True)), 7) == pytest.approx([100] * 4)
+
+
+@pytest.mark.parametrize(
+    "bar", [(30.51, 30.5, 30.1, 30.2), (30.504321, 30.5, 30.44, 30.436), (30.54, 30.5, 30.1, 30.06)]
+)
+def test_a_bar_is_widened_by_the_rounding_of_the_coarser_number(tmp_path: Path, bar: tuple[float, ...]) -> None:
+    path = write(
+        tmp_path / "a.csv", "open,high,low,close", lambda row: ",".join(map(str, bar)) if row else ",,,30.123456"
+    )
+    assert bar_at(read(path), 7) == pytest.approx([bar[0], max(bar), min(bar), bar[3]], abs=1e-4)
+
+
+@pytest.mark.parametrize(
+    ("prices", "bars_each"), [((0.02, 0.03), 100), ((0.0003, 0.0001), 100), ((1 / 16, 1 / 8), 25)], ids=str
+)
+def test_a_penny_shares_tick_is_no_split(tmp_path: Path, prices: tuple[float, float], bars_each: int) -> None:
+    path = write(tmp_path / "a.csv", "close", lambda row: prices[row // bars_each % 2])
+    assert read(path).remarks == ()
+
+
+def test_repeated_splits_are_not_common_moves(tmp_path: Path) -> None:
+    path = write(tmp_path / "a.csv", "close", lambda row: WALK[row] * 2 ** (4 - row // 40))
+    assert_refused(path, "as at a split", "jumps=splits")
+
+
+def bar_line(row: int) -> str:
+    ends = WALK[max(row - 1, 0)], WALK[row]
+    return f"{ends[0]},{max(ends) + 0.5},{min(ends) - 0.5},{ends[1]}"
+
+
+@pytest.mark.parametrize(
+    ("header", "option"),
+    [
+        ("1. open,2. high,3. low,4. close,5. volume", "price=4. close"),
+        ("PX_OPEN,PX_HIGH,PX_LOW,PX_LAST,PX_VOLUME", "price=PX_LAST"),
+        ("BidOpen,BidHigh,BidLow,BidClose,Ticks", "price=BidClose"),
+        ("Apertura,Maximo,Minimo,Cierre,Volumen", "price=Cierre"),
+    ],
+)
+def test_bars_under_unknown_names(tmp_path: Path, header: str, option: str) -> None:
+    path = write(tmp_path / "acme.csv", header, lambda row: f"{bar_line(row)},{5000 + row}")
+    assert_refused(path, "one instrument's bars.* price=", "layout=wide")
+    data = read(path, option)
+    assert (data.spec.symbols, closes(data)) == (("ACME",), pytest.approx(WALK))
+
+
+def test_bars_of_bids_and_asks(tmp_path: Path) -> None:
+    header = ",".join(f"{side}_{part}" for side in ("bid", "ask") for part in ("open", "high", "low", "close"))
+    path = write(tmp_path / "a.csv", header, lambda row: f"{bar_line(row)},{bar_line(row)}")
+    assert_refused(path, "sides of one instrument", "without=ask")
+
+
+@pytest.mark.parametrize(
+    "header", ["OPEN,LOW,KO,PEP", "High Yield,Low Volatility,Lowe's,Gold", "A_Close,B_Close,C_Close,D_Close"]
+)
+def test_instruments_that_move_together_at_different_levels_are_no_bar(tmp_path: Path, header: str) -> None:
+    table = WALK[:, None] * np.random.default_rng(2).normal([1, 1.05, 1.1, 1.15], 0.002, (ROWS, 4))
+    assert len(read(write(tmp_path / "a.csv", header, lambda row: ",".join(map(str, table[row])))).spec.symbols) == 4
+
+
+@pytest.mark.parametrize("name", ["", "Unnamed: 0", "index"])
+def test_row_numbers_are_no_instrument(tmp_path: Path, name: str) -> None:
+    path = tmp_path / "a.csv"
+    lines = [f"{row},{date(2024, 1, 1) + timedelta(row)},{WALK[row]},60\n" for row in range(ROWS)]
+    path.write_text(f"{name},Date,KO,PEP\n" + "".join(lines), encoding="utf-8")
+    assert read(path).spec.symbols == ("KO", "PEP")
+
+
+def test_json_of_whole_columns(tmp_path: Path) -> None:
+    path = tmp_path / "a.json"
+    path.write_text(json.dumps({"date": {"0": "2024-01-01"}, "close": {"0": 60}}), encoding="utf-8")
+    with pytest.raises(MarketDataError, match=r'whole columns.*orient="records"'):
+        read(path)
+
+
+@pytest.mark.parametrize(("order", "option"), [("%d/%m/%y", "dates=day-first"), ("%m/%d/%y", "dates=month-first")])
+def test_two_digit_years(tmp_path: Path, order: str, option: str) -> None:
+    days = [date(1999, 12, 1) + timedelta(row) for row in range(ROWS)]
+    path = tmp_path / "a.csv"
+    path.write_text("date,close\n" + "".join(f"{day:{order}},60\n" for day in days), encoding="utf-8")
+    with pytest.raises(MarketDataError, match=option):
+        read(path)
+    assert read(path, option).ts_ns.tolist() == np.array(days, "datetime64[ns]").astype(np.int64).tolist()
+    path.write_text(path.read_text(encoding="utf-8").replace("/99", "/62"), encoding="utf-8")
+    with pytest.raises(MarketDataError, match="four-digit years"):
+        read(path, option)
+
+
+def test_a_time_of_day_as_one_number(tmp_path: Path) -> None:
+    minutes = range(0, 5 * ROWS, 5)
+    path = tmp_path / "a.csv"
+    lines = [f"20240115,{minute // 60 * 100 + minute % 60},60\n" for minute in minutes]
+    path.write_text("Date,Time,Close\n" + "".join(lines), encoding="utf-8")
+    assert (read(path).ts_ns // (60 * 10**9) % 1440).tolist() == list(minutes)
+
+
+def test_an_abbreviated_volume(tmp_path: Path) -> None:
+    volumes = ["12.5K", "336.19M", "1.2B", "700"]
+    path = write(tmp_path / "a.csv", "Open,High,Low,Price,Vol.", lambda row: f"{bar_line(row)},{volumes[row % 4]}")
+    data = read(path)
+    found = [data.spec.quantity(data.events.bars(row).volume)[0] for row in range(4)]
+    assert found == pytest.approx([12_500, 336_190_000, 1_200_000_000, 700])
+    assert not load_market(path, wanted=replace(NEW, as_version_7=True)).events.bars(1).volume.any()
 
 
 def test_raw_opens_beside_adjusted_closes(tmp_path: Path) -> None:
@@ -133,7 +248,7 @@ def test_a_folder_reads_every_format_but_no_description(tmp_path: Path) -> None:
         write(tmp_path / name, "close", lambda row: WALK[row])
     rows = [{"date": f"{date(2024, 1, 1) + timedelta(row)}", "close": WALK[row]} for row in range(ROWS)]
     (tmp_path / "c.json").write_text(json.dumps(rows), encoding="utf-8")
-    for name in ("README.txt", "README.md"):
+    for name in ("README.txt", "README.md", "Thumbs.db", "desktop.ini"):
         (tmp_path / name).write_text("Downloaded on 2024-12-31.", encoding="utf-8")
     data = read(tmp_path)
     assert data.spec.symbols == ("A", "B", "C")
