@@ -56,7 +56,14 @@ class SwarmBooks:
         """Return a new tracker of the owner's coins; None if the session keeps none aside."""
         if not self._settings.keeps_holdings:
             return None
-        return KeptCoins(self._kept, ledger, portfolio=self._portfolio, by_hand=by_hand, clock_ms=self._settings.now_ms)
+        return KeptCoins(
+            self._kept,
+            ledger,
+            portfolio=self._portfolio,
+            by_hand=by_hand,
+            clock_ms=self._settings.now_ms,
+            order_lots=self._scale.order_lots,
+        )
 
     def with_carried_lots(self, gap: Balances, account: Balances, kept: KeptCoins) -> Balances:
         """Add to the correction `gap` each single lot that `account` has beyond the position and the `kept` coins.
