@@ -54,7 +54,7 @@ class Mine(Strategy):
         sizes = 0.1 + self.rises / 50 + (reason == "stop loss") / 20 + 0.02 / (1 + bars_ago) + hours_ago / 300
         sizes += np.nan_to_num(price / market.closes[:, -1]) / 50
         # The stop acts only because it does not loosen.
-        return Targets(signals, sizes=sizes, stop_loss=0.15 + 0.3 * (market.bars_held > 0), rebalance=False)
+        return Targets(signals, sizes=sizes, stop_loss=0.1 + 0.3 * (market.bars_held > 0), rebalance=False)
 """
 
 
@@ -93,7 +93,7 @@ def draw_closes(chance: random.Random, bars: int) -> dict[str, list[float]]:
     for symbol in SYMBOLS:
         moves = [chance.uniform(0.98, 1.025) for _ in range(bars + 2)]
         if symbol == SYMBOLS[0]:
-            moves[STOP_BAR] = 0.83
+            moves[STOP_BAR] = 0.87  # The exchange's price range lets no sale fill below 0.85.
         closes[symbol] = list(itertools.accumulate(moves, lambda close, move: close * move, initial=100.0))[1:]
     return closes
 
