@@ -18,6 +18,7 @@ class Dependence(StrEnum):
     SYMBOL_ORDER = "symbol order"
     """Only stored sessions have it: their symbols may be in another order than a backtest's."""
     STEP = "step"
+    """Only stored sessions have it: `market.step` began at 0 in each of them."""
     START_ACCOUNT = "account at the start"
     START_BARS = "bars at the start"
     OUTSIDE = "outside"

@@ -28,7 +28,6 @@ from core.strategy.user.answers import fields_of
 from core.strategy.user.history import BarHistory, market_before, strict_window
 
 VARIATIONS: Final = (
-    Dependence.STEP,
     Dependence.CLOCK,
     Dependence.START_ACCOUNT,
     Dependence.START_BARS,
@@ -76,7 +75,6 @@ class Replayer:
         self._clock = clock
         self._clock_shifts = 0
         self._varied: Collection[Dependence] = ()
-        self._step_shift = 0
         self._failure: Failure | None = None
         """Why the latest start has failed."""
         self.confinement = confinement
@@ -93,8 +91,6 @@ class Replayer:
     def restart(self, first: Call, varied: Collection[Dependence] = ()) -> None:
         """Start a new instance for the calls from `first` on."""
         self._varied = varied
-        # A new session's first step is 0, and its later steps are shifted.
-        self._step_shift = (1 if first.row % 2 else -first.step) if Dependence.STEP in varied else 0
         self._set_clock(first)
         self.start(
             first.row,
@@ -137,7 +133,7 @@ class Replayer:
         """Repeat a call with its sampled remembered values."""
         if self._failure is not None:
             return self._failure
-        market = self.market(call.row, call.length, step=call.step + self._step_shift, **call.inputs)
+        market = self.market(call.row, call.length, step=call.step, **call.inputs)
         self._set_clock(call)
         self.confinement.denied = ""
         self.runner.remembered = call.remembered

@@ -35,11 +35,6 @@ _EXPLANATIONS: Final = {
         "with another hash seed",
         "Iterate over sorted(...), because that order also changes with Python's version",
     ),
-    Dependence.STEP: (
-        "market.step, which begins at 0 wherever trading starts",
-        "in a new session",
-        "Use market.time, or a counter that is declared with remembered(0)",
-    ),
     Dependence.START_ACCOUNT: (
         "{names}, which start() takes from each new session's account",
         "in a new session",

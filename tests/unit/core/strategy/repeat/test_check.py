@@ -51,7 +51,6 @@ CAUSES = {
         {"start": "self.mean = market.closes.mean(axis=1)", "signals": "rises = close > self.mean"},
         r"the bars in start\(\).*`refit_every`",
     ),
-    "step": ({"signals": "rises &= market.step % 50 == 0"}, r"market\.step"),
     "datetime": ({"signals": "rises &= datetime.datetime.now().hour < 12"}, "the computer's clock"),
     "time": ({"signals": "rises &= time.gmtime().tm_wday < 5"}, "the computer's clock"),
     "chance": ({"signals": "rises = np.random.rand(len(market)) > 0.5"}, "on chance"),
@@ -68,6 +67,7 @@ CAUSES = {
     ),
 }  # fmt: skip
 HARMLESS = {
+    "step": {"signals": "rises &= market.step % 2 == 0"},
     "remembered rows": {"declared": "mean = remembered(None)", "signals": AVERAGE},
     "remembered equity": {
         "declared": "initial = remembered(0.0)",
@@ -113,10 +113,10 @@ def test_the_true_cause_is_named_with_the_first_difference(case):
 
 
 def test_two_causes_are_both_named():
-    signals = f"{AVERAGE}; rises &= market.step % 2 == 0"
-    state, step = findings(write(start="self.mean = None", signals=signals))
+    signals = f"{AVERAGE}; rises ^= time.gmtime().tm_hour < 12"
+    state, clock = findings(write(start="self.mean = None", signals=signals))
     assert "self.mean" in state
-    assert "market.step" in step
+    assert "clock" in clock
 
 
 @pytest.mark.parametrize("case", HARMLESS)
@@ -171,7 +171,7 @@ def test_a_helpers_state_is_found_and_a_library_in_the_project_is_imported_once(
 
 
 def test_a_search_checks_only_its_choice():
-    strategy = write(declared="every = parameter(2)", signals="rises &= market.step % self.every == 0")
+    strategy = write(declared="every = parameter(2)", signals="rises &= self.calls % self.every == 0")
     assert len(findings(strategy, grid="every=2/3/4", processes=1)) == 1
 
 
@@ -289,7 +289,7 @@ def test_only_a_changed_backtest_is_checked_again(monkeypatch):
     monkeypatch.setattr(repeat, "_CHECKED", {})
     assert findings_and_children(class_in_a_cell()) == ([], 1)
     assert findings_and_children(class_in_a_cell()) == ([], 0)
-    strategy = write(declared="every = parameter(1)", signals="rises &= market.step % self.every == 0")
+    strategy = write(declared="every = parameter(1)", signals="rises &= self.calls % self.every == 0")
     assert findings_and_children(strategy) == ([], 1)
     (finding,), _ = findings_and_children(strategy, parameters={"every": 2})
     assert findings_and_children(strategy, parameters={"every": 2}) == ([finding], 0)
