@@ -37,7 +37,7 @@ class StatedInheritance(Inheritance):
         warnings = check_dropped(earlier, owned - wanted, settings, view=None)
         legacy = replace(earlier.legacy(wanted, warnings), trades={}, needs_confirmation=False)
         if not settings.venue_address:  # The earlier venue has gone with its session, and so have its open orders.
-            legacy = replace(legacy, stops=(), kept={})
+            legacy = replace(legacy, stops=(), kept={}, keeps_holdings=False)
         elif earlier.books().open_orders:
             raise SessionError(
                 f"session {legacy.name} may have an open order, which no other session can look up over FIX, so "
