@@ -38,7 +38,9 @@ class EquityCurve:
     turnover: NDArray[np.float64]
     steps_per_year: float
     starting_equity: float | None = None
-    """Cash plus starting holdings at their cost; if None, the first value of `equity` is used."""
+    """Cash plus starting holdings at their value when the session began; if None, the first value of `equity`."""
+    starting_high: float = 0.0
+    """The highest equity before the first step: on a live market, `starting_equity`."""
 
     @property
     def returns(self) -> NDArray[np.float64]:
@@ -48,7 +50,7 @@ class EquityCurve:
     @property
     def drawdown(self) -> NDArray[np.float64]:
         """The fraction by which equity is below its highest value so far, at each step."""
-        return drawdowns(self.equity)
+        return drawdowns(np.append(self.starting_high, self.equity))[1:]
 
     @property
     def sharpe_ratio(self) -> float:
@@ -72,6 +74,7 @@ class EquityCurve:
             fees=fees - fees[0],
             turnover=turnover - turnover[0],
             starting_equity=None,
+            starting_high=0.0,
         )
 
     @property
@@ -85,6 +88,8 @@ def equity_curve(session: Session) -> EquityCurve:
     # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
     from core.accounting.ledger.totals import Ledger, rows_of
     from core.accounting.ledger.trading_record import read_record
+    from core.runtime.session.takeover import read_opening
+    from core.state.snapshot import starting_portfolio
 
     record = read_record(session, {})
     ledger = Ledger([record])
@@ -93,6 +98,11 @@ def equity_curve(session: Session) -> EquityCurve:
     rows = rows_of(fills, record.closes)
     count = len(history.equity)
     settings = session.settings()
+    spec = market_spec(session, settings)
+    starting_equity = float(ledger.first_equity)
+    if marks := read_opening(session).marks:  # What inherited positions had gained belongs to earlier sessions.
+        start = starting_portfolio(settings, spec)
+        starting_equity = start.equity(np.array(start.prices_or_costs(marks))) * spec.quantum
     return EquityCurve(
         name=session.directory.name,
         market=settings.market or settings.data,
@@ -101,8 +111,9 @@ def equity_curve(session: Session) -> EquityCurve:
         exposure=np.abs(history.positions * history.prices).sum(axis=1),
         fees=np.bincount(rows, [float(each.fee) for each in fills], count).cumsum(),
         turnover=np.bincount(rows, [float(abs(each.quantity) * each.price) for each in fills], count).cumsum(),
-        steps_per_year=market_spec(session, settings).annualisation,
-        starting_equity=float(ledger.first_equity),
+        steps_per_year=spec.annualisation,
+        starting_equity=starting_equity,
+        starting_high=starting_equity if spec.is_live else 0.0,
     )
 
 

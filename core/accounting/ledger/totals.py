@@ -187,9 +187,15 @@ class Ledger:
     def statistics(self) -> TradeStatistics:
         history = self.history
         times_ns = history.times_ns
+        equity = history.equity
+        transferred = history.transferred
         if not self.is_live:  # Recorded prices start again after their last row.
             times_ns = np.maximum(np.diff(times_ns, prepend=times_ns[0]), 0).cumsum()
-        return trade_statistics(self.round_trips, curve_results(times_ns, history.equity, history.transferred))
+        elif self.first_equity > 0:  # Starting holdings can lose value before the first close.
+            times_ns = np.append(times_ns[0], times_ns)
+            equity = np.append(float(self.first_equity), equity)
+            transferred = np.append(0.0, transferred)
+        return trade_statistics(self.round_trips, curve_results(times_ns, equity, transferred))
 
     @cached_property
     def history(self) -> History:
@@ -237,13 +243,18 @@ class Ledger:
     def buy_and_hold_return(self) -> float | None:
         """The return of equal amounts of the first session's symbols, bought at its first close.
 
-        It is None if recorded prices have started again.
+        On a live market, a starting holding is bought at its price in the first equity. The result is None if recorded
+        prices have started again.
         """
         history = self.history
-        is_bought = history.prices[0] > 0.0
+        paid = history.prices[0].copy()
+        for entry in self._entries[0] if self.is_live else ():
+            if entry.kind is Kind.OPENING and entry.symbol:
+                paid[list(self.symbols).index(entry.symbol)] = float(entry.price)
+        is_bought = paid > 0.0
         if not is_bought.any() or (not self.is_live and (np.diff(history.times_ns) < 0).any()):
             return None
-        return float(buy_and_hold(history.prices[0, is_bought], history.prices[-1, is_bought]))
+        return float(buy_and_hold(paid[is_bought], history.prices[-1, is_bought]))
 
     def by_period(self, unit: Literal["D", "M"]) -> list[PeriodTotals]:
         """Return the totals of each UTC day or month that has a close on record."""

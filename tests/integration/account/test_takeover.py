@@ -20,6 +20,7 @@ from rich.console import Console
 
 from core.accounting.ledger.chain import read_ledger
 from core.accounting.orders.export import export_settled_orders
+from core.accounting.profit import equity_curve
 from core.accounting.verify import verify
 from core.commands.other_swarms import check_restart
 from core.gateway.adapters.binance.connector import BinanceConnector
@@ -180,6 +181,26 @@ def test_a_changed_starting_cash_is_a_transfer_on_paper(tmp_path: Path) -> None:
                 assert session.settings().starting_cash == pytest.approx(cash + 5_000)
             with pytest.raises(ConfigError, match="raise starting_cash"):
                 await account.create(**PAPER | {"starting_cash": 1_000})
+
+    asyncio.run(trade())
+
+
+def test_a_paper_session_begins_with_the_equity_at_which_its_predecessor_ended(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            first = await account.start(**PAPER)
+            await account.trade_bars(first)
+            ended = first.snapshot().equity
+            await account.stop(first)
+            second = await account.start(**PAPER)
+            await account.trade_bars(second)
+            snapshot = second.snapshot()
+            assert not [text for text in second.events() if "no record of how much" in text]
+            await account.stop(second)
+            profit = sum(row.realised + row.unrealised for row in snapshot.positions)
+            assert snapshot.results.inherited_profit != 0.0
+            assert snapshot.equity - profit + snapshot.results.inherited_profit == pytest.approx(ended, abs=0.01)
+            assert equity_curve(second.session).starting_equity == pytest.approx(ended, abs=0.01)
 
     asyncio.run(trade())
 

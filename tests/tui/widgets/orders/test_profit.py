@@ -29,6 +29,12 @@ def drawn(panel, width: int = 70, height: int = 16, **changes) -> list[str]:
     return lines(panel.rows(ViewBuilder().update(replace(SNAPSHOT, **changes), SNAPSHOT.taken_ns), width, height))
 
 
+def test_the_profit_of_a_session_leaves_out_what_its_positions_had_gained_before() -> None:
+    results = replace(SNAPSHOT.results, inherited_profit=sum(profit(SNAPSHOT)) + 5_000.0)
+    assert drawn(ProfitPanel(), results=results)[0].startswith("-5,000")
+    assert drawn(ProfitHeadline(), results=results)[0].startswith("Lost 5,000")
+
+
 def results_with(points, held):
     history = ProfitHistory(1, np.array(points, "<f2").tobytes(), held, 0, 86_400 * 10**9, 1)
     return replace(SNAPSHOT.results, step=len(points) - 1, history=history)

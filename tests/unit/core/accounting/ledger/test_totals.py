@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from core.accounting.ledger.records import Closes, Entry, Kind, SessionRecord
+from core.accounting.ledger.records import BEFORE_ALL_STEPS, Closes, Entry, Kind, SessionRecord
 from core.accounting.ledger.totals import Ledger
 
 HOUR_NS = 3_600 * 10**9
@@ -68,6 +68,14 @@ def test_a_position_is_one_trip_through_a_restart_and_more_capital_is_no_profit(
     assert ledger.statistics.curve.max_drawdown == pytest.approx(100 / 1_048)
     assert ledger.total_return == pytest.approx(0.948 * 10_095 / 9_948 - 1)
     assert ledger.buy_and_hold_return == pytest.approx(0.2)
+
+
+def test_starting_holdings_count_from_their_opening_value() -> None:
+    held = replace(fill(BEFORE_ALL_STEPS, 5, 100), kind=Kind.OPENING, bar=0, cash=Decimal(0))
+    ledger = Ledger([record(500, [90, 80], held)])
+    assert (ledger.profit, ledger.statistics.curve.max_drawdown_amount) == (-100, 100)
+    assert ledger.statistics.curve.max_drawdown == pytest.approx(0.1)
+    assert ledger.buy_and_hold_return == pytest.approx(-0.2)
 
 
 def test_the_entries_of_a_symbol_that_passed_to_another_bot_do_not_count() -> None:
