@@ -374,6 +374,8 @@ async def run_recorder_process(
         alerts = SessionAlerter(session, complain)
         stack.push_async_callback(alerts.close)
         watching = _Watching(client, alerts)
+        if not (session.is_joined or recording_file(session).exists()):
+            alerts.begin_session()
         if mb_max is None:
             mb_max = settings.recording_mb_max
         writer = RecordingWriter(session, mb_max, complain)

@@ -96,6 +96,7 @@ class Earlier:
             needs_confirmation=takeover is None,
             stops=tuple(books.open_stops(symbols)),
             fired=books.unreported_firings(symbols),
+            stop_sales=tuple(each.sale() for each in books.ended_stops if each.sold and each.order.symbol in symbols),
             dates_daily_bars=settings.beginning.dates_daily_bars,
             remembered=books.remembered,
             remembered_ms=books.remembered_ms,

@@ -9,6 +9,7 @@ from decimal import Decimal
 from core.model.orders import OrderRequest
 from core.model.proposals import STOP_REASONS, Reason
 from core.model.stops import Firing
+from core.runtime.session.takeover import StopSale
 from core.state.machine import SwarmState
 from core.state.stop_reports import fire, firing_of_touch
 
@@ -35,6 +36,16 @@ class EndedStop:
     fee: Decimal
     filled_ns: int
     """The time of its last fill; 0 without one."""
+
+    def sale(self) -> StopSale:
+        """Return the sale of an order that has traded."""
+        return StopSale(
+            order=self.order.request.client_order_id,
+            symbol=self.order.symbol,
+            amount=self.sold,
+            price=self.value / self.sold,
+            reason=self.order.reason,
+        )
 
 
 class StopFirings:

@@ -14,6 +14,7 @@ from core.model.closed_trades import ExitRow, order_key, reason_word, unpack_exi
 from core.model.orders import FINAL
 from core.model.records import OrderRow, SwarmSnapshot
 from core.runtime.plain_text import plain
+from core.runtime.session.takeover import StopSale
 
 BOOKING_LOOKS: Final = 3
 """Seconds with a leader after which an order that the nodes do not list as an exit counts as an entry."""
@@ -25,6 +26,11 @@ class TradeNotice(NamedTuple):
     order: str
     step: int
     text: str
+
+
+def stop_sale_notice(sale: StopSale) -> TradeNotice:
+    text = f"sold {float(sale.amount):,.10g} {plain(sale.symbol)} at {float(sale.price):,.8g}"
+    return TradeNotice(sale.order, 0, f"{text}: exit by {reason_word(sale.reason)} while the swarm was stopped")
 
 
 @dataclass(slots=True)

@@ -151,6 +151,16 @@ class AccountedTrades(msgspec.Struct, frozen=True):
     later_ids: tuple[int, ...] = ()
 
 
+class StopSale(msgspec.Struct, frozen=True, kw_only=True):
+    """What a predecessor's stop order sold while no swarm ran."""
+
+    order: str
+    symbol: str
+    amount: Decimal
+    price: Decimal
+    reason: int
+
+
 class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     """What a session took over when it was created. Symbols are spelled as by `plain_symbol`."""
 
@@ -171,6 +181,8 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     """The inherited limits that no operator has set, as `SwarmState.limits_in_money` gives them."""
     stated_cash: Decimal | None = None
     """The `starting_cash` that the user has stated on paper or over FIX. The stored setting is what was left."""
+    stop_sales: tuple[StopSale, ...] = ()
+    """No gateway reports these sales, so the session's recorder sends their notices from here."""
 
 
 class Claim(msgspec.Struct, frozen=True):

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from decimal import Decimal
 
+import msgspec
 import pytest
 
 from core.client.alerts import Alert
@@ -16,6 +18,7 @@ from core.recorder.notify.ledger import TRADES_KEPT, TRADES_WAITING_MAX, AlertLe
 from core.recorder.notify.trades import BOOKING_LOOKS, TradeNotice
 from core.recorder.notify.webhooks import DeliveryResult
 from core.runtime.session import Session
+from core.runtime.session.takeover import TAKEOVER, StopSale, Takeover
 from core.runtime.settings import load_settings, write_settings
 from tests.support.tui.fixtures import FakeSession
 
@@ -32,7 +35,7 @@ def record(tmp_path, monkeypatch):
     """Return a function that runs a recorder for some looks of (step, changed orders, exits), and returns its texts."""
     monkeypatch.setattr(sender, "GAP_S", 0.0)
 
-    def run(*looks, alert_trades=True) -> list[str]:
+    def run(*looks, alert_trades=True, is_first_start=False) -> list[str]:
         texts = []
 
         async def deliver(target, body, alert_format):
@@ -42,6 +45,8 @@ def record(tmp_path, monkeypatch):
 
         async def main() -> None:
             alerts = sender.SessionAlerter(Session(tmp_path), pytest.fail)
+            if is_first_start:
+                alerts.begin_session()
             for step, changed, exits in looks:
                 results = replace(HEALTHY.results, step=step, trades=exits)
                 await alerts.look(replace(HEALTHY, equity=10_000.0, results=results), changed)
@@ -69,8 +74,22 @@ def test_a_restart_repeats_no_notice_and_reports_what_traded_meanwhile(record) -
 
 
 def test_trades_from_before_notices_were_wanted_are_passed_over(record) -> None:
-    assert record((10, [ENTRY], b""), alert_trades=False) == []
+    assert record((10, [ENTRY], b""), alert_trades=False, is_first_start=True) == []
     assert record((12, [ENTRY, EXIT], BOOKED)) == [SOLD]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_trades_before_the_first_snapshot_of_a_session_are_reported(record, restarts) -> None:
+    if restarts:
+        assert record(is_first_start=True) == []
+    assert record((11, [ENTRY], b""), is_first_start=not restarts) == [BOUGHT]
+
+
+def test_the_sale_of_a_stop_that_a_takeover_has_found_is_reported_once(record, tmp_path) -> None:
+    sale = StopSale(order="ts-2", symbol="BTCUSDT", amount=Decimal("0.5"), price=Decimal(90), reason=Reason.STOP_LOSS)
+    (tmp_path / TAKEOVER).write_bytes(msgspec.json.encode(Takeover(token="t", directory="", stop_sales=(sale,))))
+    assert record(is_first_start=True) == ["sold 0.5 BTCUSDT at 90: exit by stop loss while the swarm was stopped"]
+    assert record(is_first_start=True) == []
 
 
 def notices(count: int) -> list[TradeNotice]:
