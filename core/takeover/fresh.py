@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from decimal import Decimal
 
@@ -9,7 +10,8 @@ from core.gateway.adapters.preflight import ExchangeView
 from core.market.symbols import plain_symbol
 from core.runtime.session import SessionError
 from core.runtime.session.takeover import Cession
-from core.takeover.inheritance import Legacy, figure
+from core.state.signed_changes import TradingState
+from core.takeover.inheritance import UNREPEATABLE, Legacy, figure
 from core.takeover.predecessors import Predecessors
 
 
@@ -22,6 +24,17 @@ def final_cessions(predecessors: Predecessors, view: ExchangeView) -> list[Cessi
                 f"out --fresh, or first run `tradetui start {legacy.name}`, `tradetui flatten` and `tradetui stop`"
             )
     return [replace(cession, positions=None) for cession in predecessors.cessions]
+
+
+def dropped_safeguards(legacy: Legacy) -> Iterator[str]:
+    """Yield a warning for the halt and for the operator's limits that `--fresh` leaves behind."""
+    restriction = legacy.restriction
+    if restriction.state is not TradingState.ACTIVE and restriction != UNREPEATABLE:
+        reason = f" ({restriction.reason})" if restriction.reason else ""
+        yield f"trading was {restriction.state}{reason} in session {legacy.name}; --fresh makes it active again"
+    if legacy.controls is not None and legacy.controls.operator_limits:
+        names = ", ".join(sorted(legacy.controls.operator_limits))
+        yield f"--fresh drops the limits that were set in session {legacy.name}: {names}"
 
 
 def _held(legacy: Legacy, view: ExchangeView) -> list[str]:

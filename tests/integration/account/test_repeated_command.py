@@ -162,6 +162,7 @@ def test_a_bot_at_an_exchange_begins_afresh_only_when_it_is_flat(tmp_path: Path)
 
             await account.trade_by_hand("AAAUSDT", -round(await account.balance("AAA") - Decimal("0.005"), 2))
             second = await account.repeat(fresh=True)
+            assert f"trading was halted (enough) in session {first.session.directory.name}; --fresh" in account.printed
             await account.trade_bars(second)
             await account.stop(second)
             ledger = read_ledger(second.session)
