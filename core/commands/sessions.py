@@ -50,7 +50,11 @@ def add_sessions_command(commands: Commands) -> None:
         metavar="N",
         help="instead of naming sessions, delete every session that has been stopped for more than this many days",
     )
-    remove.add_argument("--force", action="store_true", help="also delete sessions that traded at an outside venue")
+    remove.add_argument(
+        "--force",
+        action="store_true",
+        help="also delete sessions that traded at an outside venue; not needed for a named one that has been continued",
+    )
     remove.set_defaults(run=_remove)
 
 
@@ -135,6 +139,19 @@ def _bot(stored: StoredSession) -> tuple[str, str]:
     return f"{strategies} on {settings.market}", successor
 
 
+def _is_continued(stored: StoredSession) -> bool:
+    """Return whether successors hold the books and the ledger of all the session's symbols. Raises SessionError."""
+    from core.market.symbols import plain_symbol
+    from core.runtime.session import Session
+    from core.runtime.session.takeover import read_handed_over
+
+    session = Session(stored.directory)
+    handed = read_handed_over(session)
+    if handed.positions is None or session.is_joined or (instruments := session.instruments()) is None:
+        return False
+    return handed.symbols.issuperset(map(plain_symbol, instruments.symbols))
+
+
 def _age(age_s: float) -> str:
     if age_s < 0:
         return "unknown"
@@ -154,7 +171,8 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
             remarks(console).print(f"kept: {name} holds a paper account; name it, or add --force, to remove it")
             continue
         try:
-            if stored.is_active or stored.is_disposable or arguments.force:
+            is_allowed = stored.is_disposable or arguments.force or (arguments.names and _is_continued(stored))
+            if stored.is_active or is_allowed:
                 secure_ledgers(Session(stored.directory))
                 remove_session(stored)
                 console.print(f"{name}: removed")

@@ -143,7 +143,7 @@ def test_a_stored_chain_gets_its_ledger_before_a_folder_is_removed(tmp_path: Pat
     else:
         sessions_root().mkdir(exist_ok=True)
         first = first.rename(sessions_root() / "first")
-        arguments = build_parser().parse_args(["sessions", "remove", "first", "--force"])
+        arguments = build_parser().parse_args(["sessions", "remove", "first"])
         assert arguments.run(arguments, Console(quiet=True)) == 0
     assert not first.exists()
     ledger = read_ledger(session)
