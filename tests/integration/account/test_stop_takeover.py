@@ -21,6 +21,7 @@ from core.accounting.verify import verify
 from core.gateway.adapters.binance.connector import BinanceConnector
 from core.runtime.session import Session
 from core.runtime.session.market import market_spec
+from core.runtime.session.takeover import read_takeover
 from core.runtime.settings import ConfigError
 from core.takeover.settling import OrderLookup
 from tests.support.sessions.pnl import pnl_text
@@ -107,6 +108,8 @@ def test_a_fill_that_no_swarm_saw_is_booked_once(tmp_path: Path, when: str, monk
             ((*amounts, filled_ns),) = stops.project("filled_quantity * average_price, fee, stop_filled_ns").fetchall()
             expected = [float(sum(Decimal(row[name]) for row in sales)) for name in ("quoteQty", "commission")]
             assert amounts == pytest.approx(expected, abs=0.02)
+            noticed = [float(each.amount * each.price) for each in read_takeover(swarm.session).stop_sales]
+            assert noticed == pytest.approx(expected[:1] if seller == first else [], abs=0.02)
             assert filled_ns == sales[-1]["time"] * 1_000_000
 
     asyncio.run(trade())
