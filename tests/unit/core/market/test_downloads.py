@@ -72,7 +72,7 @@ def test_freqtrades_feather_file_equals_its_json_file(tmp_path):
 def test_a_feather_file_without_pyarrow_says_how_to_install_it(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     (tmp_path / "ETH_USDT-1h.feather").write_bytes(b"ARROW1")
-    with pytest.raises(MarketDataError, match="install .pyarrow"):
+    with pytest.raises(MarketDataError, match=r"install .pyarrow"):
         load_market(tmp_path)
 
 
