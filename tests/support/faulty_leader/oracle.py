@@ -139,7 +139,9 @@ class Oracle:
             covered = sha256(label + batch.proposals.tobytes() + each.opinions.tobytes() + bars).digest()
             if batch.planned_index is not None:
                 terms = struct.pack(f"<QI{len(batch.missed)}Q", batch.planned_index, len(batch.missed), *batch.missed)
-                terms += b"".join(struct.pack("<3d?", *distances) for distances in batch.distances)
+                terms += b"".join(struct.pack("<3d?", *distances[:4]) for distances in batch.distances)
+                if any(any(distances.prices) for distances in batch.distances):
+                    terms += b"t" + b"".join(struct.pack("<3q", *distances.prices) for distances in batch.distances)
                 if batch.last_report is not None:
                     terms += b"r" + struct.pack("<Q", batch.last_report)
                 if batch.own_limits is not None:
