@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress
 from operator import ne
 
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.proposals import STOP_REASONS
 from core.model.stops import Distances
 from core.strategy.step.books import Books
 from core.strategy.stops import is_loosening
@@ -27,6 +28,9 @@ class Levels:
         self._withheld = array("d")
         self._kept_stops: set[tuple[int, int]] = set()
         """The instrument and the entry step of each position for which a looser stop was ignored."""
+        self._removed_stops: set[tuple[int, int]] = set()
+        """The same for each position whose stop the strategy removed."""
+        self._has_refused_entry = False
 
     @property
     def has_exits(self) -> bool:
@@ -51,20 +55,35 @@ class Levels:
         table = np.frombuffer(self._exits).reshape(len(self._steps), 3, -1)
         return np.where(rows < 0, np.nan, table[rows, :, instrument].T)
 
-    def note_kept_stops(self, books: Books, distances: Sequence[Distances]) -> None:
-        """Record the positions whose new `distances` state a looser stop than they have."""
+    def note_changed_stops(self, books: Books, distances: Sequence[Distances], votes: NDArray[np.float64]) -> None:
+        """Record the positions whose new `distances` state a looser stop than they have, or none any more."""
         for at in compress(range(len(distances)), map(ne, distances, books.tracks.distances)):
             own = distances[at]
             if own.kept_ticks and is_loosening(books, at, own):
                 self._kept_stops.add((at, books.tracks.entry_step(at, books.held_lots[at])))
+            elif not own.has_stop and books.tracks.distances[at].has_stop and votes[at].sum() * books.held_lots[at] > 0:
+                self._removed_stops.add((at, books.tracks.entry_step(at, books.held_lots[at])))
 
-    def warnings(self) -> list[str]:
-        if not (count := len(self._kept_stops)):
-            return []
-        return [
-            f"a looser stop was ignored for {count:,} position{'s' if count > 1 else ''}, because a stop only tightens;"
-            " to loosen one, return no stop for one bar"
-        ]
+    def note_refused_entries(self, books: Books, reasons: Sequence[int]) -> None:
+        """Record whether a plan with these `reasons` opens no position because the close is beyond a stated price."""
+        tracks = books.tracks
+        for at in compress(range(len(reasons)), map(STOP_REASONS.__contains__, reasons)):
+            was_stopped = tracks.stops[at] and tracks.signals[at]
+            self._has_refused_entry |= not (books.held_lots[at] or was_stopped)
+
+    def warnings(self) -> Iterator[str]:
+        if self._kept_stops:
+            yield (
+                f"a looser stop was ignored for {_positions(len(self._kept_stops))}, because a stop only tightens;"
+                " to loosen one, return no stop for one bar"
+            )
+        if self._removed_stops:
+            yield (
+                f"the strategy removed the stop of {_positions(len(self._removed_stops))} while it was open;"
+                " to keep a stop, return it at every bar, for example from market.stop_prices"
+            )
+        if self._has_refused_entry:
+            yield "at some bars no position was opened, because the close was beyond its stop_price or target_price"
 
     def withhold(self, step: int, instruments: Iterable[int], limit_prices: NDArray[np.float64]) -> None:
         """Record that `instruments` got no order at `step`, because their limits were outside the price band."""
@@ -76,3 +95,7 @@ class Levels:
         rows = np.frombuffer(self._withheld).reshape(-1, 3)
         rows = rows[rows[:, 1] == instrument]
         return rows[:, 0].astype(np.int64), rows[:, 2]
+
+
+def _positions(count: int) -> str:
+    return f"{count:,} position{'s' if count > 1 else ''}"

@@ -26,6 +26,8 @@ _SCALARS: Final = frozenset((float, int, bool))
 _NUMBERS: Final = _SCALARS | {np.float64, np.bool_}
 _BOOLEAN_FIELDS: Final = frozenset(("rebalance", "within_bar"))
 EXIT_FIELDS: Final = ("stop_loss", "take_profit", "trailing_stop", "stop_price", "target_price")
+_PRICE_FIELDS: Final = EXIT_FIELDS[-2:]
+BELOW_EVERY_PRICE: Final = 1e-30
 """The fields that `Targets`, `Weights` and `Options` share. `Options` begins with them."""
 LEVERAGE_MAX: Final = 4.0
 """Largest sum of absolute weights on a margin account, which is what the embedded venue lends."""
@@ -298,8 +300,8 @@ _EXPECTED: Final = {
     "stop_loss": "a fraction above 0 and below 1, such as 0.05 for 5 %",
     "trailing_stop": "a fraction above 0 and below 1, such as 0.05 for 5 %",
     "take_profit": "a fraction above 0, such as 0.05 for 5 %",
-    "stop_price": "a price above 0, or NaN for none",
-    "target_price": "a price above 0, or NaN for none",
+    "stop_price": "a price, or NaN for none",
+    "target_price": "a price, or NaN for none",
     "tolerance": "a fraction of equity from 0 to below 1, such as 0.05 for 5 percentage points",
     "rebalance": "True or False",
     "within_bar": "True or False",
@@ -333,6 +335,9 @@ def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = ma
             f"signals() returned invalid {name}: expected one value, or one for each instrument ({n});"
             f" a value must be {_EXPECTED[name]}"
         )
+    if name in _PRICE_FIELDS:
+        # A level such as the close less three ATR is negative after a crash. It is then simply below every price.
+        values = np.where(values < 0.0, BELOW_EVERY_PRICE, values)
     if (wrong := values[_is_invalid(name, values)]).size:
         raise AnswerError(f"signals() returned invalid {name}: {wrong[0]:g} must be {_EXPECTED[name]}")
     return values.ravel() + np.zeros(n)

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.strategy.api import Market, Strategy
-from core.strategy.user.answers import LEVERAGE_MAX, Answer, checked_answer, unset
+from core.strategy.user.answers import BELOW_EVERY_PRICE, LEVERAGE_MAX, Answer, checked_answer, unset
 from core.strategy.user.history import strict_window
 from core.strategy.user.listings import LateListings
 from core.strategy.user.side_effects import signals_have_effects, silenced
@@ -74,7 +74,7 @@ class ResultWatch:
 
     def _check_prices(self, name: str, prices: NDArray[np.float64], market: Market) -> None:
         for at, price in enumerate(prices.tolist()):
-            if price < 1.0 and price < _PRICE_SHARE_MIN * market.closes.item(at, -1):
+            if BELOW_EVERY_PRICE < price < 1.0 and price < _PRICE_SHARE_MIN * market.closes.item(at, -1):
                 self._price_problem = (
                     f"sets {name}={price:g} for {market.symbols[at]}, which looks like a fraction but means a price;"
                     " for fractions of the entry price, use stop_loss and take_profit"

@@ -257,6 +257,20 @@ def test_a_stop_only_tightens_until_it_is_removed(tmp_path, side, first, then):
     removed = run(stating(side, tight, {}, loose), data, "close")
     assert [each[2] for each in exits(removed)] == ["final close"]
     assert not any("looser" in each for each in removed.warnings)
+    assert [any("removed the stop of 1 position" in each for each in ran.warnings) for ran in (kept, removed)] == [0, 1]
+
+
+def test_a_negative_stop_price_is_only_a_looser_stop(tmp_path):
+    data = prices(tmp_path, QUIET, QUIET, bar_to(1, 100, 90, 100))
+    outcome = run(stating(1, {"stop_price": 95}, {"stop_price": -4}), data, "close")
+    assert exits(outcome) == [(3, 95, "stop loss")]
+    assert [each[:21] for each in outcome.warnings if "stop" in each] == ["a looser stop was ign"]
+
+
+def test_swapped_levels_open_nothing_and_say_so(tmp_path):
+    outcome = run(stating(1, {"stop_price": 110, "target_price": 95}), prices(tmp_path), "close")
+    assert not len(outcome.orders)
+    assert sum("the close was beyond its stop_price" in each for each in outcome.warnings) == 1
 
 
 def test_buying_more_at_a_lower_price_leaves_the_stop_where_it_is(tmp_path):
