@@ -50,13 +50,13 @@ async def an_entry_gets_its_stop(swarm: Situation) -> None:
 
 async def a_move_is_finished(swarm: Situation) -> None:
     await swarm.enter()
-    await kill_during(swarm, CANCEL, swarm.trade(stop_loss=0.1))
-    await swarm.expect(BOUGHT, CANCELLED, "stop 100 at 90: rests")
+    await kill_during(swarm, CANCEL, swarm.trade(stop_loss=0.03))
+    await swarm.expect(BOUGHT, CANCELLED, "stop 100 at 97: rests")
 
 
 async def no_stop_returns_after_cancel_stops_even_if_kill_is_repeated(swarm: Situation) -> None:
     await swarm.enter()
-    await kill_during(swarm, CANCEL, swarm.trade(stop_loss=0.1), "--cancel-stops")
+    await kill_during(swarm, CANCEL, swarm.trade(stop_loss=0.03), "--cancel-stops")
     await swarm.command("kill")
     await asyncio.sleep(PROMPT_S)
     await swarm.expect(BOUGHT, CANCELLED)
@@ -71,6 +71,8 @@ CHAINS = {
 @pytest.mark.ci_cases("bft-main")
 @pytest.mark.parametrize("chain", CHAINS)
 def test_a_halt_leaves_no_position_without_its_stop_unless_asked_to(stage: Stage, chain: str) -> None:
+    stage.move_stops_at_once()
+
     async def play() -> None:
         async with stage.situation() as swarm:
             for situation in CHAINS[chain]:

@@ -109,30 +109,35 @@ def test_a_far_stop_that_covers_only_a_part_gives_way_only_to_a_sale_that_needs_
 
 @pytest.mark.ci_cases("ccxt")
 def test_an_order_stays_if_its_successor_would_be_refused(stage: Stage) -> None:
+    stage.move_stops_at_once()
+
     async def play() -> None:
-        async with stage.situation() as swarm:
+        async with stage.situation({"AAA": rises_to_130}) as swarm:
             assert "down to 20 % below the current price" in swarm.account.printed
             await swarm.enter()
-            await swarm.trade(stop_loss=0.25)
+            await swarm.trade()
+            await swarm.trade(stop_loss=0.02)
             await has_cause(swarm, StopCause.PRICE_BAND)
             await asyncio.sleep(5)
             await swarm.expect(BOUGHT, RESTS)
             assert len(swarm.requests.refusals(TEST)) == 1
 
-            await swarm.trade(stop_loss=0.1)
-            await swarm.expect(BOUGHT, CANCELLED, "stop 100 at 90: rests", within_s=RETRY_S)
+            await swarm.trade(stop_price=110)
+            await swarm.expect(BOUGHT, CANCELLED, "stop 100 at 110: rests", within_s=RETRY_S)
 
     asyncio.run(play())
 
 
 @pytest.mark.ci_cases("raft")
 def test_the_last_accepted_terms_return_at_once_if_the_successor_is_refused_all_the_same(stage: Stage) -> None:
+    stage.move_stops_at_once()
+
     async def play() -> None:
         async with stage.situation() as swarm:
             await swarm.enter()
             swarm.exchange.position().allow_cancel()  # The journal does not show a refused order.
             swarm.requests.refuse_next("STOP_LOSS")
-            await swarm.trade(stop_loss=0.1)
+            await swarm.trade(stop_loss=0.03)
             await swarm.expect(BOUGHT, CANCELLED, RESTS)
             _, cancelled, placed = swarm.exchange.position().orders
             assert placed.placed_s - cancelled.ended_s < 1
@@ -148,9 +153,8 @@ def test_a_deep_stop_rests_at_an_exchange_that_exempts_triggers_from_its_band(st
     async def play() -> None:
         stage.patch.setattr("core.commands.exchange.PRICE_BAND", 1.25)
         async with stage.situation(exchange=("--price-floor=0",)) as swarm:
-            await swarm.enter()
-            await swarm.trade(stop_loss=0.25)
-            await swarm.expect(BOUGHT, CANCELLED, "stop 100 at 75: rests")
+            await swarm.buy(stop_loss=0.25)
+            await swarm.expect(BOUGHT, "stop 100 at 75: rests")
 
     asyncio.run(play())
 

@@ -46,7 +46,7 @@ async def a_fill_during_the_cancel_drops_the_sale(swarm: Situation) -> None:
 
 
 async def a_fill_during_the_cancel_drops_the_new_stop(swarm: Situation) -> None:
-    await fill_during_the_cancel(swarm, lambda: swarm.trade(stop_loss=0.1))
+    await fill_during_the_cancel(swarm, lambda: swarm.trade(stop_loss=0.03))
 
 
 async def a_fill_during_the_cancel_completes_flatten(swarm: Situation) -> None:
@@ -159,6 +159,8 @@ CHAINS = {
 @pytest.mark.ci_cases("bft-main")
 @pytest.mark.parametrize("chain", CHAINS)
 def test_no_race_sells_twice_or_leaves_a_position_without_its_stop(stage: Stage, chain: str) -> None:
+    stage.move_stops_at_once()
+
     async def play() -> None:
         async with stage.situation() as swarm:
             for situation in CHAINS[chain]:

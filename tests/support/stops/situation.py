@@ -185,6 +185,10 @@ class Stage:
     patch: pytest.MonkeyPatch
     mode: str
 
+    def move_stops_at_once(self) -> None:
+        """Let a tighter stop replace the resting order without the usual interval, which would be costly idle time."""
+        self.patch.setattr("core.gateway.stops.policy.MOVE_INTERVAL_S", 0.0)
+
     @contextlib.asynccontextmanager
     async def situation(
         self,

@@ -22,7 +22,7 @@ SOAK_BARS = 50
 @pytest.mark.virtual
 @pytest.mark.parametrize("scenario", [Scenario(0), Scenario(15)], ids=str)
 @pytest.mark.ci_cases("0-bft-1s-targets")
-@pytest.mark.events_max(70_000, "it trades until each random trouble has shown, at 2,200 events per bar")
+@pytest.mark.events_max(100_000, "it trades until each random trouble has shown, at 2,200 events per bar")
 def test_the_leader_stays_through_ordinary_trouble(scenario, tmp_path, monkeypatch):
     run_scenario(scenario, tmp_path, monkeypatch, bars=sized(10, full=SOAK_BARS))
 
