@@ -78,7 +78,7 @@ class StatedInheritance(Inheritance):
         if cash < 0:
             raise ConfigError(
                 f"the account of session {legacy.name} would start with {format_amount(cash)} in cash; raise "
-                "starting_cash by that much, or begin anew with --fresh"
+                "starting_cash by that much, or start again with --fresh"
             )
         if self._deposit:
             kind = "deposit" if self._deposit > 0 else "withdrawal"
@@ -90,7 +90,7 @@ class StatedInheritance(Inheritance):
     def _starting_settings(self, cash: Decimal) -> Settings:
         if self.settings.account == "spot" and any(each.amount < 0 for each in self.positions.values()):
             raise ConfigError(
-                f'session {self.legacies[0].name} holds a short position; keep account = "margin", or begin anew with '
+                f'session {self.legacies[0].name} holds a short position; keep account = "margin", or start again with '
                 "--fresh"
             )
         # Starting cash must be positive, even if it is too little for an order.
