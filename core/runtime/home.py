@@ -29,7 +29,12 @@ def sessions_root() -> Path:
 
 def unnamed_session_directory() -> Path:
     """Return the directory for a new session that the user did not name."""
-    return sessions_root() / f"{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}"
+    named_s = time.mktime(time.localtime())
+    while True:
+        directory = sessions_root() / f"{time.strftime('%Y%m%d-%H%M%S', time.localtime(named_s))}-{os.getpid()}"
+        if not os.path.lexists(directory):
+            return directory
+        named_s += 1  # One process can create several sessions within a second.
 
 
 def trust_marker(directory: Path, evidence: bytes) -> Path:
