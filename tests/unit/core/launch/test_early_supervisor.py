@@ -9,6 +9,7 @@ import pytest
 
 from core.launch import early_supervisor
 from core.launch.start import new_session, start_swarm
+from core.runtime.home import unnamed_session_directory
 from core.runtime.session import SupervisorStatus, sessions_root
 from core.runtime.settings import Settings
 
@@ -47,7 +48,7 @@ def test_a_guessed_name_never_decides_where_a_session_is_stored(tmp_path):
 def test_an_unnamed_session_is_created_where_the_supervisor_expects_it(monkeypatch):
     early_supervisor.launch(None, owned=True)
     planned = early_supervisor.planned_directory()
-    monkeypatch.setattr(time, "strftime", lambda form: "a-second-later")
+    monkeypatch.setattr(time, "strftime", lambda form, moment: "a-second-later")
     assert new_session(Settings()).directory == planned
     assert planned.parent == sessions_root()
 
@@ -79,3 +80,10 @@ def test_what_it_printed_and_raised_while_importing_reaches_the_log(tmp_path, mo
     assert started.supervisor.wait() == 1
     lines = (session.folder("log") / "supervisor.log").read_text(encoding="utf-8").splitlines()
     assert (lines[0], lines[-1]) == ("loading", "ImportError: broken")
+
+
+def test_two_unnamed_sessions_of_one_second_get_different_folders(tmp_path, monkeypatch):
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
+    first = unnamed_session_directory()
+    first.mkdir(parents=True)
+    assert unnamed_session_directory() > first
