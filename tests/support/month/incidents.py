@@ -102,6 +102,7 @@ async def trade_by_hand_between_sessions(owner: Owner) -> None:
     await owner.account.stop(owner.swarm)
     await _fill_by_hand(owner)
     await owner.start()
+    await owner.await_books(timeout_s=30)  # The gateway books the trade once the account's history cannot lag.
 
 
 async def flatten_and_resume(owner: Owner) -> None:
