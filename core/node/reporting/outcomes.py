@@ -169,10 +169,12 @@ class PositionOutcomes(LogFollower):
         tracks = self._state.tracks.latest
         strength = tracks.distances[at].strength
         lots = self._state.portfolio.positions.item(at)
+        # The tracks have no side yet for a position that the predecessor's last decision opened.
+        is_inherited = lots and tracks.sides[at] * lots >= 0 and tracks.entry_step(at, lots) < 0
+        if at in self._not_taken_over and is_inherited and not strength:
+            return Weakening.NOT_TAKEN_OVER
         if tracks.sides[at] * lots <= 0:
             return None
-        if at in self._not_taken_over and tracks.entry_steps[at] < 0 and not strength:
-            return Weakening.NOT_TAKEN_OVER
         strongest = self._strongest.get(at)
         if strongest is None or strength >= strongest.strength:
             return None
