@@ -55,3 +55,5 @@ RULES_OF_CHECKED_DATA: Final = 8
 """The first version whose sessions read any subset of a bar's columns, and refuse doubtful data."""
 RULES_OF_EXIT_PRICES: Final = 8
 """The first version that replicates stops and targets at a price, and each instrument's last exit."""
+RULES_OF_FRACTIONS: Final = 8
+"""The first version whose books hold fractions of a quantity step, which do not count in an entry price."""

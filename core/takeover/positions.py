@@ -31,7 +31,7 @@ class PositionConverter:
         tick = self.scale.ticks[at].step
         lot = self.scale.lots[at].step
         lots: int = self.portfolio.positions.item(at)
-        entry_price = Decimal(str(self.portfolio.average_price(at))) * tick
+        entry_price = Decimal(str(self.portfolio.entry_price(at, self.scale.order_lots[at]))) * tick
         was_decided = tracks.closes[at] > 0
         # The tracks show a position only from the first decision after its fill.
         is_tracked = tracks.sides[at] * lots > 0
@@ -85,7 +85,7 @@ class PositionConverter:
         side = high = low = 0
         if lots and position.is_tracked:
             side = 1 if lots > 0 else -1
-            high = low = round(self.portfolio.average_price(at))
+            high = low = round(self.portfolio.entry_price(at, self.scale.order_lots[at]))
             if position.amount:
                 high = self._ticks(at, position.high)
                 low = self._ticks(at, position.low)

@@ -44,7 +44,7 @@ class KeptStops(LogFollower):
         if not side or self._reported.get(at) == position or state.is_flat(at):
             return
         own = tracks.distances[at]
-        if not is_stop_kept(side, state.portfolio.average_price(at), tracks.best_close(at, side), own):
+        if not is_stop_kept(side, state.entry_price(at), tracks.best_close(at, side), own):
             return
         self._reported[at] = position
         if is_reported:

@@ -58,6 +58,17 @@ def test_lots_close_first_in_first_out_with_their_own_entry_step() -> None:
     assert portfolio.realised[0] == 2 * 20 + 2 * 10
 
 
+def test_the_fraction_left_by_an_exit_does_not_move_the_next_entry_price() -> None:
+    portfolio = Portfolio(1, 10**9)
+    portfolio.apply([fill(1, 1, 999, 50, order="a"), fill(2, -1, 900, 60, order="b")])
+    assert portfolio.entry_price(0, order_lots=100) == 50
+    portfolio.apply([fill(3, 1, 500, 80, order="c")])
+    assert portfolio.entry_price(0, order_lots=100) == 80
+    portfolio.apply([fill(4, 1, 500, 90, order="d")])
+    assert portfolio.entry_price(0, order_lots=100) == 85
+    assert portfolio.entry_price(0, order_lots=1) == portfolio.average_price(0) < 85
+
+
 def test_a_trade_id_counts_once_also_long_after() -> None:
     portfolio = Portfolio(1, 0)
     for trade_id in range(3 * TRADE_IDS_MAX):
