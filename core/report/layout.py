@@ -6,42 +6,16 @@ import html
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from types import MappingProxyType
 from typing import TypeAlias
+from urllib.parse import quote
 
+from core.report.stylesheet import PAGE_STYLE, STYLE
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import one_line
 
 # The policy makes the browser refuse all requests, whatever the report's text contains.
 _POLICY = "default-src 'none'; style-src 'unsafe-inline'"
-
-_STYLE = """
-:root { color-scheme: light; }
-body { font: 15px/1.5 system-ui, sans-serif; color: #1b1f24; background: #fff; max-width: 68rem; margin: 2rem auto;
-  padding: 0 1.25rem; }
-h1 { font-size: 1.7rem; margin: 0; }
-h2 { font-size: 1.2rem; margin: 2.2rem 0 .6rem; padding-top: .6rem; border-top: 1px solid #c9d1d9; }
-.subtitle, caption, figcaption { color: #57606a; font-size: .85rem; }
-p { max-width: 52rem; margin: .6rem 0; }
-p.headline { font-size: 1.35rem; line-height: 1.4; font-weight: 600; margin: 1rem 0; }
-table { border-collapse: collapse; margin: .8rem 0; font-size: .82rem; font-variant-numeric: tabular-nums; }
-caption { caption-side: bottom; text-align: left; padding-top: .35rem; max-width: 52rem; }
-th, td { padding: .2rem .55rem; text-align: right; vertical-align: top; white-space: nowrap; }
-th { border-bottom: 1.5px solid #1b1f24; font-weight: 600; vertical-align: bottom; white-space: normal; }
-td { border-bottom: 1px solid #eaeef2; }
-.text { text-align: left; }
-td.wrapped { text-align: left; white-space: normal; }
-td.CRITICAL { color: #a4262c; font-weight: 600; } td.HIGH { color: #c8641d; font-weight: 600; }
-td.MEDIUM { color: #8f6e10; } td.ACCEPTABLE { color: #3d6b42; } td.NEGLIGIBLE { color: #6e7781; }
-code { font: .9em ui-monospace, monospace; background: #f3f5f7; padding: 0 .2em; }
-figure { margin: 1rem 0; } figure svg { max-width: 100%; height: auto; }
-.wide { overflow-x: auto; }
-@page { size: A4; margin: 14mm; }
-@media print { body { margin: 0; max-width: none; font-size: 9.5pt; padding: 0; }
-  h2, figcaption { break-after: avoid; } figure, tr { break-inside: avoid; } table { font-size: 7.2pt; }
-  th, td { padding: .1rem .3rem; } thead { display: table-header-group; } .wide { overflow: visible; } }
-"""
-
-_VERDICTS = frozenset(("CRITICAL", "HIGH", "MEDIUM", "ACCEPTABLE", "NEGLIGIBLE"))
 
 _CODE = re.compile(r"`([\w-][\w .,:=/-]*)`")
 """A command in backquotes. Outside text can contain backquotes too, so only harmless characters count as code."""
@@ -60,45 +34,61 @@ def escape(text: str) -> str:
     return html.escape(safe_text(text))
 
 
-def to_html(document: Document, plots: Mapping[str, str]) -> str:
+def to_html(document: Document, plots: Mapping[str, str] = MappingProxyType({})) -> str:
     """Render the document as an HTML page with all text escaped. `plots` maps `Figure` names to `<svg>` elements."""
     title = escape(f"{document.title}: {document.subtitle}")
     head = (
         '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
         f'<meta http-equiv="Content-Security-Policy" content="{html.escape(_POLICY)}">'
-        f"<title>{title}</title><style>{_STYLE}</style>"
+        f"<title>{title}</title><style>{STYLE}{PAGE_STYLE}</style>"
     )
     page = _body(document, plots)
     return f'<!doctype html>\n<html lang="en">\n<head>{head}</head>\n<body>\n{page}\n</body>\n</html>\n'
 
 
-def to_html_fragment(document: Document, plots: Mapping[str, str]) -> str:
-    """Render the document as one element for a notebook. Its styles are nested, so they affect nothing else."""
-    style = "color: #1b1f24; background: #fff; padding: 1rem; table, tr, code { color: inherit; background: none; }"
-    style += _STYLE + "th, td { padding: .2rem .3rem; }"  # the doubled class below outranks the notebook's theme
-    return f'<div class="tradetui"><style>div.tradetui.tradetui {{ {style} }}</style>{_body(document, plots)}</div>'
+def to_html_fragment(document: Document, plots: Mapping[str, str] = MappingProxyType({})) -> str:
+    """Render the document for a notebook. Its styles affect nothing else."""
+    return f"<style>{STYLE}</style>{_body(document, plots)}"
 
 
 def _body(document: Document, plots: Mapping[str, str]) -> str:
-    body = [f"<h1>{escape(document.title)}</h1>", f'<p class="subtitle">{escape(document.subtitle)}</p>']
-    for section in document.sections:
-        body.append(f"<section><h2>{escape(section.title)}</h2>")
-        body += [_html_block(block, plots) for block in section.blocks]
-        body.append("</section>")
-    return "\n".join(body)
+    body = [f"<header><h1>{escape(document.title)}</h1>{_note(document.subtitle)}</header>"]
+    for section in document.in_order():
+        blocks = "\n".join(_html_block(block, plots) for block in section.blocks)
+        if section.is_folded:
+            body.append(f"<details><summary>{escape(section.title)}</summary>\n{blocks}</details>")
+        else:
+            heading = f"<h2>{escape(section.title)}</h2>" if section.title else ""
+            body.append(f"<section>{heading}\n{blocks}</section>")
+    content = "\n".join(body)
+    return f'<div class="tradetui">{content}</div>'
 
 
 def _html_block(block: Block, plots: Mapping[str, str]) -> str:
-    if isinstance(block, Headline):
-        return f'<p class="headline">{_inline(block.text)}</p>'
-    if isinstance(block, Paragraph):
-        return f"<p>{_inline(block.text)}</p>"
-    if isinstance(block, Items):
-        return f"<ul>{''.join(f'<li>{_inline(item)}</li>' for item in block.items)}</ul>"
-    if isinstance(block, Figure):
-        plot = plots.get(block.plot)
-        return f"<figure>{plot}<figcaption>{escape(block.caption)}</figcaption></figure>" if plot else ""
-    return _table(block)
+    match block:
+        case Headline():
+            return f'<p class="headline">{_inline(block.text)}</p>'
+        case Paragraph():
+            return f"<p>{_inline(block.text)}</p>"
+        case Items():
+            return f"<ul>{''.join(f'<li>{_inline(item)}</li>' for item in block.items)}</ul>"
+        case Tiles():
+            tiles = (f"<div><dt>{escape(label)}</dt><dd>{escape(value)}</dd></div>" for label, value in block.figures)
+            return f"<dl>{''.join(tiles)}</dl>"
+        case Link():
+            return f'<p><a href="{quote(block.file)}">{escape(block.text)}</a></p>'
+        case Picture():
+            caption = f'<figcaption class="note">{_inline(block.caption)}</figcaption>' if block.caption else ""
+            return f"<figure>{block.markup}{caption}</figure>"
+        case Figure():
+            plot = plots.get(block.plot)
+            return _html_block(Picture(plot, block.caption), plots) if plot else ""
+        case ReportTable():
+            return _table(block)
+
+
+def _note(text: str) -> str:
+    return f'<p class="note">{_inline(text)}</p>' if text else ""
 
 
 def _inline(text: str) -> str:
@@ -111,7 +101,6 @@ def _table(table: ReportTable) -> str:
         kinds = [
             name for name, applies in (("wrapped", k in table.wrapped), ("text", k < table.text_columns)) if applies
         ]
-        kinds += [text] if text in _VERDICTS else []
         return f'<td class="{" ".join(kinds)}">{escape(text)}</td>' if kinds else f"<td>{escape(text)}</td>"
 
     words = {*range(table.text_columns), *table.wrapped}
@@ -120,31 +109,49 @@ def _table(table: ReportTable) -> str:
         for k, name in enumerate(table.columns)
     )
     rows = "\n".join(f"<tr>{''.join(cell(k, text) for k, text in enumerate(row))}</tr>" for row in table.rows)
-    caption = f"<caption>{escape(table.caption)}</caption>" if table.caption else ""
-    return f'<div class="wide"><table>{caption}<thead><tr>{head}</tr></thead><tbody>\n{rows}\n</tbody></table></div>'
+    head = f"<thead><tr>{head}</tr></thead>" if any(table.columns) else ""
+    return f'<div class="wide"><table>{head}<tbody>\n{rows}\n</tbody></table></div>{_note(table.caption)}'
 
 
 def to_markdown(document: Document) -> str:
-    """Render the document as Markdown, without its plots."""
+    """Render the document as Markdown. Tables replace its pictures, and a rule precedes the folded sections."""
     parts = [f"# {_as_it_is(document.title)}", f"*{_as_it_is(document.subtitle)}*"]
-    for section in document.sections:
-        parts.append(f"## {_as_it_is(section.title)}")
-        parts += [_markdown_block(block) for block in section.blocks if not isinstance(block, Figure)]
+    first_folded = next((section for section in document.sections if section.is_folded), None)
+    for section in document.in_order():
+        if section is first_folded:
+            parts.append("---")
+        if section.title:
+            parts.append(f"## {_as_it_is(section.title)}")
+        parts += filter(None, map(_markdown_block, section.blocks))
     return "\n\n".join(parts) + "\n"
 
 
-def _markdown_block(block: Headline | Paragraph | Items | ReportTable) -> str:
-    if isinstance(block, Headline):
-        return f"**{_sentence(block.text)}**"
-    if isinstance(block, Paragraph):
-        return _sentence(block.text)
-    if isinstance(block, Items):
-        return "\n".join(f"- {_sentence(item)}" for item in block.items)
-    words = {*range(block.text_columns), *block.wrapped}
-    rules = ["---" if k in words else "--:" for k in range(len(block.columns))]
-    lines = [block.columns, tuple(rules), *block.rows]
-    table = "\n".join(f"| {' | '.join(map(_as_it_is, line))} |" for line in lines)
-    return f"{table}\n\n*{_as_it_is(block.caption)}*" if block.caption else table
+def _markdown_block(block: Block) -> str:
+    match block:
+        case Headline():
+            return f"**{_sentence(block.text)}**"
+        case Paragraph():
+            return _sentence(block.text)
+        case Items():
+            return "\n".join(f"- {_sentence(item)}" for item in block.items)
+        case Tiles():
+            return "\n".join(f"- {_sentence(label)}: **{_as_it_is(value)}**" for label, value in block.figures)
+        case Link():
+            return f"[{_as_it_is(block.text)}]({quote(block.file)})"
+        case Picture():
+            return "" if block.table is None else _markdown_table(block.table)
+        case Figure():
+            return ""
+        case ReportTable():
+            return _markdown_table(block)
+
+
+def _markdown_table(table: ReportTable) -> str:
+    words = {*range(table.text_columns), *table.wrapped}
+    rules = ["---" if k in words else "--:" for k in range(len(table.columns))]
+    lines = [table.columns, tuple(rules), *table.rows]
+    text = "\n".join(f"| {' | '.join(map(_as_it_is, line))} |" for line in lines)
+    return f"{text}\n\n*{_sentence(table.caption)}*" if table.caption else text
 
 
 def _as_it_is(text: str) -> str:
@@ -198,13 +205,41 @@ class Figure:
     caption: str
 
 
-Block: TypeAlias = Headline | Paragraph | Items | ReportTable | Figure
+@dataclass(frozen=True, slots=True)
+class Picture:
+    """A drawing. Markdown shows `table` instead, or nothing."""
+
+    markup: str
+    """Inline SVG from `core.report.svg`. It is not escaped again."""
+    caption: str = ""
+    table: ReportTable | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Tiles:
+    """A few key figures in large type, each as a label and a value."""
+
+    figures: tuple[tuple[str, str], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """A link to another file, by its path relative to the page."""
+
+    text: str
+    file: str
+
+
+Block: TypeAlias = Headline | Paragraph | Items | Tiles | Link | ReportTable | Picture | Figure
 
 
 @dataclass(frozen=True, slots=True)
 class Section:
+    """A part of a document. The opening section has no title, and its first `Headline` is the page's largest text."""
+
     title: str
     blocks: tuple[Block, ...]
+    is_folded: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,3 +247,7 @@ class Document:
     title: str
     subtitle: str
     sections: tuple[Section, ...]
+
+    def in_order(self) -> list[Section]:
+        """Return the open sections, and then the folded ones."""
+        return sorted(self.sections, key=lambda section: section.is_folded)

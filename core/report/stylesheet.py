@@ -1,0 +1,87 @@
+"""The stylesheet of every HTML page. All rules are scoped to `.tradetui`, so that a notebook can embed a page."""
+
+from typing import Final
+
+_THEME: Final = """
+div.tradetui {
+  --paper: #ffffff; --panel: #f4f6f9; --line: #dde2e9; --ink: #171c23; --muted: #5a6573;
+  --accent: #2b6fd6; --good: #14834a; --bad: #cc3340; --warn: #b36100;
+  --analysis: #34b5a0; --consensus: #5b9ce0; --orders: #eeb043; --other: #98a2b0;
+  font: 15px/1.5 system-ui, -apple-system, "Segoe UI", Roboto, sans-serif; font-variant-numeric: tabular-nums;
+  color: var(--ink); background: var(--paper); overflow-wrap: break-word; print-color-adjust: exact;
+  box-sizing: border-box; padding: 2.2rem max(1rem, 50% - 29rem) 3rem; }
+@media screen and (prefers-color-scheme: dark) { div.tradetui {
+  --paper: #11151b; --panel: #1a2029; --line: #2d3643; --ink: #e7ebf0; --muted: #9aa6b5;
+  --accent: #6aa6ff; --good: #47cf8a; --bad: #ff7580; --warn: #f0b04a;
+  --analysis: #4fc3ae; --consensus: #5b9ce0; --orders: #e5b04c; --other: #7d8ca1;
+  color-scheme: dark; } }
+"""
+
+_TEXT: Final = """
+.tradetui h1 { font-size: .8rem; letter-spacing: .08em; text-transform: uppercase; color: var(--accent); margin: 0; }
+.tradetui h2 { font-size: 1.05rem; margin: 2rem 0 .5rem; padding-top: 1rem; border-top: 1px solid var(--line); }
+.tradetui p { margin: .5rem 0; }
+.tradetui ul { margin: .5rem 0; padding-left: 1.2rem; }
+.tradetui a { color: var(--accent); }
+.tradetui code { font: .88em ui-monospace, monospace; color: inherit; background: var(--panel); padding: .1em .3em;
+  border-radius: 4px; }
+.tradetui .note { color: var(--muted); font-size: .82rem; margin: .3rem 0; }
+.tradetui .headline { font-size: 1.1rem; font-weight: 600; }
+.tradetui header + section > .headline:first-child { font-size: clamp(1.35rem, 4.6vw, 2rem); line-height: 1.2;
+  font-weight: 700; letter-spacing: -.015em; margin: 1.2rem 0 .6rem; }
+.tradetui dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(9.5rem, 1fr)); gap: .6rem;
+  margin: 1.1rem 0; }
+.tradetui dl > div { background: var(--panel); border-radius: 10px; padding: .7rem .9rem; }
+.tradetui dt { color: var(--muted); font-size: .8rem; font-weight: 400; float: none; width: auto; }
+.tradetui dd { font-size: 1.4rem; line-height: 1.3; font-weight: 650; margin: 0; float: none; width: auto; }
+.tradetui section + details { margin-top: 2.4rem; border-top: 1px solid var(--line); }
+.tradetui details { border-bottom: 1px solid var(--line); }
+.tradetui details[open] { padding-bottom: 1rem; }
+.tradetui summary { cursor: pointer; padding: .6rem 0; font-weight: 600; }
+.tradetui summary::marker { color: var(--muted); }
+.tradetui summary:hover { color: var(--accent); }
+"""
+
+_TABLES: Final = """
+.tradetui .wide { overflow-x: auto; margin-top: .8rem; }
+.tradetui table { border-collapse: collapse; font-size: .84rem; color: inherit; margin: 0; }
+.tradetui table tr { background: none; }
+.tradetui th, .tradetui td { padding: .28rem .55rem; text-align: right; border-bottom: 1px solid var(--line); }
+.tradetui th { color: var(--muted); font-weight: 600; vertical-align: bottom; }
+.tradetui td { vertical-align: top; white-space: nowrap; }
+.tradetui tr > :first-child { padding-left: 0; }
+.tradetui table .text { text-align: left; }
+.tradetui td.wrapped { text-align: left; white-space: normal; min-width: 7rem; }
+"""
+
+_PICTURES: Final = """
+.tradetui figure { margin: 1rem 0; }
+.tradetui figure > svg { display: block; max-width: 100%; overflow: visible; font-size: 12px; fill: currentColor; }
+.tradetui svg .muted { color: var(--muted); } .tradetui svg .grid { color: var(--line); }
+.tradetui svg .accent { color: var(--accent); } .tradetui svg .warn { color: var(--warn); }
+.tradetui svg .good { color: var(--good); } .tradetui svg .bad { color: var(--bad); }
+.tradetui svg .analysis { color: var(--analysis); } .tradetui svg .consensus { color: var(--consensus); }
+.tradetui svg .orders { color: var(--orders); } .tradetui svg .other { color: var(--other); }
+.tradetui svg [class] { fill: currentColor; }
+.tradetui svg .stroke { fill: none; stroke: currentColor; vector-effect: non-scaling-stroke; stroke-linejoin: round; }
+"""
+
+_PRINT: Final = """
+@media print {
+  div.tradetui { padding: 0; font-size: 10pt; }
+  .tradetui details:not([open]) { display: none; }
+  .tradetui h2, .tradetui summary { break-after: avoid; }
+  .tradetui figure, .tradetui tr { break-inside: avoid; }
+  .tradetui table { font-size: 7.5pt; }
+  .tradetui .wide { overflow: visible; } }
+"""
+
+STYLE: Final = _THEME + _TEXT + _TABLES + _PICTURES + _PRINT
+PAGE_STYLE: Final = """
+:root { color-scheme: light dark; }
+body { margin: 0; }
+body > div.tradetui { min-height: 100vh; }
+@page { size: A4; margin: 14mm; }
+@media print { :root { color-scheme: light; font-size: 13px; } body > div.tradetui { min-height: 0; } }
+"""
+"""The rules that only a file of its own may set."""
