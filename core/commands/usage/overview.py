@@ -13,6 +13,7 @@ COMMON: Final = {
     "tour": "see in 80 s what each optimisation does",
     "run": "trade without the monitor",
     "stop": "stop the running swarm",
+    "kill": "send no further order; positions stay open",
     "experiment": "measure what a toggle gains, such as `batching`",
     "report": "report where a session's cycles spent their time",
     "profile": "open the monitor on any Python trading loop",
@@ -24,28 +25,29 @@ COMMON: Final = {
     "--version": "show the version",
 }
 """The commands and flags that `tradetui --help` explains. Each text fits one line of 80 columns."""
+_INTERNAL: Final = "processes of a swarm, and their keys"
+_RESEARCH: Final = "research and monitoring tools"
 GROUPS: Final = {
     "trade and watch": (
-        *("monitor", "tour", "run", "start", "attach", "status", "stop", "sessions", "serve", "watch", "otlp"),
-        *("replay", "export", "kill", "reduce", "flatten", "resume", "resolve", "limits", "parameters", "members"),
+        *("monitor", "tour", "run", "start", "attach", "status", "stop"),
+        *("parameters", "sessions", "serve", "replay", "export"),
     ),
-    "prove and compare": (
-        *("profile", "backtest", "experiment", "report", "compare", "sweep"),
-        *("verify", "pnl", "risk", "mine", "sim", "bench"),
-    ),
-    "run on several hosts": ("init", "invite", "join", "admit", "revoke", "move"),
-    "set up": (
-        *("new", "doctor", "node", "gateway", "venue", "recorder"),
-        *("service", "permit", "exchange", "keys", "completion", "help"),
-    ),
+    "in an emergency": ("kill", "reduce", "flatten", "resume", "resolve", "limits"),
+    "prove and compare": ("profile", "backtest", "experiment", "report", "compare", "verify", "pnl"),
+    "run on several hosts": ("init", "invite", "join", "admit", "revoke", "move", "members"),
+    "set up": ("new", "doctor", "service", "permit", "exchange", "completion", "help"),
+    _RESEARCH: ("sweep", "risk", "mine", "sim", "bench", "watch", "otlp"),
+    _INTERNAL: ("node", "gateway", "venue", "recorder", "keys"),
 }
 """Commands by heading, in the order of `tradetui help commands` and docs/reference/commands.md."""
+GROUPS_ON_REQUEST: Final = (_RESEARCH, _INTERNAL)
+"""The headings that `tradetui help commands` lists only with `--all`."""
 COMMANDS: Final = frozenset(name for names in GROUPS.values() for name in names)
 _MORE_HELP: Final = {
-    "help commands": f"list all {len(COMMANDS)} commands, and what each does",
+    "help commands": "list the other commands, and those for an emergency",
     "help COMMAND": "explain a command and its options, as `--help` does",
     "help monitor": "explain the options of plain `tradetui`",
-    "help settings": "explain every setting and its flag",
+    "help settings": "explain the settings and their flags",
 }
 
 

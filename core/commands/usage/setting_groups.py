@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fnmatch import fnmatchcase
+from typing import Final
 
 from core.runtime.settings import RETIRED_SETTINGS, Settings
 
@@ -22,6 +23,8 @@ _PATTERNS = {
     "Monitor and sessions": "keys serve_proxies recording_* kept_sessions",
     "Other": "*",
 }
+HEADINGS_ON_REQUEST: Final = ("Consensus and network", "FIX", "Injected faults")
+"""The headings that `tradetui help settings` lists only with `--all`."""
 
 
 def grouped_settings() -> dict[str, list[str]]:

@@ -32,10 +32,26 @@ def test_the_overview_fits_a_screen_and_explains_each_word_that_it_lists(tradetu
 
 
 def test_every_command_is_listed_with_what_it_does(tradetui):
-    code, out, _ = tradetui("help", "commands")
+    code, out, _ = tradetui("help", "commands", "--all")
     assert code == 0
     assert max(map(len, out.splitlines())) <= 80
     assert re.findall(r"^  (\w+)  +\S+ \S+", out, re.M) == [name for names in GROUPS.values() for name in names]
+
+
+def test_the_emergency_commands_form_one_group_and_internal_ones_wait_for_a_request(tradetui):
+    out = tradetui("help", "commands")[1]
+    emergency = out.partition("in an emergency:\n")[2].partition("\n\n")[0]
+    assert re.findall(r"^  (\w+)", emergency, re.M) == ["kill", "reduce", "flatten", "resume", "resolve", "limits"]
+    assert not {"node", "gateway", "sim", "bench"} & set(re.findall(r"^  (\w+)", out, re.M))
+    assert "`tradetui help commands --all`" in out
+
+
+def test_the_settings_for_faults_fix_and_tuning_wait_for_a_request(tradetui):
+    out = tradetui("help", "settings")[1]
+    listed = set(re.findall(r"^  ([\w-]+)", out, re.M))
+    assert "--starting-cash" in listed
+    assert not {"--link", "fix_sender", "election_timeout_ms"} & listed
+    assert "`tradetui help settings --all`" in out
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +66,7 @@ def commands_of(parser):
 
 
 def test_every_help_names_its_flags_or_points_to_the_settings_that_do(whole, tradetui):
-    settings = tradetui("help", "settings")[1]
+    settings = tradetui("help", "settings", "--all")[1]
     for parser in commands_of(whole):
         text = parser.format_help()
         if "`tradetui help settings`" in " ".join(text.split()):
@@ -62,7 +78,7 @@ def test_every_help_names_its_flags_or_points_to_the_settings_that_do(whole, tra
 def test_every_help_begins_with_what_the_command_does_and_an_example(whole, tradetui):
     names = ("reference/commands.md", "internals/bench-commands.md")
     page = "".join((REPOSITORY / "docs" / name).read_text(encoding="utf-8") for name in names)
-    listed = " ".join(tradetui("help", "commands")[1].lower().split())
+    listed = " ".join(tradetui("help", "--all")[1].lower().split())
     for parser in commands_of(whole):
         summary, example, usage, *_ = parser.format_help().split("\n\n")
         summary = " ".join(summary.split())
@@ -96,7 +112,7 @@ def test_a_mistyped_topic_gets_a_suggestion(tradetui):
 
 
 def test_every_setting_is_explained_under_a_heading(tradetui):
-    code, out, _ = tradetui("help", "settings")
+    code, out, _ = tradetui("help", "settings", "--all")
     assert code == 0
     offered = set(Settings.model_fields) - set(RETIRED_SETTINGS)
     assert offered <= {word.lstrip("-").replace("-", "_") for word in out.split()}
