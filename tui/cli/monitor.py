@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from tui.app import MonitorApp
 
 WATCH_INTERVAL_S = 0.5
+SETTINGS_WAIT_S = 1.0
 _MARKET_AND_ACCOUNT = ("market", "market_address", "step", "venue_address", "venue_keys", "gateway_protocol")
 
 
@@ -443,6 +444,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     from tui.cli.running import Ending, announce_checks, new_app, run_app
     from tui.dialogs.other_swarm import OtherSwarmDialog
     from tui.keys import keys_file
+    from tui.screens import first_mode
 
     give_way()
     client = await _connect(place, opening)
@@ -463,6 +465,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         session_file=place.settings_file if isinstance(place, Session) else None,
         ledger_reader=LedgerReader(place) if isinstance(place, Session) else None,
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
+        mode=first_mode(client.snapshot().settings),
     )
     app.guided_tour.is_wanted = opening.is_tour
     app.guided_tour.is_new_session = opening.is_new
@@ -510,6 +513,7 @@ async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClie
     except SessionError:
         await client.close()
         raise
+    await client.wait_for_settings(SETTINGS_WAIT_S)  # They choose the first screen.
     client.trace_slow_cycles()
     return client
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from textual.screen import Screen
@@ -32,3 +32,9 @@ KEY_OF_SCREEN = {mode: str(number) for number, mode in enumerate(SCREENS, 1)}
 def modes_of(is_swarm: bool) -> list[str]:
     """Return the names of the screens available for a swarm or, if `is_swarm` is False, for a profiled program."""
     return [screen.MODE for screen in _SCREENS if is_swarm or not screen.NEEDS_SWARM]
+
+
+def first_mode(settings: Mapping[str, object]) -> str:
+    """Return the screen on which the monitor opens: the positions, if a user's strategy trades at an exchange."""
+    is_trading = settings.get("strategy") and settings.get("venue_address")
+    return OrdersScreen.MODE if is_trading else MonitorScreen.MODE
