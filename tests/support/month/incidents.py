@@ -103,6 +103,7 @@ async def trade_by_hand_between_sessions(owner: Owner) -> None:
     await _fill_by_hand(owner)
     await owner.start()
     await owner.await_books(timeout_s=30)  # The gateway books the trade once the account's history cannot lag.
+    await owner.check_cash()
 
 
 async def flatten_and_resume(owner: Owner) -> None:
