@@ -18,9 +18,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import IO, NamedTuple
 
+from core.launch.key_pipe import supervisor_options
 from core.model.phase import RunState
 from core.runtime.home import sessions_root, unnamed_session_directory
-from core.runtime.module_command import module_command, with_hash_seed, with_one_thread
+from core.runtime.module_command import module_command
 
 
 class EarlySupervisor(NamedTuple):
@@ -58,14 +59,15 @@ def launch(session: str | None, *, owned: bool) -> None:
         # The directory is on the command line from the start, because that is how a supervisor is recognised.
         directory = (Path(session) if session else unnamed_session_directory()).resolve()
         _market_file = tempfile.TemporaryFile()  # noqa: SIM115 (`_forget` closes it)
-        process = subprocess.Popen(
-            module_command(__name__, str(directory), *(["--owned"] if owned else [])),
-            stdin=subprocess.PIPE,
-            stdout=_market_file,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,
-            env=with_hash_seed(with_one_thread(os.environ)),
-        )
+        with supervisor_options() as options:
+            process = subprocess.Popen(
+                module_command(__name__, str(directory), *(["--owned"] if owned else [])),
+                stdin=subprocess.PIPE,
+                stdout=_market_file,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+                **options,
+            )
         _waiting = EarlySupervisor(directory, owned, process, bool(session))
 
 

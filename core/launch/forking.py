@@ -2,7 +2,8 @@
 
 Imports, including the compiled kernels, take most of a node's start-up time. The supervisor imports everything, then
 forks a helper whose only job is to fork one process for each member of the swarm. The supervisor cannot fork the
-members itself, because its event loop must not be forked. The new processes are reparented to the supervisor.
+members itself, because it soon has an event loop, threads, locked files and the venue's keys. The helper has none of
+these and never changes, so a restarted member begins like the first. Members are reparented to the supervisor.
 """
 
 from __future__ import annotations
@@ -17,6 +18,9 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final, Self
+
+from core.launch.key_pipe import key_pipe, read_keys
+from core.runtime.module_command import keys_of
 
 _SET_CHILD_SUBREAPER: Final = 36
 """Option of prctl(2) that makes this process the parent of its orphaned descendants."""
@@ -116,7 +120,8 @@ class Forking:
         transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, os.fdopen(our_stdout, "rb"))
         try:
             try:
-                socket.send_fds(self._channel, [name.encode()], [stdin, stdout, log.fileno()])
+                with key_pipe(keys_of(name)) as keys:
+                    socket.send_fds(self._channel, [name.encode()], [stdin, stdout, log.fileno(), keys])
             finally:
                 os.close(stdin)
                 os.close(stdout)
@@ -139,7 +144,7 @@ class Forking:
 def _serve(channel: socket.socket) -> str:
     """Run the helper: fork a process for each request. Only the forked process returns, with its name."""
     while True:
-        name, files, _, _ = socket.recv_fds(channel, _NAME_BYTES_MAX, 3)
+        name, files, _, _ = socket.recv_fds(channel, _NAME_BYTES_MAX, 4)
         if not name:
             os._exit(0)
         is_orphan, hold = os.pipe()
@@ -149,9 +154,11 @@ def _serve(channel: socket.socket) -> str:
                 os._exit(0)  # The orphaned child is reparented to the supervisor.
             os.close(hold)
             os.read(is_orphan, 1)
-            for number, file in enumerate(files):
+            *streams, keys = files
+            os.environ.update(read_keys(keys))
+            for number, file in enumerate(streams):
                 os.dup2(file, number)
-            for file in (*files, is_orphan, channel.detach()):
+            for file in (*streams, is_orphan, channel.detach()):
                 os.close(file)
             # The name is only for `top` and `ps`, and /proc may be missing or read-only.
             with suppress(OSError):

@@ -1,5 +1,5 @@
 """Entry point of a local swarm: `python -m core.launch.processes DIRECTORY [--owned]` runs its supervisor, and the
-processes that are forked from it.
+processes that are forked from it. Start it with `core.launch.key_pipe.supervisor_options`.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from typing import NoReturn
 from core.gateway.adapters.live_venue import take_leave_away
 from core.launch import supervisor
 from core.launch.forking import Forking, can_fork
+from core.launch.key_pipe import PIPE_VARIABLE, read_keys
 from core.launch.process import run_and_exit
 from core.runtime.kernel_compiling import KernelSwitch, all_compiled
-from core.runtime.module_command import KEY_VARIABLES
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
 from core.runtime.session import Session
@@ -31,11 +31,14 @@ def main(packed_market: bytes = b"") -> None:
     """
     write_plain_errors()
     directory = Path(sys.argv[1])
-    begun = _begin(packed_market) if _may_fork() else None
+    key_pipe = int(os.environ.pop(PIPE_VARIABLE))
+    begun = _begin(packed_market) if can_fork() else None
     gc.enable()
     if isinstance(begun, str):
+        os.close(key_pipe)
         run_and_exit(begun, directory)
     else:
+        os.environ.update(read_keys(key_pipe))  # only now, so that no forked process has a copy
         supervisor.main(directory, owned="--owned" in sys.argv[2:], forking=begun)
 
 
@@ -44,15 +47,10 @@ def run(packed_market: bytes = b"") -> NoReturn:
     end_at_once()
 
 
-def _may_fork() -> bool:
-    # Only the gateway may see the venue's keys, but every forked process would inherit this environment.
-    return can_fork() and not os.environ.keys() & set(KEY_VARIABLES)
-
-
 @functools.cache
 def preload() -> None:
     """Import the code and load the kernels that forked processes run, once. This needs no session."""
-    if not _may_fork():
+    if not can_fork():
         return
     from cryptography.hazmat.backends import default_backend
 

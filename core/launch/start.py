@@ -18,6 +18,7 @@ from core.formats import format_amount
 from core.gateway.adapters.live_venue import give_leave, holdings_notice
 from core.launch import early_supervisor
 from core.launch.host import host_processes
+from core.launch.key_pipe import supervisor_options
 from core.launch.supervisor import last_line
 from core.launch.system_warnings import report_damaged_cache, report_small_datagrams
 from core.market.events import MarketData
@@ -28,7 +29,7 @@ from core.model.records import Severity
 from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
-from core.runtime.module_command import module_command, with_hash_seed, with_one_thread
+from core.runtime.module_command import module_command
 from core.runtime.project.project import changed_files
 from core.runtime.registry.account import account_of
 from core.runtime.registry.overlap import last_stopped_at
@@ -174,14 +175,14 @@ def changed_strategy_notice(session: Session) -> str:
 
 
 def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subprocess.Popen[bytes]:
-    with log_file.open("ab") as log:
+    with log_file.open("ab") as log, supervisor_options() as options:
         return subprocess.Popen(
             module_command("core.launch.processes", str(directory), *(["--owned"] if owned else [])),
             stdin=subprocess.PIPE if owned else subprocess.DEVNULL,
             stdout=log,
             stderr=log,
             start_new_session=True,
-            env=with_hash_seed(with_one_thread(os.environ)),
+            **options,
         )
 
 

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from core.runtime.module_command import module_command
+from core.runtime.module_command import environment_of, module_command
 from kernels import cache, readiness
 
 CAPTION: Final = "numpy kernels"
@@ -38,6 +38,7 @@ async def compile_in_subprocess(say: Callable[[str], None]) -> None:
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
+        env=environment_of("compiler"),
     )
     assert process.stdout is not None
     last = ""

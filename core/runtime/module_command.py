@@ -35,9 +35,16 @@ def module_command(module: str, *arguments: str) -> list[str]:
 
 
 def environment_of(name: str) -> dict[str, str]:
-    """Return the environment for the swarm process `name`. Only the gateway receives the venue's keys."""
-    kept = {k: v for k, v in os.environ.items() if name.startswith("gateway") or k not in KEY_VARIABLES}
-    return with_hash_seed(with_one_thread(kept))
+    """Return the environment for the swarm process `name`."""
+    kept = {k: v for k, v in os.environ.items() if k not in KEY_VARIABLES}
+    return with_hash_seed(with_one_thread(kept)) | keys_of(name)
+
+
+def keys_of(name: str) -> dict[str, str]:
+    """Return the variables with the venue's keys that the swarm process `name` receives: none, unless a gateway."""
+    if not name.startswith("gateway"):
+        return {}
+    return {k: v for k, v in os.environ.items() if k in KEY_VARIABLES}
 
 
 def with_hash_seed(environment: Mapping[str, str]) -> dict[str, str]:

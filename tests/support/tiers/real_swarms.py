@@ -5,7 +5,7 @@ stage `pythons`.
 """
 
 REAL_SWARMS = (
-    # SIGKILL ends a process at any instruction, and a new interpreter takes over its files and locks.
+    # SIGKILL ends a process at any instruction, and a new process takes over its files and locks.
     "tests/integration/swarm/test_swarm.py::"
     "test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_doubled[real]",
     # A signal reaches a real process group.

@@ -24,6 +24,7 @@ import pytest
 
 from core.accounting import bot_results
 from core.launch import supervisor
+from core.launch.key_pipe import PIPE_VARIABLE, read_keys
 from core.launch.process import run_supervised
 from core.runtime.session import Session, market
 from tests.support.virtual.machine import VirtualMachine
@@ -87,9 +88,12 @@ class _Child:
         self._machine = machine
         self._files = contextlib.ExitStack()
         stdin = self._files.enter_context(open(os.devnull, encoding="utf-8"))  # noqa: SIM115 (closed at the exit)
+        environ = dict(options.get("env") or os.environ)
+        if PIPE_VARIABLE in environ:  # Virtual processes share their descriptors, and the parent closes this one next.
+            environ |= read_keys(os.dup(int(environ.pop(PIPE_VARIABLE))))
         own_globals = Globals(
             argv=self.args,
-            environ=dict(options.get("env") or os.environ),
+            environ=environ,
             stdin=stdin,
             stdout=self._open_output("stdout", options.get("stdout")),
             stderr=self._open_output("stderr", options.get("stderr")),

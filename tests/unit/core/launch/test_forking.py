@@ -11,9 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.launch import processes
 from core.launch.forking import Forking
-from core.runtime.module_command import KEY_VARIABLE
 
 SUPERVISOR = """
 import asyncio, os, signal, sys
@@ -62,17 +60,6 @@ def test_forked_processes_live_and_end_as_others_do(tmp_path: Path) -> None:
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "refused\n", "")
     said = log.read_text(encoding="utf-8")
     assert {"log of one", "log of killed", "log of fails", "ValueError"} <= set(said.splitlines())
-
-
-def test_no_process_is_forked_from_one_that_has_a_venues_keys(monkeypatch: pytest.MonkeyPatch) -> None:
-    begun: list[object] = []
-    monkeypatch.setattr(sys, "argv", ["core.launch.processes", "session"])
-    monkeypatch.setattr("core.launch.processes._begin", lambda _: "a process that has them in its environment")
-    monkeypatch.setattr("core.launch.processes.run_and_exit", lambda name, directory: begun.append(name))
-    monkeypatch.setattr("core.launch.supervisor.main", lambda directory, owned, forking: begun.append(forking))
-    monkeypatch.setenv(KEY_VARIABLE, "key")
-    processes.main()
-    assert begun == [None]
 
 
 STOPPED_WHILE_LOADING = """

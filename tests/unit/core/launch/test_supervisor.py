@@ -112,3 +112,18 @@ def test_a_monitor_names_the_full_disk_by_itself(tmp_path: Path, monkeypatch: py
     assert place.read_news().events == (), "once"
     monkeypatch.setattr(disk_trouble, "is_full", lambda folder: False)
     assert disk_trouble.FullDisk.in_phase(place.read_news().phase) is None
+
+
+def test_the_restart_delay_doubles_while_a_process_keeps_dying(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    delays_s: list[float] = []
+
+    async def start(self: Supervisor, child: Child) -> None:
+        child.process = DeadOnArrival()  # type: ignore[assignment]
+
+    async def sleep(delay_s: float) -> None:
+        delays_s.append(delay_s)
+
+    monkeypatch.setattr(Supervisor, "_start", start)
+    monkeypatch.setattr(asyncio, "sleep", sleep)
+    asyncio.run(stopped_supervisor(tmp_path)._keep_alive(Child("gateway")))
+    assert delays_s == [0.5, 1.0, 2.0, 4.0]
