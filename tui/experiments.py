@@ -58,7 +58,7 @@ def project(view: View, keys: tuple[str, ...]) -> Projection:
     settings = view.snapshot.settings
     toggles = view.snapshot.toggles
     batch_max, in_flight = _whole(settings.get("batch_max"), 20), _whole(settings.get("orders_in_flight"), 8)
-    batch = batch_of(batch_max, view.snapshot)
+    batch = batch_of(batch_max, view.snapshot.cycles)
     cycles = under(view.snapshot.cycles, toggles, view.table.cycles)
     link = slowest_link(settings.get("link"))
     return what_if(view.table, toggles, toggle_design(toggles, keys).keys, batch, in_flight, cycles=cycles, link=link)

@@ -228,7 +228,7 @@ CYCLE: Final[Rows] = (
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
         ("Slowest", "The sentence at the top names the stage that takes most of the cycle, and the key most likely "
-         "to help. If other programs slow the swarm down, it says that the machine is overloaded. The bars show the "
+         "to help. If other programs slow the swarm down, the line below it says so. The bars show the "
          "mean cycle before the last key and after it, divided into analysis (from market data to strategy), "
          "consensus, orders and other time."),
         ("To fill", "Beside the cycle time is the mean time from the cycle's start, or on a live market from the bar's "

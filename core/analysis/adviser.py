@@ -1,4 +1,5 @@
-"""Chooses the key to try next. Every screen and the report take their advice from `advise`.
+"""Chooses the key to try next. Every screen and the report take their advice from `advise`, and check it against the
+table of results with `untried` or `unrefuted`.
 
 A small model is fitted to the present mean times, and estimates each key's effect. The estimates only rank the keys.
 `tests/unit/core/analysis/test_adviser.py` checks that ranking against recordings of four nodes on two cores, each about
@@ -20,7 +21,9 @@ from core.analysis.cycle_model import KERNEL_SAVING, after_key, fit_model
 from core.analysis.key_conditions import unmet_condition
 from core.analysis.link_bytes import slowest_link
 from core.analysis.promptness import fill_times_ms
+from core.analysis.results.table import ResultRow, ResultTable
 from core.analysis.statistics import SpanTable
+from core.analysis.what_if import batch_of, what_if
 from core.model.outside_venue import may_trade_outside
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, FIELD_OF_KEY, DtwKernel, Toggles, pressed
@@ -43,8 +46,8 @@ LEAD_MIN: Final = 1.15
 """Factor by which a key must beat the key that was advised last to displace it."""
 MARGIN: Final = 0.03
 """Once there is advice, a key must cross a threshold by this much to join or to leave it."""
-ORDERS_IN_FLIGHT: Final = 8
-"""Assumed if a snapshot lacks the setting `orders_in_flight`."""
+ASSUMED_SETTINGS: Final = {"orders_in_flight": 8, "batch_max": 256}
+"""The values of the settings that a snapshot lacks."""
 REVIEW_NS: Final = 2_000_000_000
 """The advice for one setting is reviewed at this interval of the cycles' own clock."""
 CYCLES_MIN: Final = 10
@@ -105,18 +108,35 @@ def advise(
     return tuple(found.values())
 
 
+def untried(advice: Sequence[Suggestion], toggles: Toggles, results: ResultTable) -> tuple[Suggestion, ...]:
+    """Return the advice for the setting `toggles` without the keys that `results` has measured."""
+    return tuple(each for each in advice if results.measurement_of(toggles, pressed(toggles, each.key)) is None)
+
+
+def unrefuted(advice: Sequence[Suggestion], toggles: Toggles, results: ResultTable) -> tuple[Suggestion, ...]:
+    """Return the advice for the setting `toggles` without the keys that `results` has measured and found no use in."""
+    rows = (results.measurement_of(toggles, pressed(toggles, each.key)) for each in advice)
+    return tuple(each for each, row in zip(advice, rows, strict=True) if row is None or _has_paid(row))
+
+
+def _has_paid(row: ResultRow) -> bool:
+    assert row.gain is not None
+    is_only_sooner = row.gain.are_fills_sooner and row.clear_ratio == 1.0
+    return not row.gain.harm and (row.clear_ratio > 1.0 or is_only_sooner)
+
+
 def estimate_gains(
     cycles: Sequence[CycleRecord], table: SpanTable, snapshot: SwarmSnapshot
 ) -> dict[str, dict[Goal, float]]:
-    """Estimate the speed-ups of each key that switches an optimisation on and could save time in this swarm."""
-    in_flight = snapshot.settings.get("orders_in_flight")
+    """Estimate the speed-ups of each key that switches an optimisation on and could save time in this swarm.
+
+    No estimate for the cycle exceeds the key's upper limit (`what_if`).
+    """
+    in_flight = _whole_setting(snapshot, "orders_in_flight")
+    batch = batch_of(_whole_setting(snapshot, "batch_max"), cycles)
+    link = slowest_link(snapshot.settings.get("link"))
     is_lockstep = bool(snapshot.settings.get("strategy") or cycles[-1].own_spans) and cycles[-1].bars_ms is None
-    model = fit_model(
-        cycles,
-        orders_in_flight=in_flight if isinstance(in_flight, int) else ORDERS_IN_FLIGHT,
-        is_lockstep=is_lockstep,
-        link=slowest_link(snapshot.settings.get("link")),
-    )
+    model = fit_model(cycles, orders_in_flight=in_flight, is_lockstep=is_lockstep, link=link)
     if model.deciding_ms <= 0.0:
         return {}
     cycle_ms = model.cycle_ms
@@ -138,8 +158,9 @@ def estimate_gains(
         if is_pruning and "pattern_count" not in snapshot.settings:  # pruning pays only with a large library
             continue
         after = after_key(model, key, table)
+        limit = what_if(table, model.toggles, [key], batch, in_flight, cycles=cycles, link=link)
         gains[key] = {
-            Goal.CYCLE: cycle_ms / after.cycle_ms,
+            Goal.CYCLE: min(cycle_ms / after.cycle_ms, limit.ratio),
             Goal.FILL: (fixed_ms + fill_ms) / (fixed_ms + after.fill_ms),
         }
     return gains
@@ -150,6 +171,11 @@ def is_off(toggles: Toggles, key: str) -> bool:
     if key == "d":
         return toggles.dtw_kernel in KERNEL_SAVING
     return bool(getattr(toggles, FIELD_OF_KEY[key]) == getattr(BASELINE, FIELD_OF_KEY[key]))
+
+
+def _whole_setting(snapshot: SwarmSnapshot, name: str) -> int:
+    value = snapshot.settings.get(name)
+    return value if isinstance(value, int) else ASSUMED_SETTINGS[name]
 
 
 def _is_among(suggestion: Suggestion, others: Sequence[Suggestion]) -> bool:

@@ -15,7 +15,7 @@ from core.analysis.cycle_model import fit_model, with_fewer_bytes
 from core.analysis.link_bytes import link_times
 from core.analysis.statistics import SpanTable
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
-from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.records import CycleRecord
 from core.model.spans import NAMES
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.model.tries import TryResult
@@ -181,9 +181,9 @@ def rank(toggles: Toggles, key: str) -> int:
     return int(value) if isinstance(value, bool) else _RANK.get(value, 1)
 
 
-def batch_of(batch_max: int, snapshot: SwarmSnapshot) -> int:
-    """Return the number of proposals per batch with batching on: all those of a cycle, up to `batch_max`."""
-    decisions = snapshot.cycles[-1].decisions_committed if snapshot.cycles else 0
+def batch_of(batch_max: int, cycles: Sequence[CycleRecord]) -> int:
+    """Return the most proposals per batch with batching on: those of the largest of `cycles`, up to `batch_max`."""
+    decisions = max((record.decisions_committed + record.decisions_denied for record in cycles), default=0)
     return min(batch_max, decisions or batch_max)
 
 

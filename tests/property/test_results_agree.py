@@ -1,4 +1,7 @@
-"""Whatever an operator does, each key has one result: on screen 1, on screen 2, in the export and in the report."""
+"""Whatever an operator does, each key has one result: on screen 1, on screen 2, in the export and in the report.
+
+No verdict or advice contradicts the table of those results.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ import json
 import random
 import re
 from dataclasses import replace
-from math import nan
+from math import inf, nan
 from statistics import fmean
 from types import SimpleNamespace
 
@@ -22,6 +25,7 @@ from core.analysis.what_if import Projection
 from core.commands.research.experiment.running import lines_of
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
+from core.model.toggles import BASELINE, changed_keys, pressed, word_of
 from core.recorder.process import recording_file
 from core.recorder.recording import Moment, SessionRecording
 from core.report.document import document_of
@@ -30,7 +34,7 @@ from core.report.layout import to_markdown
 from core.report.report import make_report
 from core.report.report import to_dict as report_values
 from core.report.results.document import results_values, write_results
-from core.report.results.row_text import speed_text
+from core.report.results.row_text import ResultWords, speed_text
 from core.runtime.plain_text import duration_change
 from core.runtime.session import Session
 from tests.support.tiers import sized
@@ -92,6 +96,7 @@ class Sitting:
         self.session.settings_file.touch()
         self.swarm = FakeSession(seed)
         self.condition = Condition.NONE
+        self.load = 1.0
         self.earlier_toggles = []
         self.cycles = []
         self.unrecorded = []
@@ -102,13 +107,14 @@ class Sitting:
         self.run(30)
 
     def cycle(self):
-        """Run a cycle. Asynchronous confirmation delays its fills, and a condition stretches it."""
+        """Run a cycle. Asynchronous confirmation delays its fills, and a condition or load stretches it."""
         self.swarm.advance(1)
         record = self.swarm.cycles[-1]
         fill_ms = record.wall_ms * (4.0 if record.toggles.async_confirmation else 0.8)
         added_ms = 0.0
         if self.condition is not Condition.NONE:
             added_ms = 20.0 if record.toggles.parallel_orders else 120.0
+        added_ms += (self.load - 1.0) * record.wall_ms
         self.swarm.now_ns += int(added_ms * 1e6)
         record = replace(
             record,
@@ -158,6 +164,10 @@ class Sitting:
 
     def inject(self):
         self.condition = self.random.choice((Condition.NONE, Condition.REGION, Condition.SLOW_EXCHANGE))
+        self.wait()
+
+    def change_load(self):
+        self.load = self.random.choice((1.0, 3.0, 10.0))
         self.wait()
 
     def experiment(self, *, is_own=True):
@@ -272,3 +282,77 @@ def test_every_view_states_the_same_results_and_none_disappears(seed, tmp_path):
     assert results_in("".join(sections).splitlines()) == table
     assert report_values(report)["results"] == results_values(view.key_results, view.snapshot.loop)
     assert len(table) >= 3
+
+
+def stated_gains(table):
+    """Return the gain of each measured row with its keys. A clear loss from turning keys off is their gain."""
+    gains = []
+    for row in table.rows:
+        if row.gain and row.gain.interval:
+            turns_off = set(row.keys).isdisjoint(changed_keys(BASELINE, row.toggles))
+            gains.append((row.keys, row.gain.turned() if turns_off and row.gain.interval.high < 1.0 else row.gain))
+    return gains
+
+
+def check_verdict(table, loop):
+    words = ResultWords(table, loop)
+    verdict = words.headline()
+    clear = [(keys, gain) for keys, gain in stated_gains(table) if gain.interval.low > 1.0]
+    clear.sort(key=lambda each: -each[1].interval.ratio)
+    assert ("helped most" in verdict) == bool(clear)
+    if clear:
+        assert f"helped most: cycles are {speed_text(clear[0][1])}" in verdict
+    if single := [gain for keys, gain in clear if len(keys) == 1]:
+        assert speed_text(single[0]) in verdict
+    unmeasured = verdict.partition("No gain is measured")[2]
+    assert not any(f"“{words.label(row)}”" in unmeasured for row in table.rows if row.gain and row.gain.interval)
+
+    times_ms = {}
+    for row in table.rows:
+        if row.gain and row.gain.basis != "factorial":
+            times_ms.setdefault(row.reference, []).append(row.gain.before.cycle_ms)
+            times_ms.setdefault(row.toggles, []).append(row.gain.after.cycle_ms)
+    if any(max(each) > 1.5 * min(each) for each in times_ms.values()):
+        assert "The load changed" in " ".join(words.warnings())
+
+
+def is_measured(table, toggles, key):
+    """Return whether some row has an interval for the values between which `key` switches."""
+    after = pressed(toggles, key)
+    keys = changed_keys(toggles, after)
+
+    def values(*settings):
+        return {tuple(word_of(setting, each) for each in keys) for setting in settings}
+
+    rows = (row for row in table.rows if row.keys == keys and row.gain and row.gain.interval)
+    return any(values(row.reference, row.toggles) == values(toggles, after) for row in rows)
+
+
+def check_advice(report):
+    evidence = report.evidence
+    table = next((each for each in evidence.results.tables if each.context.condition is evidence.condition), None)
+    values = report_values(report)
+    texts = " ".join(each["text"] for each in values["recommendations"])
+    for key in re.findall(r"tradetui experiment (\w) --attach", texts) if table else ():
+        assert not is_measured(table, evidence.toggles, key), texts
+    limits = {each["key"]: each["projected"] or inf for each in values["optimisations"]}
+    for each in values["keys_to_try"]:
+        assert each["goal"] != "cycle time" or each["gain"] <= limits.get(each["key"], inf)
+
+
+@pytest.mark.parametrize("seed", range(sized(4, full=60)))
+def test_no_verdict_or_advice_contradicts_its_table(seed, tmp_path):
+    sitting = Sitting(tmp_path, seed)
+    steps = [*[sitting.press] * 9, *[sitting.undo, sitting.change_load] * 2, sitting.inject, sitting.experiment]
+    sitting.random.shuffle(steps)
+    for step in steps:
+        step()
+        view = sitting.look()
+        results = view.key_results
+        for table in results.tables:
+            check_verdict(table, view.snapshot.loop)
+        screen = " ".join(drawn(ResultsPanel(), view))
+        for key in re.findall(r"Next to try: (\w)", screen):
+            assert not is_measured(results.present, view.snapshot.toggles, key)
+    sitting.write_session()
+    check_advice(make_report(read_evidence(sitting.session), {}))

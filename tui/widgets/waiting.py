@@ -25,18 +25,12 @@ def waiting_legend(solid: str) -> str:
     return f": {solid} CPU-bound {WAITING} waiting"
 
 
-def blames_overload(view: View) -> bool:
-    """Return whether an overloaded machine is the answer, in place of a stage and a key.
-
-    It is not if orders take most of a swarm's cycle, and longer than the wait for a CPU: a slow venue stays slow.
-    Nor is it if the swarm fills the cores itself, because then a faster stage is the remedy.
-    """
-    if view.overload_share is None or view.is_own_load:
-        return False
+def _is_overload_to_blame(view: View) -> bool:
+    """Return whether a free CPU would help. It would not if a slow venue takes most of a swarm's cycle."""
     table = view.table
     if not table.tree.is_swarm:
         return True
-    return table.rows[INDEX[ORDERS.span]].inclusive_ms <= max(0.5, view.overload_share) * table.wall_ms
+    return table.rows[INDEX[ORDERS.span]].inclusive_ms <= max(0.5, view.overload_share or 0.0) * table.wall_ms
 
 
 def overload_line(view: View, width: int) -> Row:
@@ -47,7 +41,7 @@ def overload_line(view: View, width: int) -> Row:
     if view.is_own_load:
         return (Part(f"The swarm itself fills the cores: {wait}.", "muted"),)
     waited = Part(f"The machine is overloaded: {wait}.", "warning")
-    if not blames_overload(view):
+    if not _is_overload_to_blame(view):
         return (waited,)
     return first_fitting(width, (waited, Part(" Free a CPU before you tune a stage.", "muted")), (waited,))
 

@@ -39,11 +39,12 @@ def results_sections(results: Results, loop: Loop) -> list[Section]:
 
 def _section(words: ResultWords, omissions: Sequence[str]) -> Section:
     rows = words.table.rows
-    columns = ("row", "key", "cycle", "gain", *words.figures(rows[0]), "measured", "setting")
+    columns = ("row", "key", "from", "cycle", "gain", *words.figures(rows[0]), "measured", "setting")
     cells = tuple(
         (
             "" if row.is_continuation else str(row.number),
             words.label(row),
+            words.start(row),
             times_text(row),
             gain_text(row),
             *words.figures(row).values(),
@@ -52,7 +53,7 @@ def _section(words: ResultWords, omissions: Sequence[str]) -> Section:
         )
         for row in rows
     )
-    blocks: list[Block] = [ReportTable(columns, cells, METHOD, text_columns=2, wrapped=(len(columns) - 1,))]
+    blocks: list[Block] = [ReportTable(columns, cells, METHOD, text_columns=3, wrapped=(2, len(columns) - 1))]
     if headline := words.headline():
         blocks.insert(0, Headline(headline))
     if notes := (*words.warnings(), *omissions):
@@ -90,6 +91,7 @@ def row_values(words: ResultWords, row: ResultRow) -> RowValues:
         "harm_to_fills": harm_of(row),
         "overloaded": is_overloaded(row),
         "reference_ms": reference.cycle_ms if reference else None,
+        "reference_setting": None if row.reference is None else plain(words.loop.in_words(row.reference)),
     }
 
 

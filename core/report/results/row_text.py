@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from math import hypot, log
 from typing import Final
 
-from core.analysis.bootstrap import PairedRatio
 from core.analysis.experiments.fills import fill_time_text
 from core.analysis.ratios import ratio_text
 from core.analysis.results.change import UNDISTURBED, Context
 from core.analysis.results.measures import Gain
+from core.analysis.results.ranking import Ranking, rank_rows
 from core.analysis.results.table import ResultRow, ResultTable
 from core.model.conditions import Condition
 from core.model.loop import Loop, function_of
-from core.model.toggles import BASELINE, OPTIMISED, changed_keys, listed, pressed
+from core.model.toggles import BASELINE, OPTIMISED, Toggles, changed_keys, listed, pressed
 from core.report.toggle_names import option_name, setting_name, value_name
 from core.runtime.plain_text import byte_count, duration, duration_change, plain
 
@@ -63,12 +62,7 @@ def times_text(row: ResultRow) -> str:
 
 
 def basis_text(row: ResultRow) -> str:
-    """Say how the gain was measured. Name the reference's row only if that row shows the gain's first time."""
-    if row.gain is None:
-        return ""
-    if row.reference_row_ms is None or duration(row.reference_row_ms) != duration(row.gain.before.cycle_ms):
-        return row.gain.basis.value
-    return f"vs {row.reference_number}, {row.gain.basis}"
+    return "" if row.gain is None else row.gain.basis.value
 
 
 def harm_of(row: ResultRow) -> str:
@@ -79,10 +73,10 @@ def is_overloaded(row: ResultRow) -> bool:
     return any(each is not None and each.is_overloaded for each in (row.figures, row.gain))
 
 
-def _may_equal(smaller: PairedRatio, larger: PairedRatio) -> bool:
-    if not smaller.excludes_one and smaller.high < larger.ratio:
-        return False
-    return log(larger.ratio / smaller.ratio) <= hypot(smaller.half_width, larger.half_width)
+def _result(row: ResultRow) -> str:
+    """State a measured row's gain with everything that qualifies it."""
+    assert row.gain is not None
+    return f"{gain_clause(row.gain)}, on an overloaded machine" if row.gain.is_overloaded else gain_clause(row.gain)
 
 
 def _rows_text(rows: Sequence[ResultRow]) -> str:
@@ -102,10 +96,25 @@ class ResultWords:
     def title(self) -> str:
         return TITLE if self.table.context == UNDISTURBED else f"{TITLE}, {context_text(self.table.context)}"
 
-    def setting(self, row: ResultRow) -> str:
+    def name(self, toggles: Toggles) -> str:
         if self.loop.is_swarm:
-            return setting_name(row.toggles, self.loop.switches)
-        return plain(self.loop.in_words(row.toggles))
+            return setting_name(toggles, self.loop.switches)
+        return plain(self.loop.in_words(toggles))
+
+    def short_name(self, toggles: Toggles) -> str:
+        """Name a swarm's setting by its keys, as in `b + s + m` or `all on but c`."""
+        switched_on = changed_keys(BASELINE, toggles)
+        lacking = changed_keys(OPTIMISED, toggles)
+        if not switched_on or not lacking or not self.loop.is_swarm:
+            return self.name(toggles)
+        return f"all on but {', '.join(lacking)}" if len(lacking) < len(switched_on) else " + ".join(switched_on)
+
+    def setting(self, row: ResultRow) -> str:
+        return self.name(row.toggles)
+
+    def start(self, row: ResultRow) -> str:
+        """Name the setting that a row's change started from; empty for a row that is only a reference."""
+        return "" if row.reference is None else self.name(row.reference)
 
     def label(self, row: ResultRow) -> str:
         """Name a row by the keys that lead to it from its reference, as in `b batching` or `m Raft`."""
@@ -121,14 +130,10 @@ class ResultWords:
 
     def short_label(self, row: ResultRow) -> str:
         """Name a row by its keys alone if cutting its label would hide what changed, as in `b + s + m`."""
+        if row.reference is None:
+            return self.short_name(row.toggles)
         label = self.label(row)
-        if row.reference is not None:
-            return f"{''.join(row.keys)} off" if label.endswith(" off") else label
-        switched_on = changed_keys(BASELINE, row.toggles)
-        lacking = changed_keys(OPTIMISED, row.toggles)
-        if not switched_on or not lacking or not self.loop.is_swarm:
-            return label
-        return f"all on but {', '.join(lacking)}" if len(lacking) < len(switched_on) else " + ".join(switched_on)
+        return f"{''.join(row.keys)} off" if label.endswith(" off") else label
 
     def figures(self, row: ResultRow) -> dict[str, str]:
         """Return a swarm's figures other than the cycle time, by heading."""
@@ -145,37 +150,37 @@ class ResultWords:
 
     def headline(self) -> str:
         """Say which key helped most, and name the keys that could not be ranked. Empty if there is nothing to say."""
-        rows = [row for row in self.table.rows if row.reference is not None and not row.is_measured_elsewhere]
-        rows = [row.as_turned_on() for row in rows]
-        rows = [row for row in rows if not row.is_continuation or len(row.keys) == 1]
-        known = {self.label(row) for row in rows if row.gain and row.gain.interval}
+        ranking = rank_rows(self.table)
+        known = {self.label(each) for row in ranking.measured for each in (row, row.turned())}
+        rows = (row for row in self.table.rows if row.reference is not None and not row.is_measured_elsewhere)
         unknown = [f"“{label}”" for label in dict.fromkeys(map(self.label, rows)) if label not in known]
         missing = f"No gain is measured yet for {listed(unknown)}." if unknown else ""
         if not known:
             return missing
-        ranking = self._ranking(rows)
-        return f"Of those measured, {ranking[0].lower()}{ranking[1:]} {missing}" if missing else ranking
+        verdict = self._verdict(ranking)
+        return f"Of those measured, {verdict[0].lower()}{verdict[1:]} {missing}" if missing else verdict
 
-    def _ranking(self, rows: list[ResultRow]) -> str:
-        """Name the best of the measured `rows`, and another if the intervals cannot separate the two."""
-        measured = [(row, row.gain.interval) for row in rows if row.gain and row.gain.interval]
-        measured.sort(key=lambda each: -each[1].ratio)
-        clear = [(row, interval) for row, interval in measured if interval.excludes_one]
-        if not clear:
-            return "No key has made a clear difference."
-        best, interval = clear[0]
-        if interval.ratio < 1.0:
-            worst, loss = clear[-1]
-            return f"No key has clearly helped. “{self.label(worst)}” made cycles {ratio_text(loss)}."
-        assert best.gain is not None
-        sentence = f"{self._quoted(best)} helped most: cycles are {gain_clause(best.gain)}"
-        rival = next((row for row, other in measured if row.keys != best.keys and _may_equal(other, interval)), None)
-        return f"{sentence}." if rival is None else f"{sentence}. {self._quoted(rival)} may have helped as much."
+    def _verdict(self, ranking: Ranking) -> str:
+        best = ranking.best
+        if best is None:
+            if ranking.worst is None:
+                return "No key has clearly changed the cycle time."
+            return f"No key has clearly helped. {self._quoted(ranking.worst)} made cycles {_result(ranking.worst)}."
+        sentences = [f"{self._quoted(best)} helped most: cycles are {_result(best)}."]
+        if ranking.best_key is not None and ranking.best_key is not best:
+            sentences.append(f"The best single key is {self._quoted(ranking.best_key)}: {_result(ranking.best_key)}.")
+        if ranking.rival is not None:
+            sentences.append(f"{self._quoted(ranking.rival)} may have helped as much.")
+        return " ".join(sentences)
 
     def _quoted(self, row: ResultRow) -> str:
-        """Name a row in the headline, and point to the table's row if that states the opposite change."""
-        name = f"“{self.label(row)}”"
-        return name if row in self.table.rows else f"{name} (row {row.number} in reverse)"
+        """Name a row in the headline, so that the reader can find it in the table."""
+        label = self.label(row)
+        if row not in self.table.rows:
+            return f"“{label}” (row {row.number} in reverse)"
+        if row.reference is not None and sum(self.label(each) == label for each in self.table.rows) > 1:
+            return f"“{label}” from {self.short_name(row.reference)}"
+        return f"“{label}”"
 
     def unsettled(self, rows: Sequence[ResultRow]) -> str:
         """Name those of `rows` that an experiment could settle, without a full stop; empty if there are none."""
@@ -196,6 +201,9 @@ class ResultWords:
             against = f" against row {row.reference_number}" if row.is_continuation else ""
             if harm := harm_of(row):
                 yield f"Row {row.number}{against}: {harm}."
+        for toggles, *ends in self.table.load_changes():
+            shortest, longest = (f"{duration(each.cycle_ms)} in row {each.row.number}" for each in ends)
+            yield f"The load changed: “{self.short_name(toggles)}” took {shortest}, but {longest}."
         if brief := [row for row in rows if row.is_brief]:
             yield f"{_rows_text(brief)} ran too few cycles to be compared."
         if with_overload and (overloaded := list(filter(is_overloaded, rows))):

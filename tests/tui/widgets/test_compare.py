@@ -29,7 +29,7 @@ def test_a_result_is_two_bars_on_one_scale_above_the_indented_spans(size):
     async def body(app, client, pilot):
         await pilot.press(KEY_OF_SCREEN["compare"])
         first_ms, second_ms = play(app, client, ("m",)).result.cell_ms
-        assert "vs 1, experiment" in await settle(app, pilot)
+        assert "from all off, experiment" in await settle(app, pilot)
         await pilot.press("tab")
         text = await settle(app, pilot)
         first, second = (len(re.search(f"{name} +(▇+) [\\d.]+ ms", text)[1]) for name in ("Byzantine", "Raft"))

@@ -218,3 +218,12 @@ def test_a_baseline_from_before_an_undone_key_is_named(unbatched_cycles, is_name
     view = builder.update(session.snapshot(), session.now_ns)
     assert view.change.before.batching is is_named
     assert ("Compared with batching on: off ran too briefly." in text_of(EffectPanel().rows(view, 51, 6))) is is_named
+
+
+def test_an_earlier_result_is_marked_after_a_key_that_was_undone_too_soon():
+    session, builder, _ = after_a_key(10)
+    for cycles in (2, 10):
+        session.press("b")
+        session.advance(cycles)
+    view = builder.update(session.snapshot(), session.now_ns)
+    assert "An earlier result: “all off” ran too briefly." in text_of(EffectPanel().rows(view, 51, 4))

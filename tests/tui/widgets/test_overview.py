@@ -44,11 +44,12 @@ def test_a_key_that_acts_on_another_stage_than_the_slowest_names_its_own():
     assert sentence.endswith("Next: press p to speed up orders.")
 
 
-def test_an_overloaded_machine_is_named_instead_of_a_stage():
+def test_an_overloaded_machine_is_named_below_the_slowest_stage():
     session = FakeSession(cycles=40)
     cycles = tuple(replace(each, run_queue_ms=0.81 * each.wall_ms) for each in session.cycles)
-    sentence = text_of(headline(view_of(session, cycles=cycles), Mode(), 80))
-    assert sentence == "The machine is overloaded: cycles wait 81% of their time for a CPU."
+    sentence, note = map(text_of, HeadlinePanel().rows(view_of(session, cycles=cycles), 80, 2))
+    assert sentence == "Slowest: consensus, 81% of the cycle. Next: press b to batch the votes."
+    assert note == "The machine is overloaded: cycles wait 81% of their time for a CPU."
 
 
 def test_a_swarm_without_cycles_gets_no_advice():

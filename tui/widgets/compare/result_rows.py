@@ -24,7 +24,7 @@ _TEXTURES: Final = dict(zip(Group, "▒█▓░", strict=True))
 _MARK_CELLS: Final = 4
 _TIMES_CELLS_MIN: Final = 15
 _GAIN_CELLS_MIN: Final = 24
-_BASIS_CELLS: Final = 21
+_BASIS_CELLS: Final = 14
 _SWARM_LABEL_CELLS: Final = 17
 _LABEL_CELLS_MAX: Final = 36
 _BAR_CELLS_MIN: Final = 8
@@ -59,6 +59,11 @@ class ResultRows:
         label_cells_max = max(_SWARM_LABEL_CELLS, width // 7) if words.loop.is_swarm else _LABEL_CELLS_MAX
         label_cells = max(1, min(room, longest, label_cells_max))
         room -= label_cells
+        self._name_cells_max = width // 6 if lines > 1 or width >= 100 else 0
+        start_cells = max(len("from"), *(cell_len(self._start_name(row)) for row in rows)) + 2
+        self._origin_cells = max(len(self._origin(row)) for row in rows)
+        if lines == 1:
+            room -= start_cells
         has_basis = lines == 1 and room >= _BASIS_CELLS + _FIGURES["to fill"][1]
         if has_basis:
             room -= _BASIS_CELLS
@@ -70,10 +75,12 @@ class ResultRows:
         self._figures_below = [heading for heading in words.figures(rows[0]) if heading not in figure_cells]
         """The figures without a column, which go on a row's second line if it has one."""
         self.is_complete = self._bar_cells >= _BAR_CELLS_MIN and (lines > 1 or not self._figures_below)
+        start = self._column("reference_setting", "  from".ljust(start_cells), partial(self._start, start_cells))
         self.columns: list[DrawnColumn[ResultRow]] = [
             *(saved_only(name, partial(self._value, name)) for name in row_values(words, rows[0])),
             drawn_only(" " * _MARK_CELLS, mark),
             self._column("key", " " * label_cells, partial(self._label, label_cells)),
+            *([start] if lines == 1 else []),
             self._column(
                 "cycle_ms", "cycle".rjust(times_cells), lambda row: [Part(times_text(row).rjust(times_cells))]
             ),
@@ -99,12 +106,25 @@ class ResultRows:
     def draw(self, row: ResultRow) -> list[Row]:
         figures = self._words.figures(row)
         details = [
-            basis_text(row).ljust(_BASIS_CELLS - 3),
+            self._origin(row).ljust(self._origin_cells),
             *(f"{each} {figures[each]}" for each in self._figures_below),
         ]
         note = Part(" " * self._warning_cells + "  ".join(details), "muted")
         below = (Part(" " * _MARK_CELLS), *fit(self._bar(row), self._bar_cells), note)
         return [item_row(self.columns, row), below, EMPTY][: self._lines]
+
+    def _start_name(self, row: ResultRow) -> str:
+        """Name the setting that a row started from. If the name is too long, give the number of its row."""
+        name = "" if row.reference is None else self._words.short_name(row.reference)
+        return name if cell_len(name) <= self._name_cells_max else f"row {row.reference_number}"
+
+    def _origin(self, row: ResultRow) -> str:
+        """Say where a row's change started from, and how it was measured."""
+        start = "" if row.reference is None else f"from {self._start_name(row)}"
+        return ", ".join(filter(None, (start, basis_text(row))))
+
+    def _start(self, cells: int, row: ResultRow) -> Row:
+        return fit([Part(f"  {self._start_name(row)}", "muted")], cells)
 
     def _figure_cells(self, room: int, *, is_roomy: bool) -> dict[str, int]:
         """Return the width of each further column that fits in `room`, in the order in which they are drawn."""

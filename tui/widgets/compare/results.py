@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
+from core.analysis.adviser import untried
 from core.analysis.results.change import UNDISTURBED
 from core.analysis.results.measures import Basis
 from core.analysis.results.table import ResultRow, Results, ResultTable
@@ -16,7 +17,6 @@ from tui.widgets.panel import EMPTY, Part, Row, first_fitting, fold, key_part
 from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import instead_of_settling
-from tui.widgets.waiting import blames_overload
 
 _ROWS_MIN = 5
 """Warnings and further sentences give way to this many rows. A row with a warning keeps its mark."""
@@ -159,9 +159,10 @@ class ResultsPanel(TablePanel):
 
     def _advice(self, view: View) -> Row:
         is_experimenting = view.is_experiment_elsewhere or (view.experiment is not None and view.experiment.running)
-        if self.is_read_only or is_experimenting or not view.advice or blames_overload(view):
+        advice = untried(view.advice or (), view.snapshot.toggles, view.key_results.present)
+        if self.is_read_only or is_experimenting or not advice:
             return EMPTY
-        best = view.advice[0]
+        best = advice[0]
         return (Part(f"Next to try: {best.key}, to {best.purpose}.", "plain", f"app.press('{best.key}')"),)
 
     def _keys(self, view: View, words: ResultWords, width: int) -> Row:

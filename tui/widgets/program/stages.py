@@ -22,7 +22,7 @@ from tui.widgets.profile.ranking import RankingPanel, answer_line, largest_part,
 from tui.widgets.program.labels import label, name_cell, running_for
 from tui.widgets.spans import HIDDEN_SHARE, ShownSpan, SpansPanel, bar
 from tui.widgets.table import Item
-from tui.widgets.waiting import WAITING, WaitingTracker, waiting_legend
+from tui.widgets.waiting import WAITING, WaitingTracker, overload_line, waiting_legend
 
 TIME_CELLS: Final = 9
 NAME_CELLS_MAX: Final = 64
@@ -160,7 +160,9 @@ class StageRankingPanel(RankingPanel):
         first = ranked[0]
         name = "code outside the timed stages" if first.name == UNTIMED else label(function_of(first.name), width - 36)
         above = [answer_line(view, first, name, width)]
-        columns = _ranking_columns(view, width, largest_part(view, ranked))
+        if view.overload_share is not None:
+            above.append(overload_line(view, width))
+        columns = _ranking_columns(view, width, largest_part(ranked))
         rows = table_rows(self.table, columns, ranked, height - 1, above)
         return [*rows, self._last_line(view, len(rows) - len(above) - 1, width)]
 

@@ -181,7 +181,7 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
     cycles = under(snapshot.cycles, snapshot.toggles, 200)
     table = span_table(cycles)
     design = design_of(client, keys)
-    batch = batch_of(settings.batch_max, snapshot)
+    batch = batch_of(settings.batch_max, snapshot.cycles)
     link = slowest_link(settings.link)
     projection = what_if(
         table, snapshot.toggles, design.keys, batch, settings.orders_in_flight, cycles=cycles, link=link

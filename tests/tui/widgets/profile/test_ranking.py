@@ -72,10 +72,8 @@ def test_small_parts_are_summed_up_and_can_be_found_by_their_plain_names(view):
     assert [row.name for row in panel.table.rows] == ["reasoningbank_query"]
 
 
-def test_a_slow_venue_keeps_its_verdict_on_an_overloaded_machine(view):
-    slow_ms = 0.9 * view.table.wall_ms
-    rows = (replace(row, inclusive_ms=slow_ms) if row.name == "order_execution" else row for row in view.table.rows)
-    lines = lines_of(RankingPanel(), replace(view, table=replace(view.table, rows=tuple(rows)), overload_share=0.3))
+def test_an_overloaded_machine_does_not_hide_the_verdicts(view):
+    lines = lines_of(RankingPanel(), replace(view, overload_share=0.9))
     assert lines[0].startswith("Largest part: ")
     assert lines[2].startswith("The machine is overloaded")
     assert "start here" in lines[4]
@@ -86,7 +84,3 @@ def test_a_swarm_that_fills_the_cores_itself_keeps_its_verdicts(view):
     assert lines[0].startswith("Largest part: ")
     assert lines[2] == "The swarm itself fills the cores: cycles wait 55% of their time for a CPU."
     assert "start here" in lines[4]
-
-
-def test_columns_without_verdicts_have_no_headings(view):
-    assert "part own ms share if halved if removed" in lines_of(RankingPanel(), replace(view, overload_share=0.9))

@@ -202,7 +202,7 @@ def test_a_measurement_stands_beside_the_projection_and_the_gap_is_explained(rep
     assert batching.saved_ms == pytest.approx(report.profile.summary.cycle_ms_mean / 2)
     assert batching.saved_ms_per_day == pytest.approx(batching.saved_ms / 2.5)
     # 80 ms of coordination ÷ 20 leaves 4 beside 20 of placement: 4.2 times; measured 2.0
-    assert "quic_consensus kept 20.00 of 60.00 ms (3.00 ms expected)" in batching.why_different
+    assert "quic_consensus kept 20.00 of 60.00 ms (2.73 ms expected)" in batching.why_different
     assert "order_placement went to 29.00 of 20.00 ms" in batching.why_different
     assert found["m"].measured is None
     assert not found["m"].why_different
@@ -412,9 +412,9 @@ def test_all_together_is_measured_by_key_9_from_any_profile(session, change):
 
 
 def test_each_recommendation_says_its_rule(report):
-    rules = {each.rule: each for each in report.recommendations}
-    assert rules["DTW under 10% of wall time: leave it"].text == "Leave pattern matching alone."
-    assert rules["measured, interval above 1"].text == "Switch batching on (key b)."
+    rules = {each.text: each.rule for each in report.recommendations}
+    assert rules["Leave pattern matching alone."] == "DTW under 10% of wall time: leave it"
+    assert rules["Switch batching on (key b)."] == "measured, interval above 1"
     assert all(each.rule and each.evidence for each in report.recommendations)
     assert not report.gpu.warranted
     assert "no GPU speeds it up" in report.gpu.text

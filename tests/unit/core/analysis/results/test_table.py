@@ -18,7 +18,7 @@ from core.model.loop import swarm_loop
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, OwnSwitch, parse_toggles, pressed
 from core.report.results.document import row_values
-from core.report.results.row_text import ResultWords, basis_text, gain_text, times_text
+from core.report.results.row_text import ResultWords, gain_text, times_text
 from tests.support.recorded import loads
 from tests.support.sessions.interleaved import BATCHED, ended, record
 from tests.support.tiers import sized
@@ -86,11 +86,12 @@ def test_nine_of_ten_intervals_of_keys_without_effect_contain_one(load):
 
 
 def test_a_gain_is_against_the_neighbouring_cycles_and_not_against_the_older_row():
-    _, batched, compact = Sitting().run("b", 20.0, 243).run("b", 60.0, 480).run("b,s", 60.0).table().rows
+    sitting = Sitting().run("b", 20.0, 243).run("b", 60.0, 480).run("b,s", 60.0)
+    _, batched, compact = sitting.table().rows
     assert (batched.figures.cycle_ms, batched.clear_ratio) == (20.0, 5.0)
     assert times_text(compact) == "60.0 → 60.0 ms"
     assert compact.is_unclear
-    assert (basis_text(batched), basis_text(compact)) == ("vs 1, before/after", "before/after")
+    assert list(sitting.words().warnings()) == ["The load changed: “b” took 20.0 ms in row 2, but 60.0 ms in row 3."]
 
 
 @pytest.mark.parametrize("between", [{"leader": 0}, {"idle_s": 60}, {"numpy_kernels": 1}])
@@ -131,6 +132,14 @@ def test_an_overall_gain_needs_a_comparison_of_its_own():
         (3, 1, True),
     ]
     assert (times_text(rows[3]), rows[3].clear_ratio) == ("50.0 → 5.00 ms", 10.0)
+
+
+def test_the_largest_gain_leads_and_names_its_start_if_two_rows_have_its_label():
+    words = Sitting().run("b", 20.0).run("optimised", 10.0).run("baseline", 100.0).words()
+    first, second = words.headline().split(". ")[:2]
+    assert first.startswith("“9 all on” from all off helped most: cycles are 10.0× faster")
+    assert second.startswith("The best single key is “b batching”: 5.0× faster")
+    assert [words.start(row) for row in words.table.rows] == ["", "all off", "batching", "all off"]
 
 
 def test_the_headline_says_that_fills_came_later():
@@ -181,8 +190,8 @@ def test_a_key_helped_if_turning_it_off_made_cycles_slower():
 @pytest.mark.parametrize("design", [pair_design(BATCHED, BASELINE), toggle_design(BATCHED, "b")])
 def test_the_row_of_an_experiment_runs_from_off_to_on(design):
     words = Sitting("b").experiment(design).words()
-    rows = [(words.label(row), times_text(row), basis_text(row)) for row in words.table.rows]
-    assert rows == [("all off", "100 ms", ""), ("b batching", "100 → 80.0 ms", "vs 1, experiment")]
+    rows = [(words.label(row), times_text(row), words.start(row)) for row in words.table.rows]
+    assert rows == [("all off", "100 ms", ""), ("b batching", "100 → 80.0 ms", "all off")]
 
 
 def test_an_experiment_on_a_key_that_was_turned_off_leaves_one_gain_and_no_open_question():
@@ -218,6 +227,7 @@ def test_narrow_rows_show_the_changed_keys_and_the_times_behind_a_gain(lines):
     layout = ResultRows(words, words.table.rows, width=76, lines=lines, mark=lambda row: ())
     text = "".join(part.text for row in words.table.rows for line in layout.draw(row) for part in line)
     assert "b + s + m " in text
+    assert ("row 1" if lines == 1 else "from b + s + m") in text
     assert "40.0 → 10.0 ms  4.0× faster" in text
 
 
@@ -233,6 +243,7 @@ def test_a_setting_that_is_reached_in_two_ways_has_one_row():
 def test_the_newest_result_survives_an_experiment_and_an_undone_key():
     sitting = Sitting().run("b", 20.0).run("b,o", 20.0, 2).run("b", 20.0)
     assert (sitting.results().change.keys, sitting.results().change.gain.interval.ratio) == (("b",), 5.0)
+    assert sitting.results().change.undone == parse_toggles("b,o")
     design = pair_design(BATCHED, parse_toggles("b,c"))
     change = sitting.experiment(design, started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 1).results().change
     assert (change.keys, change.is_experiment, change.gain.basis) == (("c",), True, Basis.EXPERIMENT)
