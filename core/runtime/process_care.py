@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import ctypes
 import gc
 import os
 import sys
@@ -104,6 +105,20 @@ async def collect_in_small_steps() -> None:
         if sys.getallocatedblocks() > blocks + growth_max:
             gc.collect()
             blocks = sys.getallocatedblocks()
+        release_free_memory()
+
+
+def release_free_memory() -> None:
+    """Return the free pages within the C heap to the system. glibc by itself returns only those at the heap's end."""
+    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+        trim(0)
+
+
+async def release_free_memory_forever() -> None:
+    """Release free memory as often as `collect_in_small_steps` does, for a process that does not run that."""
+    while True:
+        await QUIET.sleep(GROWTH_CHECK_STEPS * COLLECT_INTERVAL_S)
+        release_free_memory()
 
 
 def give_way() -> None:

@@ -438,7 +438,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     must be stopped if the user chose that, or if `--watch` found a changed strategy."""
     from core.accounting.bot_results import LedgerReader
     from core.model.records import Severity
-    from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
+    from core.runtime.process_care import SCREENS, give_way, release_free_memory_forever, tune_garbage_collection
     from core.runtime.session import Session
     from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
     from tui.cli.running import Ending, announce_checks, new_app, run_app
@@ -487,7 +487,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     claiming = [] if client.read_only else [client.take_control_if_free()]
     announcing = [announce_checks(app)] if opening.owns_swarm else []
     try:
-        ending = await run_app(app, *watching, *claiming, *announcing)
+        ending = await run_app(app, release_free_memory_forever(), *watching, *claiming, *announcing)
         if ending is Ending.LEAVE and isinstance(place, Session) and not client.read_only:
             Attendance(place).waive()
     finally:

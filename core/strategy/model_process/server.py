@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import gc
 import io
 import sys
@@ -12,6 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TypeVar
 
+from core.runtime.process_care import release_free_memory
 from core.strategy.fits.window import fit_bars
 from core.strategy.guarded import PRINTED_BYTES_MAX
 from core.strategy.load import FAULT_CHARACTERS_MAX, StrategyError, is_of, load_strategy
@@ -170,8 +170,7 @@ class ModelServer:
 def _free_memory() -> None:
     # Python collects by the number of objects, so a few large arrays in a cycle would stay for many fits.
     gc.collect()
-    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):  # glibc keeps the gaps that earlier models have left.
-        trim(0)
+    release_free_memory()
 
 
 @contextlib.contextmanager
