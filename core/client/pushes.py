@@ -238,7 +238,9 @@ class SwarmNews:
             self._refusals.add(order)
             if self._order_changes is not None:
                 self._order_changes.add(order)
-        while len(self._orders) > ORDERS_KNOWN:
+        # A reader that receives every change draws no charts.
+        orders_max = ORDERS_KNOWN if self._order_changes is None else ORDERS_KEPT
+        while len(self._orders) > orders_max:
             self._orders.popitem(last=False)
 
     def orders_named(self, names: Iterable[str]) -> dict[str, OrderRow]:

@@ -43,7 +43,6 @@ from core.runtime.hosts.systemd import journal
 from core.runtime.process_care import essential, give_way
 from core.runtime.session import Session, SessionError
 from core.runtime.waiting import is_set_within, wait_until
-from core.tracing.old_records import drop_old_records
 from core.tracing.rounds.model import MeasuredRounds
 from net.tasks import cancel_all
 
@@ -53,6 +52,8 @@ MOMENTS_A_WRITE = 5
 """Snapshots per write. A killed recorder loses that many seconds, except what the members can resend."""
 CYCLES_KEPT = 4_096
 """Number of cycles remembered; as many as a node resends to a new subscriber."""
+WRITTEN_CYCLES_KEPT = 100
+"""Number of written cycle records that stay in memory, for the alerts and samples that read the latest ones."""
 ORDERS_KNOWN = 6_000
 """Number of orders remembered; more than the gateway resends to a new subscriber."""
 HEARD_ALL_S = 5.0
@@ -89,8 +90,9 @@ class Recorder:
         if len(self._cycles) == CYCLES_KEPT:
             self._past_cycle = max(self._past_cycle, min(self._cycles))
         self._events: frozenset[EventRow] = frozenset()
-        self._orders: OrderedDict[str, OrderRow] = OrderedDict()
-        """Recent orders, oldest first. A plain dictionary would scan its deleted keys to find the oldest."""
+        self._orders: OrderedDict[str, int] = OrderedDict()
+        """The hash of each recent order's recorded state, oldest first. A plain dictionary would scan its deleted keys
+        to find the oldest."""
         self._moments: list[Moment] = []
         self._idle = IdleStates()
         self._left_out: SwarmSnapshot | None = None
@@ -118,6 +120,18 @@ class Recorder:
         """Return whether `snapshot` has cycles that are neither written nor buffered."""
         return bool(self._new_cycles(snapshot.cycles))
 
+    def drop_written(self, records: deque[CycleRecord]) -> None:
+        """Remove the oldest `records` that are in the file, except the last `WRITTEN_CYCLES_KEPT`.
+
+        Another thread may call this during `take` and `write`.
+        """
+        while len(records) > WRITTEN_CYCLES_KEPT and self._has_written(records[0].cycle):
+            records.popleft()
+
+    def _has_written(self, cycle: int) -> bool:
+        is_taken = cycle <= self._past_cycle or cycle in self._cycles
+        return is_taken and all(record.cycle != cycle for moment in self._moments for record in moment.cycles)
+
     def take(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow] | None = None) -> None:
         """Buffer the new parts of `snapshot` for the next write.
 
@@ -128,7 +142,7 @@ class Recorder:
         orders = [
             order
             for order in (reversed(snapshot.orders) if changed is None else changed)
-            if self._orders.get(order.client_order_id) != order
+            if self._orders.get(order.client_order_id) != hash(order)
         ]
         has_rows = bool(cycles or events or orders)
         if not has_rows and not snapshot.nodes and snapshot.program is None:
@@ -144,7 +158,7 @@ class Recorder:
             self._cycles = set(sorted(self._cycles)[-CYCLES_KEPT:])
             self._past_cycle = min(self._cycles)
         for order in orders:
-            self._orders[order.client_order_id] = order
+            self._orders[order.client_order_id] = hash(order)
             self._orders.move_to_end(order.client_order_id)
         while len(self._orders) > ORDERS_KNOWN:
             self._orders.popitem(last=False)
@@ -225,6 +239,12 @@ class RecordingWriter:
         """The cycles whose traces were in the latest write to the open file."""
         opened = self._open  # The writing thread may replace it.
         return frozenset() if opened is None else opened[1].written_traces
+
+    def drop_written(self, records: deque[CycleRecord]) -> None:
+        """Remove from `records` the old ones that are in the open file."""
+        opened = self._open  # The writing thread may replace it.
+        if opened is not None:
+            opened[1].drop_written(records)
 
     def offer(self, snapshot: SwarmSnapshot, changed: Iterable[OrderRow]) -> None:
         """Queue a snapshot for recording. It replaces an earlier one that is still waiting."""
@@ -404,7 +424,7 @@ async def run_recorder_process(
             if settings.recording_mb_max:
                 rounds.fetch_if_due(snapshot)
             if not writer.problem:
-                drop_old_records(client.cycles)
+                writer.drop_written(client.cycles)
                 tracer.forget(writer.written_traces)
             problems = (writer.problem, prices.result() if prices is not None and prices.done() else "")
             await watching.look(snapshot, changed, filter(None, problems))

@@ -213,9 +213,9 @@ def _voluntary_switches() -> Callable[[], int]:
 class Watch:
     """The evidence of one process. Only the watchdog thread may call `tick` and `sample`."""
 
-    def __init__(self, places: Places, keeps_files: bool) -> None:
+    def __init__(self, places: Places, keeps_files: bool, readings_kept: int = ROWS_KEPT) -> None:
         self.places = places
-        self.readings: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
+        self.readings: deque[tuple[Any, ...]] = deque(maxlen=readings_kept)
         self.intervals: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
         self.threads: dict[int, ThreadLog] = {}
         self.alarm: Any = None

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 import time
 from collections import deque
-from typing import Final
 
 import msgspec
 
@@ -14,13 +13,11 @@ from core.model.records import CycleRecord
 from core.model.spans import DEPTH, INDEX, NAMES
 from core.model.traced_cycles import StageCall
 from core.tracing.causes.evidence import ChosenCycle
-from core.tracing.causes.flight_recorder import FLIGHT_RECORDER, WINDOWS_MAX
+from core.tracing.causes.flight_recorder import CYCLES_KEPT, FLIGHT_RECORDER, WINDOWS_MAX
 from core.tracing.causes.selection import CycleSelection
 from core.tracing.causes.verdict import longest_stages
 from core.tracing.cycle_trace import CycleTrace
 from net.messages import Application, Channel
-
-CYCLES_KEPT: Final = 200
 
 
 class ChosenCycles:

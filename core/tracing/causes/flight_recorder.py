@@ -32,6 +32,8 @@ DROP_INTERVAL_NS: Final = 1_000_000_000
 EXCERPT_BYTES_MAX: Final = 256 << 10
 KEPT_BYTES_MAX: Final = 2 << 20
 """Memory for requested excerpts, which a monitor that attaches later gets too."""
+CYCLES_KEPT: Final = 200
+"""Number of cycles that a leader offers for tracing. Nobody requests the excerpt of an earlier one."""
 WINDOWS_MAX: Final = 16
 """Maximum number of excerpts in one request."""
 STEP_CPU_MAX_NS: Final = 5_000_000
@@ -277,7 +279,7 @@ class FlightRecorder:
         if len(packed := msgspec.msgpack.encode(values)) <= EXCERPT_BYTES_MAX:
             self._kept[cycle] = packed
             self._kept_bytes += len(packed)
-        while self._kept_bytes > KEPT_BYTES_MAX:
+        while self._kept_bytes > KEPT_BYTES_MAX or len(self._kept) > CYCLES_KEPT:
             self._kept_bytes -= len(self._kept.popitem(last=False)[1])
 
     def _events_between(self, start_ns: int, end_ns: int) -> bytes:

@@ -13,6 +13,8 @@ from core.probe.agent.stacks import code_reader
 from core.probe.agent.waits import Places, Wait
 from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, ThreadLog, Watch, clock_of
 
+READINGS_KEPT: Final = 3_000
+"""These cover a stall of 30 s, and at least 3 s of full speed. The recorder requests its excerpts every second."""
 _IDLE_CODE: Final = asyncio.Runner.run.__code__
 """The innermost Python function while uvloop waits for events."""
 _HAS_THREAD_CLOCKS: Final = sys.platform == "linux"
@@ -20,7 +22,7 @@ _HAS_THREAD_CLOCKS: Final = sys.platform == "linux"
 
 class LoopWatch(Watch):
     def __init__(self, places: Places) -> None:
-        super().__init__(places, keeps_files=True)
+        super().__init__(places, keeps_files=True, readings_kept=READINGS_KEPT)
         self._taking = threading.Lock()
         self._code_reader = lru_cache(maxsize=1)(code_reader)
 

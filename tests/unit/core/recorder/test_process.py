@@ -6,6 +6,8 @@ import asyncio
 import json
 import os
 import time
+from collections import deque
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -328,6 +330,26 @@ def test_a_damaged_recording_is_named_and_recording_resumes_once_it_is_moved(tmp
     assert len(recording.newest_cycles(99)) == 5
     assert recording._db.execute("SELECT count(*) FROM orders").fetchone() == (len(HEALTHY.orders),)
     recording.close()
+
+
+def test_a_cycle_record_leaves_memory_only_once_it_is_in_the_file(tmp_path):
+    written = recorder.WRITTEN_CYCLES_KEPT + 50
+    records = deque(replace(HEALTHY.cycles[0], cycle=number) for number in range(1, 3 * written + 1))
+    first_snapshot = replace(HEALTHY, cycles=tuple(records)[:written])
+    with closing(SessionRecording(tmp_path / "recording.duckdb")) as recording:
+        taking = recorder.Recorder(recording, 10**8)
+        taking.take(first_snapshot)
+        taking.drop_written(records)
+        assert records[0].cycle == 1
+
+        taking.write()
+        taking.take(replace(HEALTHY, cycles=tuple(records)))
+        taking.drop_written(records)
+        assert records[0].cycle == written + 1
+
+        taking.write()
+        taking.drop_written(records)
+        assert len(records) == recorder.WRITTEN_CYCLES_KEPT
 
 
 def test_the_heartbeat_is_called_only_while_the_swarm_trades(tmp_path, hook, monkeypatch):

@@ -71,6 +71,19 @@ def test_an_excerpt_has_rows_that_were_recorded_out_of_order_and_collections_tha
     assert [each.kind for each in excerpt.intervals] == [Pause.DISK, Pause.COLLECTION]
 
 
+def test_only_the_excerpts_of_the_cycles_that_a_leader_offers_are_kept():
+    recorder = flight_recorder.FlightRecorder()
+    recorder._loop = SimpleNamespace(id=1, read_ns=60 * MS, read=lambda: 0)
+    recorder._watch.readings.extend((at_ms * MS, 1, 0, 0, 0, 0) for at_ms in (0, 60))
+    for cycle in range(flight_recorder.CYCLES_KEPT + 1):
+        recorder.excerpts([(cycle, 20 * MS, 50 * MS)])
+
+    recorder._watch.readings.popleft()
+    dropped, kept = recorder.excerpts([(0, 20 * MS, 50 * MS), (1, 20 * MS, 50 * MS)])
+    assert not dropped
+    assert kept
+
+
 def test_evidence_is_kept_only_as_far_back_as_an_excerpt_can_begin(monkeypatch):
     second_ns = 1_000 * MS
     recorder = flight_recorder.FlightRecorder()
