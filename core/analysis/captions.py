@@ -34,8 +34,3 @@ class CaptionKind(Enum):
 def is_injected(caption: str) -> bool:
     """Return whether a caption names a node's fault, or a setting that injects delays or errors."""
     return CaptionKind.of(caption) is CaptionKind.FAULT or "(injected)" in caption
-
-
-def profiled_cycles_text(cycles: range) -> str:
-    """Return the leader's event about cycles without records. Monitors look for it in recordings too: do not reword."""
-    return f"cycles {cycles[0]} to {cycles[-1]} ran under the profiler and are excluded from statistics"

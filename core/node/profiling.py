@@ -1,4 +1,4 @@
-"""Samples a node for a profile of the cycle (`core.client.profile`), and keeps the cycles that it leads meanwhile."""
+"""Samples a node for a profile of the cycle, and keeps the cycles that it leads meanwhile."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Samples the gateway and the session's own venue for a profile of the cycle (`core.client.profile`)."""
+"""Samples the gateway and the session's own venue for a profile of the cycle."""
 
 from __future__ import annotations
 

@@ -67,3 +67,8 @@ class ProcessSamples(msgspec.Struct, frozen=True):
     """The folder of tradetui's packages on the member's host."""
     sys_path: list[str]
     sys_prefixes: list[str]
+
+
+def profiled_cycles_text(cycles: range) -> str:
+    """Return the leader's event about cycles without records. Monitors look for it in recordings too: do not reword."""
+    return f"cycles {cycles[0]} to {cycles[-1]} ran under the profiler and are excluded from statistics"
