@@ -74,7 +74,9 @@ def test_a_position_shrinks_whenever_its_target_is_zero_or_beyond(
     answer = f"Targets({signals}, sizes=0.1, rebalance={rebalance})"
     if is_built_in:  # their no-trade band is part of their signal, so they start outside it
         answer, opened = "", 1.0
-    agents = patch("core.strategy.trader.combine", return_value=Combined(np.array(signals), np.ones(2, np.uint8)))
+    agents = patch(
+        "core.strategy.methods.agents.combine", return_value=Combined(np.array(signals), np.ones(2, np.uint8))
+    )
     risk = {"daily_loss_fraction_max": daily_loss, "var_budget_fraction": var_budget, "order_rate_max_s": order_rate}
     with tempfile.TemporaryDirectory() as folder, agents:
         desk = Desk(Path(folder), answer, [*HISTORY, [close, close]], order_lots=order_lots, **risk)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
-from typing import Final
+from typing import Final, Self
 
 from core.node.leadership.exits import ExitSender
 
@@ -13,16 +12,30 @@ PATIENCE_S: Final = 0.25
 CHECK_INTERVAL_S: Final = 0.05
 
 
-async def send_exits_during(work: Awaitable[None], exits: ExitSender) -> bool:
-    """Await `work`, and return whether an exit was committed meanwhile. Raises like `ExitSender.advance`."""
-    ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    sending = asyncio.create_task(_send_until(ended, exits))
-    try:
-        await work
-        ended.set_result(None)
-        return await sending
-    finally:
-        sending.cancel()
+class ExitsMeanwhile:
+    """Sends urgent exits while its block runs; none without `exits`. Leaving it raises like `ExitSender.advance`."""
+
+    def __init__(self, exits: ExitSender | None) -> None:
+        self._exits = exits
+        self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._sending: asyncio.Task[bool] | None = None
+        self.has_committed = False
+        """Whether an exit was committed during the block."""
+
+    async def __aenter__(self) -> Self:
+        if self._exits is not None:
+            self._sending = asyncio.create_task(_send_until(self._ended, self._exits))
+        return self
+
+    async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        if self._sending is None:
+            return
+        try:
+            if error_type is None:
+                self._ended.set_result(None)
+                self.has_committed = await self._sending
+        finally:
+            self._sending.cancel()
 
 
 async def _send_until(ended: asyncio.Future[None], exits: ExitSender) -> bool:

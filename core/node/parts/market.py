@@ -66,7 +66,7 @@ def open_prices(
     bars = data.events
     assert isinstance(bars, LiveBars)
     if has_strategy:
-        trader.live_window = FitWindows(exchange.market, exchange.source, bars).window
+        trader.live.window = FitWindows(exchange.market, exchange.source, bars).window
     listings = watch_listings(
         exchange.market, exchange.source, exchange.pause, on_problem=partial(event, Severity.WARNING)
     )

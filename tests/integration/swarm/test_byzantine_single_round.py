@@ -259,13 +259,13 @@ def test_a_halt_keeps_a_leader_whose_proposals_cross_the_next_digests(
     propose = CycleRunner._propose
     late_steps = []
 
-    async def propose_late_after_a_halt(cycle: Any, step: int) -> Any:
+    async def propose_late_after_a_halt(cycle: Any, step: int, plan: Any) -> Any:
         prices = cycle._prices
         await asyncio.sleep(0.3)
         if prices._causes(step) != prices._own.causes(step):
             late_steps.append(step)
             await asyncio.sleep(prices.left_s(step) - 0.01)
-        return await propose(cycle, step)
+        return await propose(cycle, step, plan)
 
     async def run() -> set[int]:
         async with live_swarm(tmp_path, monkeypatch, "delay=60ms") as (venue, swarm):

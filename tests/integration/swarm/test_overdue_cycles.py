@@ -26,10 +26,10 @@ def test_a_waiting_cycle_and_a_frozen_leader_are_named_within_two_seconds(
     consult = Trader.consult
     delays_s: list[float] = []
 
-    async def stuck(trader: Trader, tracer: Any) -> None:
+    async def stuck(*arguments: Any, held: bool) -> Any:
         if delays_s:
             await asyncio.sleep(delays_s.pop())
-        await consult(trader, tracer)
+        return await consult(*arguments, held=held)
 
     async def trade() -> None:
         async with virtual_swarm(tmp_path, toggles="optimised", pace="2/s") as swarm:

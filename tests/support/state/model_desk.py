@@ -18,7 +18,7 @@ from core.runtime.settings import Settings
 from core.runtime.strategy_source import strategy_source
 from core.strategy.computation import Computation
 from core.strategy.trader import Trader
-from tests.support.state.trader import DATA, state_of, tracer_of_a_cycle
+from tests.support.state.trader import DATA, consult_at, state_of
 
 HEAD = """\
 import atexit, ctypes, multiprocessing, os, time
@@ -64,7 +64,7 @@ class ModelDesk:
         async def oldest_bars(stop: int, count: int, on_problem: object) -> MarketData:
             return replace(data, events=LiveBars(data.events.table(0, count)))
 
-        self.trader.live_window = oldest_bars
+        self.trader.live.window = oldest_bars
 
     @property
     def status(self) -> StrategyStatus:
@@ -76,9 +76,7 @@ class ModelDesk:
         return self.status.fit
 
     async def consult(self, step: int, *, held: bool = False) -> Computation:
-        tracer = tracer_of_a_cycle()
-        self.trader.ingest(step, tracer)
-        await self.trader.consult(tracer, held=held)
+        await consult_at(self.trader, step, held=held)
         return self.trader.computation
 
     async def fit_and_consult(self, step: int) -> Computation:

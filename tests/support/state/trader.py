@@ -9,7 +9,7 @@ import numpy as np
 
 from core.market.load import load_market
 from core.model.rules import NEWEST_RULES
-from core.model.toggles import BASELINE
+from core.model.toggles import BASELINE, DtwKernel
 from core.runtime.settings import Settings
 from core.state.generations import Generations
 from core.state.limits import limits_for_equity
@@ -65,3 +65,22 @@ def trader_in(folder, said=None, **settings):
     events = [] if said is None else said
     state = state_of(len(DATA.spec.symbols))
     return Trader(Settings(**settings), DATA, state, folder, lambda severity, text: events.append(text))
+
+
+async def plan_step(trader, step, kernel=DtwKernel.BATCH, tracer=None):
+    """Run a leader's stages in the order of `CycleRunner.run`, and return the proposals. Without a `kernel`, no
+    patterns are matched and no news is read."""
+    tracer = tracer or tracer_of_a_cycle()
+    prices = trader.ingest(step, tracer)
+    patterns = await trader.match_patterns(prices, kernel, tracer) if kernel else None
+    news = trader.read_news(tracer) if kernel else np.zeros(len(prices.closes))
+    memory = trader.query_memory(tracer)
+    signals = await trader.consult(patterns, news, tracer)
+    return trader.propose(trader.assess_risk(trader.vote(signals, memory, tracer), tracer), tracer)
+
+
+async def consult_at(trader, step, *, held=False):
+    """Return the strategies' signals at `step`, without patterns and news."""
+    tracer = tracer_of_a_cycle()
+    prices = trader.ingest(step, tracer)
+    return await trader.consult(None, np.zeros(len(prices.closes)), tracer, held=held)

@@ -15,7 +15,8 @@ from rich.console import Console
 from core.commands.research.risk import show_risk
 from core.market.load import load_market
 from core.runtime.settings import Settings
-from core.strategy.trader import GPU_CAPTION, Trader
+from core.strategy.patterns.stage import GPU_CAPTION
+from core.strategy.trader import Trader
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.gpu import NoDeviceError, available, library_distances_gpu, monte_carlo_losses_gpu
 from kernels.monte_carlo import monte_carlo_losses
@@ -43,7 +44,8 @@ from core.runtime.settings import Settings
 from core.market.load import load_market
 from core.tracing.tracer import CycleTracer
 from core.model.toggles import DtwKernel
-from core.strategy.trader import GPU_CAPTION, Trader
+from core.strategy.patterns.stage import GPU_CAPTION
+from core.strategy.trader import Trader
 data = load_market("us-stocks")
 found = {}
 for gpu in (False, True):
@@ -52,12 +54,10 @@ for gpu in (False, True):
     folder.mkdir()
     said = []
     trader = Trader(settings, data, None, folder, lambda severity, text: said.append(text))
-    assert (GPU_CAPTION in trader.captions) is (trader._matcher.on_gpu) is gpu
+    assert (GPU_CAPTION in trader.captions) is (trader._patterns.matcher.on_gpu) is gpu
     tracer = CycleTracer()
     tracer.begin()
-    trader.ingest(0, tracer)
-    asyncio.run(trader.match_patterns(DtwKernel.BATCH, tracer))
-    found[gpu] = trader._forecast
+    found[gpu] = asyncio.run(trader.match_patterns(trader.ingest(0, tracer), DtwKernel.BATCH, tracer))
     assert said == []
     trader.close()
 np.testing.assert_allclose(found[True].expected_return, found[False].expected_return, rtol=1e-4, atol=1e-9)

@@ -77,7 +77,7 @@ TRADE = """
 import asyncio, sys, tempfile
 from pathlib import Path
 from core.model.toggles import DtwKernel
-from tests.support.state.trader import trader_in, tracer_of_a_cycle
+from tests.support.state.trader import plan_step, trader_in
 
 def functions():
     modules = [module for name, module in sys.modules.items() if name.startswith("kernels.")]
@@ -86,16 +86,7 @@ def functions():
 warmed = {function: set(function.signatures) for function in functions()}
 trader = trader_in(Path(tempfile.mkdtemp()))
 for step, kernel in enumerate([*DtwKernel, *DtwKernel]):
-    tracer = tracer_of_a_cycle()
-    trader.ingest(step, tracer)
-    if kernel is not DtwKernel.PYTHON:
-        asyncio.run(trader.match_patterns(kernel, tracer))
-        trader.read_news(tracer)
-        trader.query_memory(tracer)
-        trader.vote(tracer)
-        trader.assess_risk(tracer)
-        trader.propose(tracer)
-    tracer.finish()
+    asyncio.run(plan_step(trader, step, None if kernel is DtwKernel.PYTHON else kernel))
 trader.close()
 assert any(function.stats.cache_hits for function in functions())
 """

@@ -33,9 +33,10 @@ async def until_orders(rig: Rig, count: int, timeout_s: float = PROMPT_S) -> Non
 def slow_down_strategy(patch: pytest.MonkeyPatch, delay_s: float) -> None:
     consult = CycleRunner._consult_strategy
 
-    async def consult_slowly(cycle: CycleRunner) -> None:
-        await consult(cycle)
+    async def consult_slowly(cycle, patterns, news):
+        signals = await consult(cycle, patterns, news)
         await asyncio.sleep(delay_s)
+        return signals
 
     patch.setattr(CycleRunner, "_consult_strategy", consult_slowly)
 

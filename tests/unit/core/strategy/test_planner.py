@@ -103,7 +103,7 @@ def test_the_strategy_sees_the_course_of_its_position(desk_of: MakeDesk, side: i
     seen = []
     for step in range(desk.steps):
         desk.trade(step)
-        market = desk.trader._question(desk.trader._step_inputs(), leads=False).market
+        market = desk.trader._user.question(desk.trader._user.inputs()).market
         seen.append(
             [each[0] for each in (market.entry_prices, market.bars_held, market.best_prices, market.worst_prices)]
         )
@@ -118,7 +118,7 @@ def test_orders_in_flight_count_in_positions_and_cash_alike(desk_of: MakeDesk) -
     desk = desk_of("Targets(ones if market.step == 0 else np.sign(market.positions), sizes=0.1)", [100, 100])
     desk.decide(desk.propose(0))
     assert desk.propose(1)["side"].tolist() == [0]
-    market = desk.trader._question(desk.trader._step_inputs(), leads=False).market
+    market = desk.trader._user.question(desk.trader._user.inputs()).market
     assert (market.positions.tolist(), market.cash, market.equity) == ([850.0], 915_000.0, 1_000_000.0)
 
 

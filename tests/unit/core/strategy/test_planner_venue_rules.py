@@ -118,7 +118,7 @@ def test_a_halted_instrument_takes_no_exposure_from_the_others(desk_of: MakeDesk
     desk = desk_of("Targets(ones * [1, 1, 0], sizes=0.05, rebalance=False)", [[100, 100, 100]])
     desk.state.limits = replace(desk.state.limits, gross_exposure_max=22_000_000, gross_exposure_soft=1)
     desk.state.portfolio.transfer(2, 1_400, -14_000_000, 10_000)
-    desk.trader.live_states = lambda step: ["halted", "trading", "halted"]
+    desk.trader.live.states = lambda step: ["halted", "trading", "halted"]
     if has_rules:
         publish(desk.state, rules(), rules(), rules())
     assert desk.propose(0)["quantity"].tolist() == [0, 500, 0]

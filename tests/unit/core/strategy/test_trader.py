@@ -30,19 +30,18 @@ from core.strategy.sizing import RiskConfig, var_calculation
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTimes
 from tests.support.market.recordings import panel
-from tests.support.state.trader import CASH, DATA, state_of, tracer_of_a_cycle, trader_in
+from tests.support.state.trader import CASH, DATA, plan_step, state_of, tracer_of_a_cycle, trader_in
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("patterns", [1, 6, 31])
 def test_a_library_smaller_than_the_neighbours_asked_for_is_matched_whole(tmp_path: Path, patterns: int) -> None:
     trader, tracer = trader_in(tmp_path, pattern_count=patterns), tracer_of_a_cycle()
-    trader.ingest(0, tracer)
+    prices = trader.ingest(0, tracer)
     expected = []
     for kernel in (DtwKernel.TOPK, DtwKernel.BATCH, DtwKernel.AUTO):
-        asyncio.run(trader.match_patterns(kernel, tracer))
-        assert trader._forecast is not None
-        expected.append(trader._forecast.expected_return)
+        forecast = asyncio.run(trader.match_patterns(prices, kernel, tracer))
+        expected.append(forecast.expected_return)
     trader.close()
     np.testing.assert_allclose(expected[0], expected[1], rtol=1e-5, atol=1e-9)
     np.testing.assert_array_equal(expected[1], expected[2])
@@ -53,14 +52,13 @@ def test_a_large_library_is_matched_in_parts_to_the_same_forecast(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kernel: DtwKernel
 ) -> None:
     trader, tracer = trader_in(tmp_path, pattern_count=100), tracer_of_a_cycle()
-    trader.ingest(0, tracer)
+    prices = trader.ingest(0, tracer)
     forecasts = []
     for cells, distances in ((10**9, 0), (1, 10**9), (1, 700), (1, 1)):
         monkeypatch.setattr("core.strategy.patterns.matcher.CELLS_AT_ONCE", cells)
         monkeypatch.setattr("core.strategy.patterns.matcher.DISTANCES_AT_ONCE", distances)
-        asyncio.run(trader.match_patterns(kernel, tracer))
-        assert trader._forecast is not None
-        forecasts.append(trader._forecast.expected_return)
+        forecast = asyncio.run(trader.match_patterns(prices, kernel, tracer))
+        forecasts.append(forecast.expected_return)
     trader.close()
     for other in forecasts[1:]:
         np.testing.assert_array_equal(forecasts[0], other)
@@ -73,23 +71,21 @@ def test_messages_are_answered_while_a_large_market_is_matched(tmp_path: Path, m
         return np.ones((len(windows), count), np.float32)
 
     async def turns_meanwhile() -> int:
-        turns, work = 0, asyncio.create_task(trader.match_patterns(DtwKernel.BATCH, tracer))
+        turns, work = 0, asyncio.create_task(trader.match_patterns(prices, DtwKernel.BATCH, tracer))
         while not work.done():
             turns += 1
             await asyncio.sleep(0)
-        await work
+        assert len((await work).deviation) == len(DATA.spec.symbols)
         return turns
 
     monkeypatch.setattr("core.strategy.patterns.matcher.library_distances_batch", matched)
     monkeypatch.setattr("core.strategy.patterns.matcher.postponed", tuple)
     trader, tracer = trader_in(tmp_path), tracer_of_a_cycle()
-    trader.ingest(0, tracer)
+    prices = trader.ingest(0, tracer)
     assert asyncio.run(turns_meanwhile()) <= 3, "a small one is matched at once"
-    cells = len(trader._matcher._patterns) * 64 * 13
+    cells = len(trader._patterns.matcher._patterns) * 64 * 13
     monkeypatch.setattr("core.strategy.patterns.matcher.CELLS_AT_ONCE", 5 * cells)
     assert 6 < asyncio.run(turns_meanwhile()) < 12, "a larger one in four parts"
-    assert trader._forecast is not None
-    assert len(trader._forecast.deviation) == len(DATA.spec.symbols)
     monkeypatch.setattr("core.strategy.patterns.matcher.CELLS_AT_ONCE", 1)
     assert asyncio.run(turns_meanwhile()) > 50, "one with more patterns than that in a thread"
     trader.close()
@@ -115,15 +111,14 @@ def test_a_new_lap_starts_without_the_headlines_of_the_last(tmp_path: Path) -> N
     tones = []
     for step in (steps - 1, steps):
         trader.ingest(step, tracer)
-        trader.read_news(tracer)
-        tones.append(trader._scores)
+        tones.append(trader.read_news(tracer))
     trader.close()
     fresh = trader_in(tmp_path)
     fresh.ingest(steps, tracer)
-    fresh.read_news(tracer)
+    fresh_tones = fresh.read_news(tracer)
     fresh.close()
     assert tones[0].any()
-    np.testing.assert_array_equal(tones[1], fresh._scores)
+    np.testing.assert_array_equal(tones[1], fresh_tones)
 
 
 def test_a_swarm_that_holds_nothing_yet_wants_no_more_than_its_value_at_risk_allows(tmp_path: Path) -> None:
@@ -139,21 +134,14 @@ def test_a_swarm_that_holds_nothing_yet_wants_no_more_than_its_value_at_risk_all
     )
     state = state_of(12)
     trader = Trader(Settings(), data, state, tmp_path, lambda severity, text: None)
-    tracer = tracer_of_a_cycle()
     cut = 0
     for step in range(20):
-        trader.ingest(step, tracer)
-        asyncio.run(trader.match_patterns(DtwKernel.BATCH, tracer))
-        trader.read_news(tracer)
-        trader.query_memory(tracer)
-        trader.vote(tracer)
-        trader.assess_risk(tracer)
-        rows = trader.propose(tracer)
+        rows = asyncio.run(plan_step(trader, step))
         weights = rows["target"] * trader.marks / CASH
         inputs = trader._steps.prices().inputs
         assert var_calculation(inputs, weights).worse <= RiskConfig().value_at_risk_max * (1 + 1e-9)
-        assert trader._sizing is not None
-        cut += trader._sizing.scale < 1.0
+        _, sizing = trader.step_facts().intent
+        cut += sizing.scale < 1.0
     trader.close()
     assert cut, "the limit never mattered"
 
@@ -239,13 +227,7 @@ def test_the_users_own_strategy_decides_in_place_of_the_agents_and_peers_judge_w
             await each.start()
         for step in (0, 1):
             tracer = tracer_of_a_cycle()
-            leader.ingest(step, tracer)
-            await leader.match_patterns(DtwKernel.BATCH, tracer)
-            leader.query_memory(tracer)
-            await leader.consult(tracer)
-            leader.vote(tracer)
-            leader.assess_risk(tracer)
-            proposals = leader.propose(tracer)
+            proposals = await plan_step(leader, step, tracer=tracer)
             await peer.foresee(step)
             found.append((proposals, peer.judge(step, proposals, time.time_ns()), tracer.finish()[1]))
         return found

@@ -65,7 +65,7 @@ def test_the_imported_class_decides_where_each_of_several_strategies_runs(tmp_pa
             await desk.trader.models.wait(1)
             assert desk.trader.takes_time
             await desk.trader.foresee(1)
-            assert desk.trader._view(leads=False).votes[0].tolist() == [1, 1, 1]
+            assert desk.trader._user.follower_signals().votes[0].tolist() == [1, 1, 1]
 
     asyncio.run(run())
 

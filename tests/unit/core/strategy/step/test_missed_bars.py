@@ -40,7 +40,7 @@ def test_missed_closes_are_replayed_in_order(
 ) -> None:
     desk = Desk(tmp_path, f"Targets({side} * ones, sizes=0.05, rebalance=False, {option})", [100, 100, 100, 100, 105])
     desk.trade(0)
-    desk.trader.live_missed = lambda step: {0: [100 * close for close in missed]}
+    desk.trader.live.missed = lambda step: {0: [100 * close for close in missed]}
     assert desk.propose(4)["reason"].tolist() == [reason]
 
 
