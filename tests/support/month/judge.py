@@ -123,7 +123,7 @@ class PositionJudge:
 
     def traded_by_hand(self, change: Decimal, locked: Decimal) -> None:
         """Record the owner's trade. A sale takes the position first, apart from what its stop order has `locked`."""
-        taken = max(0, min(-change, self._sellable - locked))
+        taken = max(0, min(-change, self.owned - locked))
         self.owned -= taken
         self._traded_by_hand += change + taken
 
