@@ -32,6 +32,7 @@ def state_of(instruments: int) -> Any:
     portfolio, limits = Portfolio(instruments, CASH), limits_for_equity(CASH)
     return SimpleNamespace(
         portfolio=portfolio,
+        entry_prices=portfolio.average_prices,
         limits=limits,
         toggles=BASELINE,
         parameters={},
