@@ -18,7 +18,7 @@ from core.backtest.engine import Backtester, Progress
 from core.backtest.live.terms import LiveTerms
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, time_text
-from core.cores import usable_cores
+from core.cores import usable_cores, usable_memory_bytes
 from core.launch.sweep_run import RUNS_MAX
 from core.market.errors import MarketDataError
 from core.runtime.module_command import hash_seed_exported
@@ -197,8 +197,9 @@ def _trials(
 
 def _processes_that_fit() -> int:
     """Return how many workers to start: one per core, or fewer if memory cannot hold a copy of the data for each."""
-    fit = int(psutil.virtual_memory().available // psutil.Process().memory_info().rss)
-    return max(1, min(usable_cores(), fit))
+    own_bytes = int(psutil.Process().memory_info().rss)
+    free_bytes = min(int(psutil.virtual_memory().available), usable_memory_bytes() - own_bytes)
+    return max(1, min(usable_cores(), free_bytes // own_bytes))
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import re
 import sys
 import tempfile
@@ -13,6 +12,7 @@ from typing import Final
 
 import duckdb
 
+from core.cores import usable_memory_bytes
 from core.market.choices import NOTHING_WANTED, Choices, Wanted, parse_choices
 from core.market.errors import DamagedMarketDataError, MarketDataError
 from core.market.events import MarketData
@@ -103,7 +103,7 @@ def _load(source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
 
 
 def _rows_that_fit() -> int:
-    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") // _BYTES_A_ROW
+    return usable_memory_bytes() // _BYTES_A_ROW
 
 
 def _load_recognised(

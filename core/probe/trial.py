@@ -376,8 +376,9 @@ def _copies_max() -> int:
 def _memory_bytes() -> int:
     """Return the size of the machine's memory, or the container's limit if that is smaller."""
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    with contextlib.suppress(OSError, ValueError), open("/sys/fs/cgroup/memory.max", "rb") as file:
-        return min(physical, int(file.read()))
+    for name in ("memory.max", "memory/memory.limit_in_bytes"):  # cgroup v2 and v1
+        with contextlib.suppress(OSError, ValueError), open(f"/sys/fs/cgroup/{name}", "rb") as file:
+            return min(physical, int(file.read()))
     return physical
 
 

@@ -1,14 +1,16 @@
-"""The usable cores follow the CPU affinity and the cgroup's quota."""
+"""The usable cores follow the CPU affinity and the cgroup's quota, and the usable memory the cgroup's limit."""
 
 from __future__ import annotations
 
 import os
 from pathlib import Path
 
+import psutil
 import pytest
 
+from core.backtest.grid import _processes_that_fit
 from core.commands.doctor.machine import CHECKS, DoctorError
-from core.cores import usable_cores
+from core.cores import usable_cores, usable_memory_bytes
 from core.runtime.machine import machine
 from core.runtime.settings import Settings
 from tests.support.paths import REPOSITORY
@@ -58,6 +60,29 @@ def test_a_container_on_cgroup_v1_finds_its_quota_at_the_mount_point(tmp_path: P
     }
     write(tmp_path, files)
     assert usable_cores() == cores
+
+
+@pytest.mark.parametrize(
+    ("group", "kind", "name", "unlimited"),
+    [
+        ("0::/pod/job", "cgroup2", "memory.max", "max"),
+        ("4:memory:/pod/job\n3:cpu:/other\n0::/", "cgroup", "memory.limit_in_bytes", "9223372036854771712"),
+    ],
+    ids=["v2", "v1"],
+)
+def test_the_smallest_memory_limit_counts(tmp_path: Path, group: str, kind: str, name: str, unlimited: str) -> None:
+    physical_bytes = psutil.virtual_memory().total
+    assert usable_memory_bytes() == physical_bytes
+    files = {
+        "cgroup": group,
+        "mountinfo": f"46 36 0:42 / {tmp_path}/mount rw - {kind} {kind} rw",
+        f"mount/pod/job/{name}": unlimited,
+    }
+    write(tmp_path, files)
+    assert usable_memory_bytes() == physical_bytes
+    write(tmp_path, {f"mount/pod/job/{name}": "3000000", f"mount/pod/{name}": "2000000"})
+    assert usable_memory_bytes() == 2_000_000
+    assert _processes_that_fit() == 1
 
 
 def test_doctor_and_results_state_the_usable_cores(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -308,7 +308,7 @@ def test_a_span_of_a_longer_recording(tmp_path: Path, sheet: Sheet, suffix: str)
 def test_more_rows_than_memory_holds_are_refused_with_the_way_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(load, "_rows_that_fit", lambda: 700)
+    monkeypatch.setattr(load, "usable_memory_bytes", lambda: 700 * load._BYTES_A_ROW)
     for suffix in (".csv", ".parquet"):
         path = panel(600).write(tmp_path / f"mine{suffix}")
         with pytest.raises(MarketDataError, match=r"1,800 rows are too many: .* from=2024-01-01,until=2024-02-01"):
