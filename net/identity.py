@@ -319,12 +319,20 @@ class Roster:
         replace_file(path, text.encode(), mode=0o644)
 
 
-def _create_key_file(path: Path, key: SigningKey) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    pem = Ed25519PrivateKey.from_private_bytes(bytes(key)).private_bytes(
+def prepare_key_parser() -> None:
+    """Parse a dummy key. OpenSSL sets itself up for the first key, in memory that later forks then share."""
+    serialization.load_pem_private_key(_pem(bytes(32)), password=None)
+
+
+def _pem(seed: bytes) -> bytes:
+    return Ed25519PrivateKey.from_private_bytes(seed).private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    create_secret(path, pem)
+
+
+def _create_key_file(path: Path, key: SigningKey) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    create_secret(path, _pem(bytes(key)))
 
 
 def _read_key_file(path: Path) -> SigningKey:

@@ -16,11 +16,12 @@ from typing import NoReturn
 from core.gateway.adapters.live_venue import take_leave_away
 from core.launch import supervisor
 from core.launch.forking import Forking, can_fork
+from core.launch.heap_gaps import fill_heap_gaps
 from core.launch.key_pipe import PIPE_VARIABLE, read_keys
 from core.launch.process import run_and_exit
 from core.runtime.kernel_compiling import KernelSwitch, all_compiled
 from core.runtime.plain_text import write_plain_errors
-from core.runtime.process_care import end_at_once, tune_garbage_collection
+from core.runtime.process_care import end_at_once, release_free_memory, tune_garbage_collection
 from core.runtime.session import Session
 
 
@@ -57,12 +58,14 @@ def preload() -> None:
     import core.gateway.process
     import core.node.node
     import core.recorder.process
+    import core.strategy.model_process.member
     import core.venue.process  # noqa: F401
-    from net.identity import quick_signature
+    from net.identity import prepare_key_parser, quick_signature
     from net.transport.fast_path import connection_type
 
     connection_type()  # imports the class that each member would otherwise import for its first link
     default_backend()  # likewise, for its first handshake
+    prepare_key_parser()
     quick_signature(bytes(32), b"")  # imports qh3, if it is installed
     if all_compiled():
         KernelSwitch()
@@ -91,6 +94,8 @@ def _begin(packed_market: bytes) -> Forking | str | None:
     preload()
     _load_market(Session(Path(sys.argv[1])), packed_market)
     tune_garbage_collection(collect=False)  # a collection would write to the pages that all share
+    release_free_memory()
+    fill_heap_gaps()
     return Forking.begin()
 
 
