@@ -18,6 +18,8 @@ FRAMES_MAX = 200
 SEPARATOR = "\x00"
 ATTRIBUTES = "\x01"
 _CLASS_ATTRIBUTE = "c"
+LOOP_FILE = "asyncio/runners.py"
+"""The file of the innermost Python function while uvloop waits for events."""
 
 
 class Level(StrEnum):

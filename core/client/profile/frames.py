@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from core.tracing.stacks import SEPARATOR, Level, frame_file, with_class
+from core.tracing.stacks import LOOP_FILE, SEPARATOR, Level, frame_file, with_class
 
 Stack = tuple[str, ...]
 """pyinstrument's frame identifiers, outermost first."""
@@ -24,7 +24,6 @@ GROUPS: Final = {
 """A stack that starts in one of these files is put below a plain name, which joins the several ways into that work."""
 SYNC_FILE: Final = "net/storage/files.py"
 """A call that blocks below this file waits for the disk."""
-_LOOP_FILE: Final = "asyncio/runners.py"
 _PASSERS: Final = ("<thread>", "core/node/faults.py")
 """Files whose functions only pass a call on, wherever in a stack they are."""
 _TIMERS: Final = ("core/tracing/", "core/probe/", "net/transport/traced_endpoint.py")
@@ -70,7 +69,7 @@ def _without_wrappers(stack: Sequence[str]) -> Stack:
     is_above_work = False
     for frame in reversed(stack):
         file = frame_file(frame)
-        if file.endswith(_LOOP_FILE):
+        if file.endswith(LOOP_FILE):
             break
         is_timer = file.startswith(_TIMERS)
         calls_base = bool(kept) and _method(frame) == _method(kept[-1]) and file != frame_file(kept[-1])

@@ -2,7 +2,8 @@
 
 A path says exactly how long a process computed or waited during a *visit*, a stretch in which it stays in one process
 and one stage. Each wait becomes a leaf. Many visits are too short for a sample, so the computing time of all visits to
-a process in a stage is pooled, and shared among their samples in proportion to CPU time.
+a process in a stage is pooled, and shared among their samples in proportion to CPU time. The sampler also rests,
+so an idle time that falls into a rest is shared out like the sampled idle times of that process and stage.
 """
 
 from __future__ import annotations
@@ -43,6 +44,8 @@ _TIMED: Final = (CycleCause.DISK, CycleCause.GARBAGE_COLLECTION)
 """The path knows exactly when these pauses were."""
 _IDLE: Final = (CycleCause.LOCK_OR_SLEEP, CycleCause.CHILD_PROCESS, CycleCause.UNKNOWN)
 """With these causes, the event loop may be waiting for a worker, or blocked in a function."""
+_READY: Final = (CycleCause.CPU_QUEUE, CycleCause.GIL, CycleCause.STOPPED)
+"""With these causes, a function uses no CPU time although it does not block."""
 _NOT_SLOWED: Final = (*_IDLE, CycleCause.DISK, CycleCause.NETWORK, CycleCause.STOPPED)
 
 
@@ -55,6 +58,7 @@ class Place(NamedTuple):
     stack: Stack
     is_slowed: bool
     """Whether sampling makes this part longer, as it does all computing."""
+    uses_cpu: bool = False
 
 
 class Member(NamedTuple):
@@ -78,6 +82,11 @@ class PathTimes:
         self._computing_ns: Counter[tuple[str, str]] = Counter()
         """By stage and process, the time that is still to be shared among `_sampled_ns`."""
         self._sampled_ns: dict[tuple[str, str], Counter[Stack]] = defaultdict(Counter)
+        self._idle_ns: Counter[tuple[str, str, CycleCause]] = Counter()
+        """By stage, process and cause, the time that is still to be shared among `_sampled_idle_ns`."""
+        self._sampled_idle_ns: dict[tuple[str, str, CycleCause], Counter[Stack]] = defaultdict(Counter)
+        self.samples: set[StackSample] = set()
+        """The samples that were taken on the paths."""
 
     def add(self, cycle: SampledCycle, path: Sequence[Segment], members: Mapping[str, Member]) -> None:
         """Add one cycle. `members` is keyed by the path's names of processes."""
@@ -87,10 +96,11 @@ class PathTimes:
     def times_ns(self) -> dict[Place, float]:
         times_ns: dict[Place, float] = defaultdict(float, self._placed_ns)
         for (stage, process), computing_ns in self._computing_ns.items():
-            weights = +self._sampled_ns[stage, process] or Counter({(TOO_SHORT,): 1})
-            scale = computing_ns / weights.total()
-            for stack, weight in weights.items():
-                times_ns[Place(stage, process, stack, is_slowed=True)] += scale * weight
+            for stack, length_ns in _shared(computing_ns, self._sampled_ns[stage, process], TOO_SHORT):
+                times_ns[Place(stage, process, stack, is_slowed=True, uses_cpu=True)] += length_ns
+        for (stage, process, cause), idle_ns in self._idle_ns.items():
+            for stack, length_ns in _shared(idle_ns, self._sampled_idle_ns[stage, process, cause], _leaf(cause, None)):
+                times_ns[Place(stage, process, stack, is_slowed=False)] += length_ns
         return times_ns
 
     def _add_visit(self, stage: str, process: str, segments: Sequence[Segment], members: Mapping[str, Member]) -> None:
@@ -100,8 +110,10 @@ class PathTimes:
         on_loop_ns: Counter[CycleCause] = Counter()
         for segment in segments:
             worked_ns = _by_workers(segment, members.get(employer), is_awaited=is_analysis)
-            for stack, length_ns in worked_ns.items():
-                self._placed_ns[Place(stage, employer, stack, is_slowed=True)] += length_ns
+            for sample, length_ns in worked_ns.items():
+                self.samples.add(sample)
+                uses_cpu = segment.cause in _COMPUTING
+                self._placed_ns[Place(stage, employer, sample.stack, is_slowed=True, uses_cpu=uses_cpu)] += length_ns
             on_loop_ns[segment.cause] += segment.end_ns - segment.start_ns - worked_ns.total()
 
         samples, origin_ns = members.get(process, Member(None, 0))
@@ -111,13 +123,28 @@ class PathTimes:
         loop = list(overlapping(samples.loop, start_ns, end_ns)) if isinstance(samples, SampledProcess) else []
         pauses = [(origin_ns + each.start_ns, origin_ns + each.end_ns) for each in segments if each.cause in _TIMED]
         self._sampled_ns[stage, process].update(_running_ns(loop, end_ns, pauses))
+        self.samples.update(sample for sample, _ in loop if sample.stack and sample.end_ns <= end_ns)
+        is_covered = 2 * sum(overlap_ns for _, overlap_ns in loop) >= end_ns - start_ns
         for cause, length_ns in (+on_loop_ns).items():
             if is_sampled and cause in _COMPUTING:
                 self._computing_ns[stage, process] += length_ns
-                continue
-            blocker = _blocker(loop) if cause in _IDLE else ()
-            stack = (*blocker, _leaf_below(blocker)) if blocker else (_leaf(cause, samples),)
-            self._placed_ns[Place(stage, process, stack, is_slowed=cause not in _NOT_SLOWED)] += length_ns
+            elif is_sampled and cause in _IDLE:
+                self._idle_ns[stage, process, cause] += length_ns
+                if is_covered:
+                    ready_ns = sum(on_loop_ns[each] for each in _READY)
+                    self._sampled_idle_ns[stage, process, cause] += _explain_idle(loop, cause, length_ns, ready_ns)
+            else:
+                stack = (_leaf(cause, samples),)
+                uses_cpu = cause in (*_COMPUTING, CycleCause.GARBAGE_COLLECTION)
+                self._placed_ns[Place(stage, process, stack, cause not in _NOT_SLOWED, uses_cpu)] += length_ns
+
+
+def _shared(total_ns: int, weights: Counter[Stack], default_leaf: str) -> Iterator[tuple[Stack, float]]:
+    """Divide a time among stacks in proportion to `weights`. If there are none, `default_leaf` gets all of it."""
+    weights = +weights or Counter({(default_leaf,): 1})
+    scale = total_ns / weights.total()
+    for stack, weight in weights.items():
+        yield stack, scale * weight
 
 
 def _by_stage(cycle: SampledCycle, path: Sequence[Segment]) -> Iterator[tuple[str, Segment]]:
@@ -131,9 +158,9 @@ def _by_stage(cycle: SampledCycle, path: Sequence[Segment]) -> Iterator[tuple[st
             yield stage if stage in STAGES else UNTIMED, replace(segment, start_ns=start_ns, end_ns=end_ns)
 
 
-def _by_workers(segment: Segment, member: Member | None, *, is_awaited: bool) -> Counter[Stack]:
-    """Return the ns of a segment in which the path is in a worker of `member`, by stack."""
-    worked: Counter[Stack] = Counter()
+def _by_workers(segment: Segment, member: Member | None, *, is_awaited: bool) -> Counter[StackSample]:
+    """Return the ns of a segment in which the path is in a worker of `member`, by sample."""
+    worked: Counter[StackSample] = Counter()
     if member is None or not isinstance(member.samples, SampledProcess):
         return worked
     is_in_job = bool(segment.thread) and segment.cause is not CycleCause.EVENT_LOOP
@@ -145,7 +172,7 @@ def _by_workers(segment: Segment, member: Member | None, *, is_awaited: bool) ->
         for sample, overlap_ns in overlapping(member.samples.workers, start_ns, start_ns + left_ns):
             if sample.stack:
                 taken_ns = min(overlap_ns, left_ns)  # Several workers may run at once.
-                worked[sample.stack] += taken_ns
+                worked[sample] += taken_ns
                 left_ns -= taken_ns
     return worked
 
@@ -177,9 +204,19 @@ def _running_ns(
     return weights
 
 
-def _blocker(loop: Sequence[tuple[StackSample, int]]) -> Stack:
-    """Return the stack that blocked the event loop longest during a visit; empty if the loop was mainly idle."""
-    blocked_ns: Counter[Stack] = Counter({(): BLOCKED_MIN_NS})
+def _explain_idle(
+    loop: Sequence[tuple[StackSample, int]], cause: CycleCause, idle_ns: int, ready_ns: int
+) -> Counter[Stack]:
+    """Divide a visit's idle time between the function that blocked the event loop longest, if any, and its cause.
+
+    A sample without CPU time may also have been preempted, so the visit's `ready_ns` are no evidence of blocking.
+    """
+    stalled_ns: Counter[Stack] = Counter({(): 0})
     for sample, overlap_ns in loop:
-        blocked_ns[sample.stack] += min(sample.end_ns - sample.start_ns - sample.cpu_ns, overlap_ns)
-    return max(blocked_ns, key=blocked_ns.__getitem__)
+        stalled_ns[sample.stack] += min(sample.end_ns - sample.start_ns - sample.cpu_ns, overlap_ns)
+    blocker = max(stalled_ns, key=stalled_ns.__getitem__)
+    blocked_ns = min(stalled_ns[blocker] - ready_ns, idle_ns)
+    leaf = (_leaf(cause, None),)
+    if not blocker or blocked_ns < BLOCKED_MIN_NS:
+        return Counter({leaf: idle_ns})
+    return Counter({(*blocker, _leaf_below(blocker)): blocked_ns, leaf: idle_ns - blocked_ns})

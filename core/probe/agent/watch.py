@@ -333,7 +333,9 @@ class Watch:
         frozen_ns = min(late_ns, end - start - (process_after_ns - process_ns))
         # A thread that waits for the interpreter lock wakes at every switch interval, and a frozen one does not.
         if start and frozen_ns > LATE_NS and switches_after - switches <= (3 if slept_s else 5) + frozen_ns / 20e6:
-            self._freezes.append((end - late_ns, end, frozen_ns))
+            # The lock's holder may have waited for a processor, so that nothing ran during the watchdog's timed waits.
+            lock_waits = max(0, switches_after - switches - 2)
+            self._freezes.append((end - late_ns, end, frozen_ns - int(lock_waits * sys.getswitchinterval() * 1e9)))
         return late_ns > LATE_NS
 
     def take_collections(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Coroutine
 from typing import Any, Final
@@ -13,6 +14,7 @@ from core.probe.agent.stacks import awaiting_frames, stack_of
 from core.probe.agent.waits import Wait, module_of
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER, telling_places
 from core.tracing.hangs.log import OVERDUE_MIN_MS, HangLog, UsualTimes, cause_of
+from core.tracing.thread_sampling import running_profiles
 
 HANGS_SENT: Final = 3
 """Every status repeats the latest hangs; monitors and the recorder remember earlier ones."""
@@ -34,6 +36,8 @@ class LeaderHangs:
         self._started_ns = 0
         self._start_s = 0.0
         self._looked_s = 0.0
+        self._profiled_s = -math.inf
+        """When a profile was last seen running. It slows the cycle, which must not count as a hang or as usual."""
 
     def watch(self, cycle: _Cycle, number: int) -> _Cycle:
         """Note that `cycle` begins, and return it for the caller to await."""
@@ -47,7 +51,9 @@ class LeaderHangs:
     def note_success(self) -> None:
         ms = 1e3 * (time.monotonic() - self._start_s)
         self._end(HangState.ENDED, ms)
-        if self._is_warm or ms < OVERDUE_MIN_MS:  # As the only usual time, a long warm-up would hide the next hang.
+        is_profiled = bool(running_profiles) or self._profiled_s >= self._start_s
+        # As the only usual time, a long warm-up would hide the next hang.
+        if not is_profiled and (self._is_warm or ms < OVERDUE_MIN_MS):
             self._usual.add(ms)
         self._is_warm = True
 
@@ -60,6 +66,8 @@ class LeaderHangs:
             self._setup = setup
             self._is_warm = False
             self._usual = UsualTimes()
+        if running_profiles:
+            self._profiled_s = time.monotonic()
         if self._cycle is not None and time.monotonic() >= self._looked_s + LOOK_NS / 1e9:
             self._looked_s = time.monotonic()
             self._look(node)
@@ -69,6 +77,9 @@ class LeaderHangs:
         frames = awaiting_frames(self._cycle)[::-1]
         if not frames:
             self._end(HangState.FAILED)
+            return
+        since_profile_ms = 1e3 * (self._looked_s - self._profiled_s)
+        if since_profile_ms < self._usual.limit_ms and not self._log.open:
             return
         wait = Wait.UNKNOWN  # The place tells whom the leader awaits, but not why that member is late.
         job = FLIGHT_RECORDER.running_job()

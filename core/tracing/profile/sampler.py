@@ -1,8 +1,16 @@
-"""Samples a node, gateway or venue with pyinstrument, for as long as a monitor renews its lease."""
+"""Samples a node, gateway or venue with pyinstrument, for as long as a monitor renews its lease.
+
+pyinstrument's hook runs at every call, which doubles the cost of Python code: of the cycle, but also of heartbeats and
+status reports. On a saturated machine those then use up most of the swarm's share, and a cycle can take five times as
+long. So a member works under the hook for at most `FULL_SAMPLING_NS`, and then only in short slices with longer rests
+between them. However busy the machine is, the member runs at full speed for most of the time.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import random
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
@@ -11,24 +19,62 @@ from pyinstrument.stack_sampler import get_stack_sampler
 
 from core.model.control_requests import SampleRequest, SampleStep
 from core.tracing.profile.table import SampleTable
-from core.tracing.thread_sampling import TimedSample, running_profiles
+from core.tracing.thread_sampling import FULL_SAMPLING_NS, TimedSample, running_profiles
 
 INTERVAL_S: Final = 0.0005
 """A member often works for less than a millisecond between two messages, and such work must get samples too."""
 LEASE_S: Final = 5.0
 """Sampling ends this long after the last request, so a monitor that vanishes cannot leave a member slow."""
 COLLECT_WITHIN_S: Final = 20.0
+SLICE_S: Final = 0.02
+REST_FACTORS: Final = (3.0, 5.0)
+"""The range of a rest's length, in slices. It is random, so that the slices do not keep step with the cycles."""
 
 
 class ProfilerBusyError(ValueError):
     """Another profile is being taken, perhaps for a monitor that has lost its link and now repeats the request."""
 
 
+class _Slices:
+    """Installs pyinstrument's hook on the event loop's thread, and removes it for the rests."""
+
+    def __init__(self, table: SampleTable) -> None:
+        self._table = table
+        self._is_hooked = False
+        self._begin()
+
+    def stop(self) -> None:
+        self._timer.cancel()
+        self._unhook()
+
+    def _begin(self) -> None:
+        if not self._is_hooked:
+            self._is_hooked = True
+            self._table.skip_to_now()
+            # A `Profiler` would keep every sample's frames as new strings, without their time and without a bound.
+            get_stack_sampler().subscribe(self._table.add_own, desired_interval=INTERVAL_S, use_async_context=False)
+        self._timer = asyncio.get_running_loop().call_later(SLICE_S, self._end, time.monotonic())
+
+    def _end(self, start_s: float) -> None:
+        if self._table.busy_ns < FULL_SAMPLING_NS:
+            self._begin()
+            return
+        self._unhook()
+        slice_s = time.monotonic() - start_s  # A busy loop ends its slice late.
+        self._timer = asyncio.get_running_loop().call_later(slice_s * random.uniform(*REST_FACTORS), self._begin)
+
+    def _unhook(self) -> None:
+        if self._is_hooked:
+            self._is_hooked = False
+            get_stack_sampler().unsubscribe(self._table.add_own)
+
+
 @dataclass(slots=True)
 class _Profile:
     monitor: int
     number: int
-    table: SampleTable = field(default_factory=SampleTable)
+    table: SampleTable
+    slices: _Slices
     from_workers: list[TimedSample] = field(default_factory=list)
     is_sampling: bool = True
 
@@ -89,16 +135,15 @@ class ProcessSampler:
         if request.step is not SampleStep.SAMPLE:
             raise ValueError("the samples are gone, because the process has restarted or the profile has expired")
         self.end()
-        profile = self._profile = _Profile(monitor, request.profile)
+        table = SampleTable()
+        profile = self._profile = _Profile(monitor, request.profile, table, _Slices(table))
         running_profiles.append(profile.from_workers)
-        # A `Profiler` would keep every sample's frames as new strings, without their time and without a bound.
-        get_stack_sampler().subscribe(profile.table.add_own, desired_interval=INTERVAL_S, use_async_context=False)
         return profile
 
     def _stop_sampling(self, profile: _Profile) -> None:
         if profile.is_sampling:
             profile.is_sampling = False
-            get_stack_sampler().unsubscribe(profile.table.add_own)
+            profile.slices.stop()
             running_profiles[:] = [each for each in running_profiles if each is not profile.from_workers]
 
     def _take_workers_samples(self, profile: _Profile) -> None:

@@ -15,6 +15,7 @@ from pyinstrument.session import Session as ProfileSession
 
 from core.own_packages import root
 from core.tracing.profile.messages import EMPTY_STACK, PACKED_BYTES_MAX, ROW, ProcessSamples
+from core.tracing.stacks import LOOP_FILE, frame_file
 from core.tracing.thread_sampling import TimedSample
 
 ROWS_MAX: Final = 20_000
@@ -30,15 +31,25 @@ class SampleTable:
         self._loop: deque[bytes] = deque(maxlen=ROWS_MAX)
         self._workers: deque[bytes] = deque(maxlen=ROWS_MAX)
         self.start_ns = time.perf_counter_ns()
-        self._last_ns = self.start_ns
+        self.busy_ns = 0
+        """The sampled time in which the event loop had work, including its waits for a CPU."""
+        self.skip_to_now()
+
+    def skip_to_now(self) -> None:
+        """Leave the time since the calling thread's previous sample out of its next one."""
         self._last_cpu_ns = time.thread_time_ns()
+        self._last_ns = time.perf_counter_ns()
 
     def add_own(self, stack: list[str], *_: object) -> None:
         """Add a sample of the calling thread, which covers the time since its previous sample."""
         now_ns = time.perf_counter_ns()
         cpu_ns = time.thread_time_ns()
         self._loop.append(ROW.pack(now_ns, now_ns - self._last_ns, cpu_ns - self._last_cpu_ns, self._number(stack)))
-        self._last_ns = now_ns
+        # The kernel often preempts a thread that reads its CPU time. That wait must not count as the next function's.
+        end_ns = time.perf_counter_ns()
+        is_idle = frame_file(stack[-1]).endswith(LOOP_FILE)
+        self.busy_ns += end_ns - (now_ns if is_idle else self._last_ns)
+        self._last_ns = end_ns
         self._last_cpu_ns = cpu_ns
 
     def add_workers(self, samples: Iterable[TimedSample]) -> None:

@@ -71,6 +71,31 @@ def test_a_function_that_blocks_the_loop_is_named():
     assert found == {"strategy_execution node-0 signals [blocked]": 4}
 
 
+def test_a_function_that_was_preempted_is_not_said_to_block():
+    path = [(0, 1, COMPUTING, "node-0"), (1, 2, CycleCause.UNKNOWN, "node-0"), (2, 40, CycleCause.CPU_QUEUE, "node-0")]
+    members = {"node-0": sampled([(0, 38, 1, CHECK), (38, 40, 0, [])])}
+    assert joined([(ORDERS, 0, 40)], path, members) == {
+        "order_execution node-0 check": 1,
+        "order_execution node-0 [unexplained]": 1,
+        "order_execution node-0 [waiting for a CPU]": 38,
+    }
+
+
+def test_time_in_which_the_sampler_rests_is_shared_out_like_the_sampled_time():
+    visit = [(0, 2, COMPUTING, "gateway"), (2, 8, CycleCause.LOCK_OR_SLEEP, "gateway")]
+    path = [
+        *visit,
+        (8, 10, CycleCause.NETWORK, "node-0"),
+        *((start + 10, end + 10, *rest) for start, end, *rest in visit),
+    ]
+    members = {"gateway": sampled([(0, 2, 2, CHECK), (2, 8, 0, WRITE)])}
+    assert joined([(ORDERS, 0, 18)], path, members) == {
+        "order_execution gateway check": 4,
+        "order_execution gateway write [blocked]": 12,
+        "order_execution node-0 [network]": 2,
+    }
+
+
 def test_a_sync_that_the_path_has_missed_is_the_disk():
     members = {"node-0": sampled([(0, 4, 0, ["net/storage/files.py:sync_file", "<built-in>:fdatasync"])])}
     found = joined([(ORDERS, 0, 4)], [(0, 4, CycleCause.UNKNOWN, "node-0")], members)

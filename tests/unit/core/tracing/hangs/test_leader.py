@@ -68,3 +68,27 @@ def test_a_long_warm_up_does_not_become_the_usual_time(monkeypatch: pytest.Monke
     with closing(hangs.watch(asyncio.sleep(0, MagicMock()), 2)):
         clock.return_value += WARM_UP_S
         assert [(each.cycle, each.usual_ms) for each in hangs.latest(0)] == [(2, None)]
+
+
+def test_a_profiled_cycle_is_neither_usual_nor_a_hang_unless_it_stays_overdue_afterwards(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    clock = MagicMock(return_value=100.0)
+    profiles: list[object] = []
+    monkeypatch.setattr("core.tracing.hangs.leader.time", MagicMock(monotonic=clock))
+    monkeypatch.setattr("core.tracing.hangs.leader.running_profiles", profiles)
+    hangs = LeaderHangs()
+    for cycle, seconds in enumerate([0.25, 6.0, 6.0], 1):
+        with closing(hangs.watch(asyncio.sleep(0, MagicMock()), cycle)):
+            clock.return_value += seconds
+            assert not hangs.latest(0)
+            hangs.note_success()
+        profiles[:] = [[]]
+    with closing(hangs.watch(asyncio.sleep(0, MagicMock()), 4)):
+        clock.return_value += 6.0
+        assert not hangs.latest(0)
+        profiles.clear()
+        clock.return_value += 0.75
+        assert not hangs.latest(0)
+        clock.return_value += 0.75
+        assert [(each.cycle, each.usual_ms) for each in hangs.latest(0)] == [(4, 250.0)]

@@ -2,12 +2,15 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import threading
 import time
+from itertools import pairwise
 
 import pytest
 
 from core.client.profile.samples import SampledProcess
 from core.model.control_requests import SampleRequest, SampleStep
+from core.tracing import thread_sampling
 from core.tracing.profile import sampler, table
 from core.tracing.profile.sampler import ProcessSampler, ProfilerBusyError
 from core.tracing.profile.table import SampleTable
@@ -38,6 +41,49 @@ def test_the_loop_and_its_workers_are_sampled_with_their_times_and_only_on_reque
     )
     assert start_ns < in_loop.start_ns < in_loop.end_ns < in_thread.end_ns < time.perf_counter_ns()
     assert sampled(work) is work
+
+
+def test_a_busy_loop_runs_without_the_hook_for_most_of_a_profile(monkeypatch):
+    monkeypatch.setattr(sampler, "FULL_SAMPLING_NS", 1_000_000)
+
+    async def work_for_three_rests() -> list[tuple[float, bool]]:
+        """Return the times at which the hook was installed or removed."""
+        member = ProcessSampler()
+        changes = [(time.monotonic(), True)]
+        while len(changes) < 7:
+            member.execute(SAMPLE)
+            work()
+            await asyncio.sleep(0)
+            is_hooked = sys.getprofile() is not None
+            if is_hooked != changes[-1][1]:
+                changes.append((time.monotonic(), is_hooked))
+        member.end()
+        return changes
+
+    seconds = {True: 0.0, False: 0.0}
+    for (start_s, is_hooked), (end_s, _) in pairwise(asyncio.run(asyncio.wait_for(work_for_three_rests(), 30))):
+        seconds[is_hooked] += end_s - start_s
+    assert seconds[False] > seconds[True]
+    assert sys.getprofile() is None
+
+
+def test_a_long_job_is_freed_of_the_hook_and_still_sampled(monkeypatch):
+    monkeypatch.setattr(thread_sampling, "FULL_SAMPLING_NS", 1_000_000)
+    samples = []
+    monkeypatch.setattr(thread_sampling, "running_profiles", [samples])
+    looks = threading.Semaphore(0)
+    frames_now = sys._current_frames
+    monkeypatch.setattr(sys, "_current_frames", lambda: looks.release() or frames_now())
+
+    def later_work() -> None:
+        assert all(looks.acquire(timeout=30) for _ in range(3))
+
+    with thread_sampling.sampled_thread():
+        work()
+        assert sys.getprofile() is None
+        looks = threading.Semaphore(0)
+        later_work()
+    assert {"work", "later_work"} <= {frame.partition("\0")[0] for stack, _, _ in samples for frame in stack}
 
 
 def test_sampling_ends_when_its_monitor_vanishes(monkeypatch):
