@@ -10,14 +10,15 @@ from pathlib import Path
 from core.market.spec import MarketSpec
 from core.model.orders import PREFIX, STOP_PREFIX, OrderRequest, client_order_id
 from core.model.toggles import parse_toggles
-from core.node.gossip import HASH_EVERY_ENTRIES
 from core.node.history import EntryOrders, entry_orders
 from core.runtime.session import Session
 from core.runtime.session.market import market_spec
 from core.state.entries import OpenDecision
+from core.state.genesis import session_genesis
+from core.state.hashing import HASH_EVERY_ENTRIES
 from core.state.machine import SwarmState
 from core.state.signed_changes import MODE_OF
-from core.state.snapshot import restore_snapshot, session_genesis
+from core.state.snapshot import restore_snapshot
 from net.consensus.certificate import unwrapped
 from net.consensus.effects import Commit, RestoreState
 from net.consensus.payload_batch import PayloadBatchError, payloads_of

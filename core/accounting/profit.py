@@ -89,7 +89,7 @@ def equity_curve(session: Session) -> EquityCurve:
     from core.accounting.ledger.totals import Ledger, rows_of
     from core.accounting.ledger.trading_record import read_record
     from core.runtime.session.takeover import read_opening
-    from core.state.snapshot import starting_portfolio
+    from core.state.genesis import starting_portfolio
 
     record = read_record(session, {})
     ledger = Ledger([record])

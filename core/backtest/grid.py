@@ -21,9 +21,9 @@ from core.backtest.period import BARS_MIN, Period, time_text
 from core.cores import usable_cores, usable_memory_bytes
 from core.launch.sweep_run import RUNS_MAX
 from core.market.errors import MarketDataError
+from core.model.parameter_names import is_parameter
 from core.runtime.module_command import hash_seed_exported
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_source import is_parameter
 from core.strategy.load import StrategyError
 from core.strategy.mining.workers import DaskCluster, LocalProcesses, WorkersError
 from core.strategy.user.tracebacks import WorkerError, user_traceback

@@ -24,7 +24,7 @@ from core.market.load import market_files
 from core.market.shipped import SHIPPED_MARKETS
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import strategy_sources
-from core.state.snapshot import starting_portfolio
+from core.state.genesis import starting_portfolio
 from core.strategy.api import Strategy
 
 

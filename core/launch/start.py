@@ -8,7 +8,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -16,6 +16,7 @@ from rich.console import Console
 
 from core.formats import format_amount
 from core.gateway.adapters.live_venue import give_leave, holdings_notice
+from core.gateway.adapters.view import view_exchange
 from core.launch import early_supervisor
 from core.launch.host import host_processes
 from core.launch.key_pipe import supervisor_options
@@ -30,17 +31,16 @@ from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
 from core.runtime.module_command import module_command
-from core.runtime.project.project import changed_files
 from core.runtime.registry.account import account_of
 from core.runtime.registry.overlap import last_stopped_at
 from core.runtime.registry.stranded import refuse_occupied_folder
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SessionError, SupervisorStatus, create_session, stop_session
 from core.runtime.session.attendance import Attendance
+from core.runtime.session.edits import changed_strategy_notice
 from core.runtime.session.presence import has_folder
 from core.runtime.session.takeover import must_own_positions
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_source import strategy_sources
 from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
 if TYPE_CHECKING:
@@ -159,21 +159,6 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     return StartedSwarm(session, process)
 
 
-def changed_strategy_notice(session: Session) -> str:
-    """Return a warning if the user has edited a strategy's files since the session copied them; otherwise ''."""
-    folder = session.directory / "strategy"
-    if not folder.is_dir():
-        return ""
-    files = [source.file for source in strategy_sources(session.settings().strategy) if source.file is not None]
-    if not (changed := changed_files(files, folder)):
-        return ""
-    more = f" and {len(changed) - 1:,} more of the strategy's files" if len(changed) > 1 else ""
-    return (
-        f"{changed[0]}{more} changed after this session was created, and the session runs its stored copy; to run the "
-        "edited strategy, stop this session and repeat the command that created it"
-    )
-
-
 def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subprocess.Popen[bytes]:
     with log_file.open("ab") as log, supervisor_options() as options:
         return subprocess.Popen(
@@ -262,30 +247,6 @@ def take_from_exchange(
 def reads_account(settings: Settings) -> bool:
     """Return whether a new session starts from the balances of an account at an exchange."""
     return bool(settings.venue_address) and settings.gateway_protocol != "fix"
-
-
-def view_exchange(settings: Settings, traded: Instruments | OpenedMarket) -> ExchangeView:
-    """Fetch the exchange's order rules, prices and account. Raises ConfigError if the exchange cannot be used."""
-    from core.gateway.adapters.factory import look_at
-    from core.gateway.adapters.preflight import clock_trouble
-    from core.gateway.connector import ConnectorError
-
-    symbols = traded.symbols if isinstance(traded, Instruments) else traded.market.traded.symbols
-
-    async def look() -> ExchangeView:
-        async with look_at(settings, symbols) as exchange:
-            view = await exchange.view()
-            return replace(view, key_refusal=await exchange.key_refusal(view))
-
-    try:
-        view = asyncio.run(look())
-    except (ConnectorError, OSError) as error:
-        raise ConfigError(
-            f"{mask_url(settings.venue_address)}: {error}; `tradetui doctor --venue` shows details"
-        ) from None
-    if not settings.market and (trouble := clock_trouble(view)):  # a live market has the exchange's clock
-        raise ConfigError(f"{mask_url(settings.venue_address)}: {trouble}")
-    return view
 
 
 def describe_account(view: ExchangeView, taken: Settings, say: Callable[[str], None]) -> None:

@@ -24,3 +24,11 @@ class OrderTimes(msgspec.Struct, frozen=True, omit_defaults=True):
     def all_ms(self) -> tuple[float, ...]:
         """The times of all orders. Statistics use these, so that losing an order cannot improve them."""
         return self.filled_ms + self.unfilled_ms + self.expired_ms + self.waiting_ms
+
+
+class Acknowledgement(msgspec.Struct, frozen=True):
+    """The times of the venue's first acknowledgement of an order of a live step."""
+
+    step: int
+    since_close_ms: float
+    round_trip_ms: float

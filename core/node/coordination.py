@@ -20,9 +20,10 @@ from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.plans.leading import LeaderPlans
 from core.runtime.settings import Settings
-from core.state.deadlines import Deadlines, deadlines_of
+from core.state.deadlines import Deadlines
 from core.state.entries import DecisionBatch, ReportBatch, SignedOpinions, encode_decisions, encode_reports
 from core.state.limits import reduces_only
+from core.state.order_terms import deadlines_of
 from core.state.plan_messages import PlanRefusedError
 from core.strategy.trader import Trader
 from core.tracing.coordination import with_steps_timed

@@ -22,12 +22,12 @@ from core.market.live.quiet_period import QUIET
 from core.model.node_status import PeerNews
 from core.model.rules import NEWEST_RULES
 from core.node.faults import Wire
+from core.state.hashing import HASH_EVERY_ENTRIES
 from core.state.limits import worst_exposure
 from core.state.machine import SwarmState
 from net.consensus.gossip import Gossip
 from net.messages import GossipDigest, GossipMessage
 
-HASH_EVERY_ENTRIES: Final = 64
 HASHES_TOLD: Final = 16
 HASHES_KEPT: Final = 1_024
 LIVE_S: Final = 2.0

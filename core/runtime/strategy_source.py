@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from math import isfinite
 from pathlib import Path
 
+from core.model.parameter_names import is_parameter
 from core.runtime.project.imports import modules_beside
 from core.runtime.project.manifest import enclosing_copy
 
@@ -111,18 +112,6 @@ def strategy_source(text: str) -> StrategySource:
     if class_name.isidentifier() and all(part.isidentifier() for part in place.split(".")):
         return StrategySource(None, place, class_name)
     raise ValueError(f"must be {FORMS}")
-
-
-PARAMETER_CHARACTERS_MAX = 100
-
-
-def is_parameter(name: object) -> bool:
-    """Return whether `name` is a valid parameter name: `steps`, or `my_strategy.steps` with several strategies."""
-    return (
-        isinstance(name, str)
-        and len(name) <= PARAMETER_CHARACTERS_MAX
-        and re.fullmatch(r"\w+(\.\w+)?", name) is not None
-    )
 
 
 def parse_parameters(text: str) -> dict[str, float]:

@@ -5,25 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from core.model.orders.rules import OrderGrid
-from core.runtime.settings import Settings
 from core.state.entries import OpenDecision
 from core.state.limits import Limits
 
 USUAL_FEE_PPM: Final = 1_000
 """The taker fee of the embedded venue on a recording, in millionths of the traded value."""
 _MILLION: Final = 1_000_000
-
-
-def reserved_fee_ppm(settings: Settings, listed_ppm: int = USUAL_FEE_PPM) -> int:
-    """Return the fee for which orders leave cash, in millionths. `listed_ppm` is a live market's public taker fee.
-
-    An account at an outside venue may pay more than the public fee, and the nodes cannot read its rate.
-    """
-    if settings.venue_address:
-        return 2 * max(listed_ppm, USUAL_FEE_PPM)
-    if settings.venue_fee_bps >= 0:
-        return round(settings.venue_fee_bps * 100)
-    return max(listed_ppm, 0)
 
 
 def fee_quanta(value_quanta: int, fee_ppm: int) -> int:

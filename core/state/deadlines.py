@@ -8,12 +8,6 @@ whose clock is behind resigns instead of deciding orders that expire unsent. Vot
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
-
-from core.runtime.settings import Settings
-
-INSTRUMENT_MS: Final = 10
-"""Added to the lifetime for each instrument, because a large market takes longer to decide and to send."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +30,3 @@ class Deadlines:
 
     def is_half_over(self, deadline_ms: int, now_ms: int) -> bool:
         return 2 * (deadline_ms - now_ms) < self.lifetime_ms
-
-
-def deadlines_of(settings: Settings, instruments: int) -> Deadlines:
-    lifetime_ms = round(settings.order_lifetime_s * 1e3) + INSTRUMENT_MS * instruments
-    return Deadlines(lifetime_ms, round(settings.clock_skew_max_ms))

@@ -22,7 +22,7 @@ from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE
 from core.model.records import OrderState
 from core.model.stops import Distances, Firing
 from core.model.toggles import Serialization
-from core.runtime.session import GATEWAY_ID
+from core.runtime.session.members import GATEWAY_ID
 from core.state.generations import Candidacy, decode_candidacy, encode_candidacy
 from core.state.portfolio import ClosedTrade, Fill
 from core.state.record_timing import decode_records, encode_records

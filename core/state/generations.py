@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any, Final
 
-from core.runtime.session import GATEWAY_ID
+from core.runtime.session.members import GATEWAY_ID
 from net.identity import SIGNATURE_BYTES, verify_signature
 
 NONCE_BYTES: Final = 16

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from typing import Protocol
+from typing import Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -105,3 +105,6 @@ def hash_state(state: HashedState) -> bytes:
     if state.live_bars is not None:
         parts.append(repr((state.cycles_decided, state.live_bars.to_row())).encode())
     return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()
+
+
+HASH_EVERY_ENTRIES: Final = 64

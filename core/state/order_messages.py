@@ -14,10 +14,10 @@ import msgspec
 from core.model.conditions import Condition
 from core.model.messages import OrderKind
 from core.model.node_status import ExitObstacle
+from core.model.order_times import Acknowledgement
 from core.model.records import VenueState
 from core.state.exits import DueExit
 from core.state.stops import WantedStop
-from core.tracing.order_latency import Acknowledgement
 from net.consensus.certificate import FIRST_RULES
 from net.messages import Application, Channel, Mode
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from core.gateway.adapters.preflight import ExchangeView
-from core.launch.start import view_exchange
+from core.gateway.adapters.view import view_exchange
 from core.market.spec import Instruments
 from core.market.symbols import plain_symbol
 from core.runtime.registry.account import Account, account_of

@@ -51,6 +51,7 @@ from core.runtime.session.market import live_market, market_data
 from core.runtime.session.takeover import AccountedTrades, Position, SettledFill, SettledOrder, Takeover, read_takeover
 from core.state.decisions import apply_withdrawal, apply_without_orders
 from core.state.entries import DecisionBatch, Withdrawal
+from core.state.genesis import genesis_state, session_genesis
 from core.state.machine import SwarmState
 from core.state.order_requests import request_of
 from core.state.portfolio import TRADE_IDS_MAX, Fill
@@ -58,7 +59,6 @@ from core.state.remembered import RememberedValues
 from core.state.reports import book_transfer, has_ended, note_exit, value_deposits_at
 from core.state.shortfalls import Shortfall
 from core.state.signed_changes import MODE_OF, STRICTNESS, LimitsChange, ParametersChange, TradingChange, TradingState
-from core.state.snapshot import genesis_state, session_genesis
 from core.state.stop_reports import keep_closing
 from core.state.venue_rules import RulesUpdate
 from core.takeover.controls import Controls

@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 
+from core.state.day_equity import scaled_opening_equity
 from core.state.portfolio import Portfolio
-from core.strategy.judgement import scaled_opening_equity
 
 ClosesAt = Callable[[int], Mapping[int, int]]
 """Returns the known closes of a step, in ticks by instrument."""

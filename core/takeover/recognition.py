@@ -12,8 +12,8 @@ import os
 from collections.abc import Callable, Collection, Sequence
 
 from core.gateway.adapters.preflight import ExchangeView
+from core.gateway.adapters.view import view_exchange
 from core.gateway.connector import ConnectorError
-from core.launch.start import view_exchange
 from core.market.spec import Instruments
 from core.market.symbols import plain_symbol
 from core.runtime.registry.account import Account, account_of

@@ -12,12 +12,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import numpy as np
 
-from core.launch.start import changed_strategy_notice
 from core.market.live.live_market import parse_market
 from core.market.symbols import sorted_symbols
 from core.model.findings import Dependence
 from core.runtime.plain_text import without_controls
 from core.runtime.session import Session
+from core.runtime.session.edits import changed_strategy_notice
 from core.runtime.session.findings import read_findings
 from core.runtime.settings import ConfigError, Settings
 from core.strategy.remembered.codec import RememberedError, decode_values

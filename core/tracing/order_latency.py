@@ -9,23 +9,14 @@ from dataclasses import replace
 from math import inf
 from typing import Final
 
-import msgspec
-
 from core.market.live.exchange_clock import ExchangeClock
+from core.model.order_times import Acknowledgement
 from core.model.records import CycleRecord
 from core.tracing.histogram import Histogram
 
 HOLD_S: Final = 1.0
 """Longest wait of a record for its acknowledgement. After two seconds, `tradetui run` counts a record as lost."""
 BOUNDS_MS: Final = (5, 10, 15, 20, 30, 50, 75, 100, 150, 250, 500, 1_000, 2_500, inf)
-
-
-class Acknowledgement(msgspec.Struct, frozen=True):
-    """The times of the venue's first acknowledgement of an order of a live step."""
-
-    step: int
-    since_close_ms: float
-    round_trip_ms: float
 
 
 class OrderLatency:

@@ -309,7 +309,8 @@ def _existing_swarm(
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch import early_supervisor
-    from core.launch.start import changed_strategy_notice, check_data, start_swarm
+    from core.launch.start import check_data, start_swarm
+    from core.runtime.session.edits import changed_strategy_notice
     from core.runtime.session.takeover import must_own_positions
     from tui.keys import own_keys
 

@@ -29,8 +29,8 @@ from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_data
 from core.runtime.session.takeover import SettledOrder, read_takeover
 from core.runtime.settings import Settings
+from core.state.genesis import starting_portfolio
 from core.state.portfolio import Portfolio
-from core.state.snapshot import starting_portfolio
 from core.venue.journal import JournalError, journal_path, read_events
 
 ALL_BARS: Final = sys.maxsize

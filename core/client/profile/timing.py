@@ -17,7 +17,7 @@ from core.model.node_status import Duty
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles
 from core.runtime.settings import Settings
-from core.state.deadlines import deadlines_of
+from core.state.order_terms import deadlines_of
 
 SLOWDOWN: Final = 3.0
 """The factor by which sampling is assumed to slow computing. Cycles were measured to take up to this much longer."""

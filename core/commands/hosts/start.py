@@ -65,10 +65,11 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import holdings_notice
-    from core.launch.start import changed_strategy_notice, start_swarm
+    from core.launch.start import start_swarm
     from core.runtime.hosts.admission import awaited
     from core.runtime.hosts.systemd import logout_kills_processes
     from core.runtime.session import stop_session
+    from core.runtime.session.edits import changed_strategy_notice
 
     session = newest_session(arguments.session, console)
     state = session.running()

@@ -18,8 +18,6 @@ Level: TypeAlias = tuple[int, int]
 """An order book level: (price in ticks, lots)."""
 Book: TypeAlias = tuple[Sequence[Level], Sequence[Level]]
 """Bids and asks, best first."""
-DELISTED: Final = "delisted"
-"""The reason given for not trading a symbol that the exchange no longer lists (compare `Listing.obstacle`)."""
 REQUESTED_STEP_MS_MIN: Final = 15_000
 """Minimum step length that leaves time to wait for a bar that has to be requested."""
 _EXPONENT_MAX: Final = 18

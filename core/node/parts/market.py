@@ -22,8 +22,8 @@ from core.node.prices import Prices, PricesWithGaps, RecordedPrices
 from core.runtime.session import Session
 from core.runtime.session.market import live_market
 from core.runtime.settings import Settings
-from core.state.cash import reserved_fee_ppm
 from core.state.machine import SwarmState
+from core.state.order_terms import reserved_fee_ppm
 from core.strategy.trader import Trader
 
 

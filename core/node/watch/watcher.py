@@ -22,10 +22,10 @@ from core.node.watch.obstacles import ObstacleFinder, Obstacles
 from core.node.watch.step_watch import StepWatch
 from core.node.watch.waste import WastedOrders
 from core.runtime.endpoints import timer_scale
-from core.state.deadlines import deadlines_of
 from core.state.entries import Applied, DecisionBatch
 from core.state.open_orders import has_open_orders, open_ids_up_to, orders_of_step
 from core.state.order_messages import AUDITED_MAX, Audit, AuditResult
+from core.state.order_terms import deadlines_of
 from net.consensus.membership import byzantine_faults
 from net.consensus.replica.core import Replica
 from net.messages import Committed

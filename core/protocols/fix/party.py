@@ -7,14 +7,12 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from core.protocols.credentials import Credentials
+from core.protocols.fix.choices import QUESTIONS
 from core.protocols.fix.message import Pairs
 from core.protocols.fix.session import COMP_ID, logon_signature
 
 SENDER: Final = "GATEWAY"
 
-ORDERS, TRADES, POSITIONS, SECURITIES = QUESTIONS = ("orders", "trades", "positions", "securities")
-"""Queries that a counterparty may support besides a single order's status: OrderMassStatusRequest,
-TradeCaptureReportRequest, RequestForPositions and SecurityListRequest."""
 
 OF_ANY: Final = frozenset({1, 22, 48, 65, 167, 200, 207, 460, 461, 541})
 """Tags for the account and the instrument, which cancels and queries must carry just as orders do."""
@@ -51,22 +49,3 @@ class Counterparty:
         taken = {tag for tag, _ in pairs}
         more = [(tag, value) for tag, value in self.order_fields if tag not in taken and (of is None or tag in of)]
         return [*pairs, *more]
-
-
-def parse_questions(text: str) -> frozenset[str]:
-    """Parse a subset of `QUESTIONS`, such as `orders,trades`. Raises ValueError for an unknown query."""
-    found = frozenset(part.strip() for part in text.split(",") if part.strip())
-    for unknown in sorted(found.difference(QUESTIONS)):
-        raise ValueError(f"unknown FIX query {unknown!r}: expected one of {', '.join(QUESTIONS)}")
-    return found
-
-
-def parse_fields(text: str) -> tuple[tuple[int, str], ...]:
-    """Parse text such as `1=ACCOUNT,21=1` into (tag, value) pairs. Raises ValueError for an invalid field."""
-    found = []
-    for part in filter(None, text.split(",")):
-        tag, _, value = part.strip().partition("=")
-        if not tag.isdecimal() or not value or not value.isprintable():
-            raise ValueError(f"{part!r} is not a FIX field; must be TAG=VALUE, such as 1=ACCOUNT")
-        found.append((int(tag), value))
-    return tuple(found)

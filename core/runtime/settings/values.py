@@ -37,7 +37,7 @@ def parsers() -> dict[str, Callable[[Any], object]]:
     The imports are local so that `--help` does not wait for them."""
     from core.market.live.live_market import parse_market, parse_step
     from core.market.pace import parse_pace
-    from core.protocols.fix.party import parse_fields, parse_questions
+    from core.protocols.fix.choices import parse_fields, parse_questions
 
     return {
         "data_reading": parse_choices,

@@ -12,7 +12,7 @@ from core.gateway.connector import HISTORY_LAG_MS_MAX
 from core.gateway.journal import set_aside
 from core.gateway.transfer_prices import TransferPrices
 from core.runtime.session.takeover import read_opening
-from core.state.snapshot import session_genesis
+from core.state.genesis import session_genesis
 from tests.support.agreement.rig import CASH, LONG_ABOVE_98, STOP_AT_CLOSE, steady, trading
 from tests.support.waiting import until
 

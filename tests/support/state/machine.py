@@ -22,9 +22,9 @@ from core.state.entries import (
     encode_toggle_change,
     opinion_bytes,
 )
+from core.state.genesis import genesis_state
 from core.state.machine import SwarmState
 from core.state.signed_changes import sign_toggles
-from core.state.snapshot import genesis_state
 from net.consensus.epoch import first_epoch, sign_change
 from net.consensus.membership import Membership
 from net.identity import Roster, RosterEntry

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from core.launch.start import changed_strategy_notice
 from core.market.spec import Instruments
 from core.runtime.session import create_session
+from core.runtime.session.edits import changed_strategy_notice
 from core.runtime.settings import load_settings
 
 

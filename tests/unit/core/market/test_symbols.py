@@ -19,7 +19,7 @@ from core.model.scale import MarketScale
 from core.protocols.fix.message import FixMessage, body_of
 from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
-from core.state.snapshot import starting_portfolio
+from core.state.genesis import starting_portfolio
 from core.strategy.api import Market
 from core.strategy.user.answers import checked_answer
 

@@ -9,7 +9,7 @@ from core.model.orders import PRICED_TRANSFER, TRANSFER
 from core.runtime.session import create_session
 from core.runtime.session.market import market_data
 from core.runtime.settings import Settings
-from core.state.snapshot import session_genesis
+from core.state.genesis import session_genesis
 from core.takeover.books import FinalBooks
 
 

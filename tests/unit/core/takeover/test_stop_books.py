@@ -15,7 +15,7 @@ from core.model.stops import Distances
 from core.runtime.session import create_session
 from core.runtime.session.market import market_spec
 from core.runtime.settings import Settings
-from core.state.snapshot import session_genesis
+from core.state.genesis import session_genesis
 from core.takeover.books import FinalBooks
 
 STOP = OrderRequest("ts-1", 0, -1, 100, 0, TimeInForce.IOC, 0, 1, 9, 0, trigger_ticks=95)

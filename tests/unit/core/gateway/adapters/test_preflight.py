@@ -16,11 +16,12 @@ from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
 from core.gateway.adapters.preflight import Balance, ExchangeLook, settings_from
+from core.gateway.adapters.view import view_exchange
 from core.gateway.connector import ConnectorError
-from core.launch.start import check_data, take_from_exchange, view_exchange
+from core.launch.start import check_data, take_from_exchange
 from core.market.load import load_market
 from core.runtime.settings import ConfigError, load_settings
-from core.state.snapshot import starting_portfolio
+from core.state.genesis import starting_portfolio
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
 

@@ -7,8 +7,8 @@ import pytest
 from core.gateway.adapters.fix.messages import FixMessages
 from core.model.records import OrderState as S
 from core.model.scale import MarketScale
+from core.protocols.fix.choices import parse_fields, parse_questions
 from core.protocols.fix.message import FixError, FixMessage, FixParser, encode, timestamp
-from core.protocols.fix.party import parse_fields, parse_questions
 from core.runtime.settings import ConfigError, load_settings
 
 MESSAGES = FixMessages(MarketScale.of(["S0"], "0.01", "1"), numbers_trades=False)
