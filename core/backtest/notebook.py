@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -12,15 +12,13 @@ from typing import Any, Final
 import numpy as np
 
 from core.accounting.round_trips import ROUND_TRIP_COLUMNS
-from core.backtest import charts
 from core.backtest.frames import save_frame
 from core.backtest.live.settings import backtest_settings
 from core.backtest.outcome import ORDER_COLUMNS
 from core.backtest.presentation import Outputs, conditions, document_of, notes, summary_rows, title, to_dict
 from core.backtest.request import Request, carry_out
 from core.market.errors import MarketDataError
-from core.report.layout import Document, escape, to_html_fragment
-from core.report.plots import PlotLibraryError
+from core.report.layout import to_html_fragment
 from core.runtime.consoles import PlainConsole
 from core.runtime.settings import ConfigError
 from core.strategy import api
@@ -88,16 +86,8 @@ def run_backtest(
         "order_rows": [dict(zip(ORDER_COLUMNS, row, strict=True)) for row in outcome.order_rows()],
         "text": "\n".join((*lines, *said)),
         "round_trip_rows": [dict(zip(ROUND_TRIP_COLUMNS, row, strict=True)) for row in outcome.round_trip_rows()],
-        # Drawing takes longer than most backtests, so it waits until a notebook shows the result.
-        "_draw": partial(_html, document_of(outcome, search, in_notebook=True), charts.prepare(outcome, search)),
+        "_draw": partial(to_html_fragment, document_of(outcome, search, in_notebook=True)),
     }
-
-
-def _html(document: Document, plots: Mapping[str, Callable[[], str]]) -> str:
-    try:
-        return to_html_fragment(document, {name: draw() for name, draw in plots.items()})
-    except PlotLibraryError as error:
-        return f"{to_html_fragment(document, {})}<p>{escape(str(error))}</p>"
 
 
 def _plain(value: Any) -> Any:

@@ -99,8 +99,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     if warning := unaffordable(outcome.data, settings.starting_cash, traded):
         remarks.append(warning)
     outcome = reviewed(outcome, starting_portfolio(settings, data.spec), remarks)
-    for problem in request.outputs.write(outcome, found):
-        console.print(problem, style="yellow")
+    request.outputs.write(outcome, found)
     return outcome, found
 
 

@@ -70,6 +70,8 @@ def _html_block(block: Block, plots: Mapping[str, str]) -> str:
             return f'<p class="headline">{_inline(block.text)}</p>'
         case Paragraph():
             return f"<p>{_inline(block.text)}</p>"
+        case Note():
+            return _note(block.text)
         case Items():
             return f"<ul>{''.join(f'<li>{_inline(item)}</li>' for item in block.items)}</ul>"
         case Tiles():
@@ -132,6 +134,8 @@ def _markdown_block(block: Block) -> str:
             return f"**{_sentence(block.text)}**"
         case Paragraph():
             return _sentence(block.text)
+        case Note():
+            return f"*{_sentence(block.text)}*"
         case Items():
             return "\n".join(f"- {_sentence(item)}" for item in block.items)
         case Tiles():
@@ -177,6 +181,13 @@ class Paragraph:
 @dataclass(frozen=True, slots=True)
 class Headline:
     """A key finding, shown prominently."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """Small print."""
 
     text: str
 
@@ -230,7 +241,7 @@ class Link:
     file: str
 
 
-Block: TypeAlias = Headline | Paragraph | Items | Tiles | Link | ReportTable | Picture | Figure
+Block: TypeAlias = Headline | Paragraph | Note | Items | Tiles | Link | ReportTable | Picture | Figure
 
 
 @dataclass(frozen=True, slots=True)

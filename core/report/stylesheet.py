@@ -33,7 +33,8 @@ _TEXT: Final = """
   margin: 1.1rem 0; }
 .tradetui dl > div { background: var(--panel); border-radius: 10px; padding: .7rem .9rem; }
 .tradetui dt { color: var(--muted); font-size: .8rem; font-weight: 400; float: none; width: auto; }
-.tradetui dd { font-size: 1.4rem; line-height: 1.3; font-weight: 650; margin: 0; float: none; width: auto; }
+.tradetui dd { font-size: clamp(1rem, 4.5vw, 1.4rem); line-height: 1.3; font-weight: 650; margin: 0; float: none;
+  width: auto; }
 .tradetui section + details { margin-top: 2.4rem; border-top: 1px solid var(--line); }
 .tradetui details { border-bottom: 1px solid var(--line); }
 .tradetui details[open] { padding-bottom: 1rem; }
@@ -45,6 +46,7 @@ _TEXT: Final = """
 _TABLES: Final = """
 .tradetui .wide { overflow-x: auto; margin-top: .8rem; }
 .tradetui table { border-collapse: collapse; font-size: .84rem; color: inherit; margin: 0; }
+.tradetui section table { width: 100%; }
 .tradetui table tr { background: none; }
 .tradetui th, .tradetui td { padding: .28rem .55rem; text-align: right; border-bottom: 1px solid var(--line); }
 .tradetui th { color: var(--muted); font-weight: 600; vertical-align: bottom; }

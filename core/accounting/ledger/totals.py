@@ -229,19 +229,22 @@ class Ledger:
             positions=positions,
         )
 
-    @property
-    def total_return(self) -> float | None:
-        """The time-weighted return, which transfers do not change; None if the bot began without equity."""
-        if self.first_equity <= 0:
-            return None
+    @cached_property
+    def growth(self) -> NDArray[np.float64]:
+        """The time-weighted multiple of the first equity at each close of `history`. Transfers do not change it."""
         equity = np.append(float(self.first_equity), self.history.equity)
         gains = np.diff(equity - np.append(0.0, self.history.transferred))
         returns = np.divide(gains, equity[:-1], out=np.zeros(len(gains)), where=equity[:-1] > 0.0)
-        return float(np.prod(1.0 + returns)) - 1.0
+        return np.cumprod(1.0 + returns)
 
     @property
-    def buy_and_hold_return(self) -> float | None:
-        """The return of equal amounts of the first session's symbols, bought at its first close.
+    def total_return(self) -> float | None:
+        """The time-weighted return; None if the bot began without equity."""
+        return float(self.growth[-1]) - 1.0 if self.first_equity > 0 else None
+
+    @cached_property
+    def buy_and_hold_returns(self) -> NDArray[np.float64] | None:
+        """At each close of `history`, the return of equal amounts of the first session's symbols, bought at the first.
 
         On a live market, a starting holding is bought at its price in the first equity. The result is None if recorded
         prices have started again.
@@ -254,7 +257,12 @@ class Ledger:
         is_bought = paid > 0.0
         if not is_bought.any() or (not self.is_live and (np.diff(history.times_ns) < 0).any()):
             return None
-        return float(buy_and_hold(paid[is_bought], history.prices[-1, is_bought]))
+        return buy_and_hold(paid[is_bought], history.prices[:, is_bought])
+
+    @property
+    def buy_and_hold_return(self) -> float | None:
+        returns = self.buy_and_hold_returns
+        return None if returns is None else float(returns[-1])
 
     def by_period(self, unit: Literal["D", "M"]) -> list[PeriodTotals]:
         """Return the totals of each UTC day or month that has a close on record."""

@@ -19,6 +19,7 @@ from core.accounting.trade_statistics import TripResults
 from core.formats import amount_decimals, format_amount
 from core.model.closed_trades import UNKNOWN_REASON
 from core.model.market_time import market_time
+from core.report.trading.page import figure_text
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import Cell, plain
 
@@ -128,7 +129,7 @@ class Earnings:
         rows = [
             (
                 symbol,
-                _figure(totals.position),
+                figure_text(totals.position),
                 self._signed(totals.profit),
                 f"{self._trips[symbol].wins:,} of {self._trips[symbol].count:,}",
                 self._money(totals.fees),
@@ -157,9 +158,9 @@ class Earnings:
             (
                 self._time(trip.exit_ns),
                 trip.symbol,
-                _figure(trip.side * trip.quantity),
-                _figure(trip.entry_value / trip.quantity, digits=6),
-                _figure(trip.exit_value / trip.quantity, digits=6),
+                figure_text(trip.side * trip.quantity),
+                figure_text(trip.entry_value / trip.quantity, digits=6),
+                figure_text(trip.exit_value / trip.quantity, digits=6),
                 self._signed(trip.profit),
                 trip.exit_reason,
             )
@@ -183,9 +184,10 @@ class Earnings:
             price = sum(each.quantity * each.price for each in fills) / quantity
             last = fills[-1]
             stop = "stop (kind unknown)" if last.reason == UNKNOWN_REASON else last.reason
+            verb = "bought" if quantity > 0 else "sold"
             yield (
-                f"  {market_time(last.time_ns, with_zone=True)}: {stop} at {_figure(trigger)} "
-                f"{'bought' if quantity > 0 else 'sold'} {_figure(abs(quantity))} {symbol} at {_figure(price, 8)}"
+                f"  {market_time(last.time_ns, with_zone=True)}: {stop} at {figure_text(trigger)} "
+                f"{verb} {figure_text(abs(quantity))} {symbol} at {figure_text(price, 8)}"
             )
 
     def _fee_lines(self) -> Iterator[str]:
@@ -198,7 +200,7 @@ class Earnings:
             turnover = sum(abs(each.quantity) * each.price for each in fills)
             amount = self._money(fees)
             if asset:
-                amount = f"{_figure(sum(each.commission.amount for each in fills if each.commission))} {asset}"
+                amount = f"{figure_text(sum(each.commission.amount for each in fills if each.commission))} {asset}"
             yield f"fees {role}: {amount}, {fees / turnover:.3%} of {self._money(turnover)}"
 
     def _time(self, time_ns: int) -> str:
@@ -209,11 +211,6 @@ class Earnings:
 
     def _signed(self, amount: float | Decimal) -> str:
         return self._money(amount, signed=True)
-
-
-def _figure(number: float | Decimal, digits: int = 10) -> str:
-    """Format a quantity or a price without an exponent."""
-    return f"{Decimal(f'{number:.{digits}g}').normalize():,f}"
 
 
 def _print_lines(console: Console, lines: Iterable[str]) -> None:

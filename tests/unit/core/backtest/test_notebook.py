@@ -52,7 +52,7 @@ def test_a_notebook_shows_warnings_and_plots(installed: Any, tmp_path: Path) -> 
     data, grid = write_walk(tmp_path / "a.csv", symbol="<b>"), {"fast": (2, 4), "slow": (10, 500)}
     result = installed.backtest(cross_in_a_cell(), data, until="2031-01-01", grid=grid)
     shown, (warning,) = result._repr_html_(), result["warnings"]
-    assert (shown.count("<svg"), "<image" in shown, "<b>" in shown, warning in shown) == (3, False, False, True)
+    assert (shown.count("<figure"), "<image" in shown, "<b>" in shown, warning in shown) == (4, False, False, True)
     assert f">{result['grid']['trials'][0]['sharpe']:.2f}</text>" in shown
     assert len(result.round_trip_rows) == result["round_trips"] > 0
     stored = pickle.dumps(result)

@@ -42,7 +42,7 @@ def test_it_writes_the_same_files_twice(capsys: pytest.CaptureFixture[str], monk
     assert {order["instrument"] for order in orders} == {f"'{SYMBOL}"}
     assert ("<svg" in page, "&lt;b&gt;" in page, "<b>" in page) == (True, True, False)
     closes = [float(row["close"]) for row in csv.DictReader(Path("a.csv").read_text(encoding="utf-8").splitlines())]
-    assert f"buy and hold {closes[-1] / closes[50] - 1:+.2%}" in page
+    assert f"{closes[-1] / closes[50] - 1:+.2%} for buy and hold" in page
     assert result["buy_and_hold_return"] == pytest.approx(closes[-1] / closes[50] - 1)
     assert [row["instrument"] for row in csv.DictReader(first[3].splitlines())] == [f"'{SYMBOL}"] * result[
         "round_trips"

@@ -1,0 +1,1 @@
+"""The page on a strategy's result, which a session's report and a backtest share."""
