@@ -23,8 +23,8 @@ from core.strategy.ensemble import Ensemble, Said
 from core.strategy.market_view import market_at, recorded_book
 from core.strategy.memory import Trajectories, verdict
 from core.strategy.methods.interface import DayAccount, LiveSources
+from core.strategy.pattern_stage import PatternStage
 from core.strategy.patterns.library import PatternForecast
-from core.strategy.patterns.stage import PatternStage
 from core.strategy.planner import Planner, Wishes
 from core.strategy.runner import Question
 from core.strategy.step.basis import Basis

@@ -15,7 +15,7 @@ from rich.console import Console
 from core.commands.research.risk import show_risk
 from core.market.load import load_market
 from core.runtime.settings import Settings
-from core.strategy.patterns.stage import GPU_CAPTION
+from core.strategy.pattern_stage import GPU_CAPTION
 from core.strategy.trader import Trader
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.gpu import NoDeviceError, available, library_distances_gpu, monte_carlo_losses_gpu
@@ -44,7 +44,7 @@ from core.runtime.settings import Settings
 from core.market.load import load_market
 from core.tracing.tracer import CycleTracer
 from core.model.toggles import DtwKernel
-from core.strategy.patterns.stage import GPU_CAPTION
+from core.strategy.pattern_stage import GPU_CAPTION
 from core.strategy.trader import Trader
 data = load_market("us-stocks")
 found = {}
