@@ -21,6 +21,8 @@ PUSH_INTERVAL_S = 0.1
 BESIDE_INTERVAL_S = 0.5
 """Minimum push interval of all other members; each push costs CPU time at both ends.
 It divides the recorder's interval, so the recorder and a monitor share a report."""
+FRAMES_PER_S = 4
+"""How often a monitor reads what has been pushed."""
 BYTES_A_TICK = 32_768
 """Each multiple of this many bytes in a pushed update adds one tick of 0.1 s to the interval between updates."""
 LARGEST_INTERVAL_S = 0.8
@@ -106,6 +108,11 @@ def last_heard(events: Iterable[tuple[int, EventRow]], heard_ns: int) -> int:
     matched exactly rather than ordered, because the clock may be set back.
     """
     return max((number for number, event in events if event.time_ns == heard_ns), default=0)
+
+
+def frame_now() -> int:
+    """Return the wall clock in a monitor's frames. A frame begins at a tick, and at each push of a slower member."""
+    return _tick_now() * FRAMES_PER_S // _ticks(1.0)
 
 
 def _tick_now() -> int:

@@ -16,8 +16,8 @@ from core.model.messages import NodeReport, Telemetry, gateway_report, node_repo
 from core.model.orders import Order, OrderRequest, TimeInForce
 from core.model.proposals import Side
 from core.model.records import EventRow, OrderState, Severity
-from core.node.telemetry import RECORDS_PER_MESSAGE, SAME_TIME_S, NodeTelemetry
-from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule
+from core.node.telemetry import RECORDS_PER_MESSAGE, NodeTelemetry
+from core.runtime.push_schedule import BESIDE_INTERVAL_S, PUSH_INTERVAL_S, PushSchedule
 from net.messages import Application
 from tests.support.tui.fixtures import FakeSession
 
@@ -74,6 +74,7 @@ def test_a_node_tells_who_comes_back_what_it_does_not_know_yet_once() -> None:
 def test_who_is_told_the_same_at_the_same_time_costs_no_second_report(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s = 100.0
     monkeypatch.setattr("core.node.telemetry.time.monotonic", lambda: now_s)
+    monkeypatch.setattr("core.runtime.push_schedule.time.time", lambda: now_s)
     reports: list[tuple[EventRow, ...]] = []
 
     def counted(events: tuple[EventRow, ...]) -> NodeReport:
@@ -88,15 +89,15 @@ def test_who_is_told_the_same_at_the_same_time_costs_no_second_report(monkeypatc
     telemetry._push(OPERATOR)
     telemetry._push(OPERATOR + 1)
     assert (len(reports), wire.events()) == (1, ["one", "one"])
-    now_s += 2 * SAME_TIME_S
+    now_s += BESIDE_INTERVAL_S
     telemetry._push(OPERATOR)
     telemetry._push(OPERATOR + 1)
     assert (len(reports), wire.events()) == (2, [])
 
 
-def test_a_busy_leader_sends_all_cycles_at_once_and_a_status_with_every_second_push(monkeypatch):
-    now_s = 100.0
-    monkeypatch.setattr("core.node.telemetry.time.monotonic", lambda: now_s)
+def test_a_leader_sends_all_cycles_at_once_and_one_status_per_frame(monkeypatch):
+    now_s = 100.0 - PUSH_INTERVAL_S
+    monkeypatch.setattr("core.runtime.push_schedule.time.time", lambda: now_s)
     wire = Wire()
     telemetry = NodeTelemetry("node 0", wire, status)
     telemetry.subscribe(OPERATOR, 1, 0)
@@ -113,12 +114,13 @@ def test_a_busy_leader_sends_all_cycles_at_once_and_a_status_with_every_second_p
         telemetry._push(OPERATOR)
         return [message.kind for message in wire.sent]
 
-    assert [push(model) for _ in range(3)] == [both, [Telemetry.CYCLES], both]
+    cycles = [Telemetry.CYCLES]
+    assert [push(model) for _ in range(6)] == [both, cycles, cycles, both, cycles, both]
     telemetry.event(Severity.INFO, "news")
     assert push(model) == both, "an event does not wait"
     switched = replace(model, toggles=replace(model.toggles, batching=not model.toggles.batching))
     assert push(switched) == both, "nor does a change of the toggles"
-    assert push(None) == [Telemetry.STATUS], "nor the status after the last cycle"
+    assert [push(None) for _ in range(3)] == [[Telemetry.STATUS], [], [Telemetry.STATUS]]
 
 
 def test_who_stops_says_the_last_of_it() -> None:
