@@ -35,7 +35,7 @@ from net.storage.files import SQLITE_FULL_SYNC
 
 TOTALS_KEY: Final = "archived"
 """Name of the archive's totals in the journal's `meta` table."""
-SEGMENT_REPORTS: Final = 4_096
+SEGMENT_REPORTS: Final = 2_048
 """Reports per segment. The journal itself keeps between one and two times as many."""
 ROWS_PER_DELETE: Final = 64
 DELETE_PAUSE_S: Final = 0.001
