@@ -7,10 +7,22 @@ from enum import StrEnum
 from statistics import fmean
 from typing import Final, NamedTuple
 
-from core.analysis.what_if import ACTS_ON
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
+
+ACTS_ON: Final[dict[str, tuple[str, ...]]] = {
+    "b": ("quic_coordination",),
+    "s": ("quic_message_serialization",),
+    "m": ("quic_consensus", "quic_network_send", "quic_message_serialization"),
+    "o": ("order_validation", "order_placement"),
+    "x": ("quic_network_send", "quic_consensus"),
+    "z": (),
+    "p": ("order_placement", "order_confirmation", "order_backpressure"),
+    "c": ("order_placement", "order_confirmation"),
+    "d": ("pattern_matching_dtw_single",),
+}
+"""The spans, including their nested spans, in which each toggle saves time. 0-RTT (`z`) helps only on reconnect."""
 
 
 class Group(StrEnum):
@@ -81,6 +93,14 @@ def plain_name(span: str, tree: SpanTree = SWARM_SPANS) -> str:
     """Return the name that screens show for a span of `tree`. A built-in span's name is unique, and has at most 16
     characters. The spans of a program or of the user's strategy keep their own names, which are untrusted text."""
     return _PLAIN_NAMES.get(span, span) if tree.is_swarm else span
+
+
+def own_time_name(span: str, tree: SpanTree = SWARM_SPANS) -> str:
+    """Return the name that screens show for the time of a span without its nested spans."""
+    name = plain_name(span, tree)
+    if not tree.is_swarm or span == tree.root or not tree.children.get(span):
+        return name
+    return "waiting for opinions" if span == CONSENSUS.span else f"rest of {name}"
 
 
 def stage_of_span(name: str) -> Stage:

@@ -13,6 +13,7 @@ from math import inf, nan
 
 from core.analysis.cycle_model import fit_model, with_fewer_bytes
 from core.analysis.link_bytes import link_times
+from core.analysis.stages import ACTS_ON, plain_name
 from core.analysis.statistics import SpanTable
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
 from core.model.records import CycleRecord
@@ -31,19 +32,6 @@ OTHER_ENCODERS = 2
 """The span covers only the leader, which also waits for a peer and the gateway. Neither encodes or decodes more."""
 VENUE_SHARE_MIN = 0.75
 """Share of an order's estimated time at the venue that no toggle saves. The estimate includes the gateway's journal."""
-
-ACTS_ON: dict[str, tuple[str, ...]] = {
-    "b": ("quic_coordination",),
-    "s": ("quic_message_serialization",),
-    "m": ("quic_consensus", "quic_network_send", "quic_message_serialization"),
-    "o": ("order_validation", "order_placement"),
-    "x": ("quic_network_send", "quic_consensus"),
-    "z": (),
-    "p": ("order_placement", "order_confirmation", BACKPRESSURE),
-    "c": ("order_placement", "order_confirmation"),
-    "d": ("pattern_matching_dtw_single",),
-}
-"""The spans, including their nested spans, in which each toggle saves time. 0-RTT (`z`) helps only on reconnect."""
 
 _RANK: dict[str, int] = {
     Serialization.MSGPACK: 0,
@@ -155,16 +143,16 @@ def remaining(
         for span in own.keys() & spans:
             left[span] = min(left[span], own[span] / factor)
         if key == "b":
-            said.append(f"quic_coordination ÷{factor}")
+            said.append(f"{plain_name(OPINIONS)} ÷{factor}")
         elif key != "p":
             nested = {each for span in acts_on(key, own) for each in family(span)[1:]}
             named = [span for span in spans if span not in nested]
-            said += ["no wait for opinions" if span == OPINIONS else f"{span} gone" for span in named]
+            said += ["no wait for opinions" if span == OPINIONS else f"{plain_name(span)} gone" for span in named]
         elif "c" not in keys or toggles.async_confirmation:  # otherwise c removes these spans
-            said += [f"{span} ÷{factor}" for span in spans if span != BACKPRESSURE]
+            said += [f"{plain_name(span)} ÷{factor}" for span in spans if span != BACKPRESSURE]
         if key == "p" and own.get(BACKPRESSURE):
             left[BACKPRESSURE] = 0.0
-            said.append(f"{BACKPRESSURE} gone")
+            said.append(f"{plain_name(BACKPRESSURE)} gone")
         if key in SWITCH_OF_KEY:
             left["quic_coordination"] = 0.0
             said.append("no wait for the peers that also run it")

@@ -361,7 +361,7 @@ def test_an_experiment_is_told_whole_where_there_is_little_room(size, keys):
     assert "stop it" in running
     assert "ended early: stopped by hand" in ended_early
     assert "what-if at most" in ended
-    assert "quic_coordination ÷20" in ended or ("assumptions" in ended and keys != ("b",))
+    assert "consensus (QUIC) ÷20" in ended or ("assumptions" in ended and keys != ("b",))
 
 
 def first_panel(text: str) -> str:

@@ -137,5 +137,5 @@ def explained_native(numba: Row, waits: float) -> list[str]:
         f" time is {numba.ours * waits:.2f} ms: the leader's loop took {waits:.2f} times its CPU time, because it"
         " waited for a processor",
         "crypto, kernel: these have no span of their own. Signatures and QUIC's ciphers run within the quic spans and"
-        " between cycles; waiting for the disk is part of quic_consensus and uses no CPU, so perf does not see it",
+        " between cycles; waiting for the disk is part of voting and uses no CPU, so perf does not see it",
     ]

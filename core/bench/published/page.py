@@ -42,10 +42,10 @@ def _toggle_titles() -> dict[str, str]:
 
 _STAGES = {
     "cycles_per_s": "whole cycle",
-    "quic_ms_per_cycle": "coordination over QUIC",
-    "order_ms_per_cycle": "order execution",
-    "serialization_ms_per_cycle": "serialization",
-    "dtw_ms_per_cycle": "pattern matching",
+    "quic_ms_per_cycle": "consensus (QUIC)",
+    "order_ms_per_cycle": "orders",
+    "serialization_ms_per_cycle": "encoding",
+    "dtw_ms_per_cycle": "patterns (DTW)",
 }
 _DELAYS = {"0ms": "no injected delay", r"([1-9]\d*)ms": "venue latency {} ms", r"link(\d+)ms": "link delay {} ms"}
 _MODES = {"raft": "Raft", "auto": "auto mode", "bft": "Byzantine"}

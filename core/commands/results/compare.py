@@ -23,6 +23,7 @@ from core.runtime.plain_text import duration, is_plain_ms
 from core.runtime.settings import ConfigError
 
 if TYPE_CHECKING:
+    from core.model.loop import SpanTree
     from core.report.comparison import Overall, ProfileSeries, Regression, SpanChange
 
 WORSE: Final = 1
@@ -128,10 +129,10 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
         console.print("the waits for a CPU were not recorded in both sessions", style="dim")
     means = overall(before, after)
     console.print(table_of(found, before, after))
-    console.print(where_it_went(found))
+    console.print(where_it_went(found, after.tree))
     for line in _overall_lines(means, before, after):
         console.print(line)
-    console.print(_whole_verdict(found, means), style="bold")
+    console.print(_whole_verdict(found, means, after.tree), style="bold")
     is_slower = means.is_slower(found.threshold) or any(each.exceeds_drift for each in found.material_slowdowns)
     is_surely_slower = is_slower and not may_load_explain_slowdown(before, after)
     exit_code = 0
@@ -185,7 +186,7 @@ def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) 
     return lines
 
 
-def _whole_verdict(found: Regression, means: Overall) -> str:
+def _whole_verdict(found: Regression, means: Overall, tree: SpanTree) -> str:
     """Return the verdict on the spans, with what their medians hide: rare heavy cycles, and late or lost fills."""
     from core.report.experiment_words import fill_harm
 
@@ -195,8 +196,8 @@ def _whole_verdict(found: Regression, means: Overall) -> str:
     if harm := fill_harm(means.fills):
         hidden.append(harm)
     if not hidden:
-        return verdict(found)
-    return f"{verdict(found)}, {'and' if found.slowdowns else 'but'} {' and '.join(hidden)}"
+        return verdict(found, tree)
+    return f"{verdict(found, tree)}, {'and' if found.slowdowns else 'but'} {' and '.join(hidden)}"
 
 
 def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
@@ -322,6 +323,8 @@ def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
 
 
 def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> Table:
+    from core.analysis.stages import own_time_name
+
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
         f"{in_words(before.toggles)}; median exclusive time per cycle; ratio: before ÷ after, above 1 is"
@@ -331,7 +334,7 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
     if not before.tree.is_swarm:
         return _table_of_stages(found, title, _setting(before))
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
-    table.add_column("span", no_wrap=True)
+    table.add_column("stage", no_wrap=True)
     for column in ("ms before", "ms after", "ratio", "range", ""):
         table.add_column(column, justify="right", no_wrap=bool(column))
     has_strategy = bool(before.own_names or after.own_names)
@@ -339,7 +342,7 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
         if has_strategy and not _has_run(change):  # the built-in agents' spans
             continue
         times = (f"{change.before_ms:.4f}", f"{change.after_ms:.4f}")
-        table.add_row(change.name, *times, *size(change), word(change), style=_style(change))
+        table.add_row(own_time_name(change.name), *times, *size(change), word(change), style=_style(change))
     return table
 
 
@@ -402,20 +405,26 @@ def _style(change: SpanChange) -> str:
     return "bold red" if change.slowdown else "green" if change.significant and _is_faster(change) else ""
 
 
-def where_it_went(found: Regression) -> str:
+def where_it_went(found: Regression, tree: SpanTree) -> str:
     """Return a sentence with the change in cycle time and the spans that contributed the most milliseconds to it."""
+    from core.analysis.stages import own_time_name
+
     cycle, *spans = found.changes
     moved = sorted(spans, key=lambda change: -abs(change.after_ms - change.before_ms))[:MOST_MOVED]
-    said = [f"{change.name} {_signed(change.after_ms - change.before_ms, cycle.before_ms)}" for change in moved]
+    said = [
+        f"{own_time_name(each.name, tree)} {_signed(each.after_ms - each.before_ms, cycle.before_ms)}" for each in moved
+    ]
     return f"cycle time {_signed(cycle.after_ms - cycle.before_ms, cycle.before_ms)}, mostly from {listed(said)}"
 
 
-def verdict(found: Regression) -> str:
+def verdict(found: Regression, tree: SpanTree) -> str:
+    from core.analysis.stages import own_time_name
+
     if not found.slowdowns:
         return f"no span is significantly slower by {found.threshold:.0%} or more"
     return f"slower by {found.threshold:.0%} or more: " + ", ".join(
-        f"{change.name} {1 / change.ratio:.2f}× as fast"
+        f"{own_time_name(change.name, tree)} {1 / change.ratio:.2f}× as fast"
         if change.ratio is not None
-        else f"{change.name} {change.before_ms:.3f} → {change.after_ms:.3f} ms"
+        else f"{own_time_name(change.name, tree)} {change.before_ms:.3f} → {change.after_ms:.3f} ms"
         for change in found.slowdowns
     )

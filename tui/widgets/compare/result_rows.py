@@ -60,7 +60,7 @@ class ResultRows:
         label_cells = max(1, min(room, longest, label_cells_max))
         room -= label_cells
         self._name_cells_max = width // 6 if lines > 1 or width >= 100 else 0
-        start_cells = max(len("from"), *(cell_len(self._start_name(row)) for row in rows)) + 2
+        start_cells = max(len("from"), *(cell_len(self._start_name(row)) for row in rows)) + 1
         self._origin_cells = max(len(self._origin(row)) for row in rows)
         if lines == 1:
             room -= start_cells
@@ -75,7 +75,7 @@ class ResultRows:
         self._figures_below = [heading for heading in words.figures(rows[0]) if heading not in figure_cells]
         """The figures without a column, which go on a row's second line if it has one."""
         self.is_complete = self._bar_cells >= _BAR_CELLS_MIN and (lines > 1 or not self._figures_below)
-        start = self._column("reference_setting", "  from".ljust(start_cells), partial(self._start, start_cells))
+        start = self._column("reference_setting", " from".ljust(start_cells), partial(self._start, start_cells))
         self.columns: list[DrawnColumn[ResultRow]] = [
             *(saved_only(name, partial(self._value, name)) for name in row_values(words, rows[0])),
             drawn_only(" " * _MARK_CELLS, mark),
@@ -124,7 +124,7 @@ class ResultRows:
         return ", ".join(filter(None, (start, basis_text(row))))
 
     def _start(self, cells: int, row: ResultRow) -> Row:
-        return fit([Part(f"  {self._start_name(row)}", "muted")], cells)
+        return fit([Part(f" {self._start_name(row)}", "muted")], cells)
 
     def _figure_cells(self, room: int, *, is_roomy: bool) -> dict[str, int]:
         """Return the width of each further column that fits in `room`, in the order in which they are drawn."""

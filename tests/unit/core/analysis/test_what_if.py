@@ -7,8 +7,9 @@ from math import inf
 
 import pytest
 
+from core.analysis.stages import ACTS_ON
 from core.analysis.statistics import span_table
-from core.analysis.what_if import ACTS_ON, amdahl, family, what_if
+from core.analysis.what_if import amdahl, family, what_if
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, Consensus, DtwKernel, Serialization, Toggles
 from tests.support.recorded.key_gains import measured_gain, snapshot_of
 from tests.support.tui.fixtures import FakeSession
@@ -27,7 +28,7 @@ def test_a_limit_is_never_beaten_by_what_the_spans_say():
     coordination = sum(share[name] for name in family("quic_coordination"))
     found = what_if(table, BASELINE, ["b"], 20, 8)
     assert found.ratio == pytest.approx(amdahl(coordination, 20.0))
-    assert found.assumption == "quic_coordination ÷20"
+    assert found.assumption == "consensus (QUIC) ÷20"
     both = what_if(table, BASELINE, ["b", "c"], 20, 8)
     assert both.ratio > found.ratio
     assert what_if(table, BASELINE, ["z"], 20, 8).ratio == pytest.approx(1.0)

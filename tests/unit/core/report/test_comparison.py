@@ -12,6 +12,7 @@ import pytest
 
 from core.commands.results.compare import size, verdict, word
 from core.model.conditions import Condition
+from core.model.loop import SWARM_SPANS
 from core.model.spans import INDEX
 from core.model.toggles import BASELINE, OPTIMISED
 from core.report.comparison import (
@@ -195,7 +196,9 @@ def test_a_ratio_reads_as_one_of_an_experiment():
     """Above 1 is faster; in JSON it stays the time after by the time before."""
     change = SpanChange(SPAN, 1.0, 2.0, 2.0, 1.6, 2.5, True, True)
     assert size(change) == ("0.500", "0.400–0.625")
-    assert verdict(Regression((change,), 300, 300, 0.05)) == f"slower by 5% or more: {SPAN} 0.50× as fast"
+    assert (
+        verdict(Regression((change,), 300, 300, 0.05), SWARM_SPANS) == "slower by 5% or more: market data 0.50× as fast"
+    )
 
 
 @pytest.mark.slow
@@ -217,8 +220,8 @@ def test_the_exit_code_tells_a_slowdown(tmp_path, run):
     assert run(before.directory, before.directory)[0] == 0
     code, said = run(tmp_path / "kept.json", after.directory, "--json", tmp_path / "out.json")
     assert code == 1
-    assert "slower by 5% or more: risk_exposure_checks" in said
-    assert "ms, mostly from risk_exposure_checks +" in said
+    assert "slower by 5% or more: limit checks" in said
+    assert "ms, mostly from limit checks +" in said
     document = json.loads((tmp_path / "out.json").read_text(encoding="utf-8"))
     assert [row["name"] for row in document["spans"] if row["slowdown"]] == ["risk_exposure_checks"]
     assert run(tmp_path / "kept.json", after.directory, "--print-only")[0] == 0
