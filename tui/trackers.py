@@ -10,7 +10,6 @@ from statistics import median, median_low
 from typing import Final, NamedTuple
 
 from core.analysis.adviser import AdviceTracker, Suggestion
-from core.analysis.before_after import key_between
 from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
 from core.analysis.promptness import Fills, PaceSummary, summarise_pace
@@ -21,7 +20,7 @@ from core.model.loop import SpanTree
 from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX
-from core.model.toggles import Toggles
+from core.model.toggles import Toggles, key_between
 from core.tracing.profile.messages import profiled_cycles_text
 from tui.figures import bar_scale
 

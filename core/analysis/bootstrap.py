@@ -82,6 +82,19 @@ def median_interval(values: NDArray[np.float64], seed: int, resamples: int = RES
     return float(low), float(high)
 
 
+def median_ratio(
+    first: NDArray[np.float64], second: NDArray[np.float64], seed: int, confidence: float = CONFIDENCE
+) -> PairedRatio:
+    """Return median(first) / median(second) with its percentile interval. Both are float64 (n,), in time order."""
+    random = np.random.default_rng(seed)
+    above, below = (
+        np.median(each[drawn_indices(len(each), RATIO_RESAMPLES, random)], axis=1) for each in (first, second)
+    )
+    tail = (1.0 - confidence) / 2.0
+    low, high = np.quantile(above / below, (tail, 1.0 - tail)).tolist()
+    return PairedRatio(float(np.median(first) / np.median(second)), low, high)
+
+
 # Paired ratios, on the log scale, from replicates that each measured every setting once.
 #
 # A ratio is the exponential of the mean difference of logarithms within replicates, so any drift of the machine that is

@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from core.analysis.before_after import key_between
 from core.client.profile_snapshot import PairDiff, write_export, write_spans
 from core.client.pushes import CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT
 from core.client.signals.reader import SignalReader
@@ -16,7 +15,7 @@ from core.model.orders.history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, ProcessUse, SwarmSnapshot
 from core.model.signals import SignalSource
-from core.model.toggles import Toggles
+from core.model.toggles import Toggles, key_between
 from core.recorder.recording import SessionRecording
 from core.recorder.signals_table import RecordedArchive
 from core.runtime.settings import Settings
