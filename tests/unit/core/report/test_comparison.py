@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from core.analysis.stages import own_time_name
 from core.commands.results.compare import size, verdict, word
 from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS
@@ -109,7 +110,7 @@ def test_a_span_that_took_nothing_and_is_expensive_now_is_a_slowdown():
     assert change.difference_low_ms is not None
     assert change.difference_low_ms > 0.0
     assert word(change) == "SLOWER"
-    assert f"{ROWS[4]} 0.000 → " in verdict(result)
+    assert f"{own_time_name(ROWS[4])} 0.000 → " in verdict(result, SWARM_SPANS)
     assert (result.changes[6].significant, result.changes[6].slowdown) == (True, False)
     gone = compare(after, before, 1).changes[4]
     assert (gone.slowdown, word(gone)) == (False, "faster")
@@ -307,7 +308,7 @@ def test_a_slowdown_of_a_negligible_span_is_shown_but_does_not_fail(tmp_path, ru
     before[:, 5] *= 0.001
     after[:, 5] *= 0.002
     code, text = run(saved(tmp_path / "a", before), saved(tmp_path / "b", after))
-    assert f"{ROWS[5]} 0.50× as fast this does not count" in text
+    assert "fetching news 0.50× as fast this does not count" in text
     assert code == 0
 
 
