@@ -101,6 +101,7 @@ def test_the_gateway_starts_with_the_venue_unless_it_could_connect_too_early(
 def test_a_process_that_cannot_run_ends_the_start_with_its_cause(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("core.launch.supervisor.QUICK_DEATH_S", 0.0)  # however long each attempt takes
     dies = "echo 'ended by OSError: disk is full'; echo 'leaked 47 types' >&2; exit 1"
     session, supervisor = starting(tmp_path, monkeypatch, dies)
     with pytest.raises(StartError):

@@ -31,17 +31,15 @@ def test_losing_a_halted_gateway_does_not_end_its_halt():
     assert notices.lines(replace(active, gateway_connected=False), 0) == []
 
 
-def test_a_node_that_died_during_the_start_is_reported_once_when_the_others_trade(tmp_path):
+def test_a_crash_during_the_start_is_reported_at_once_and_its_repetitions_are_not(tmp_path):
     trading = FakeSession(seed=3, cycles=1).snapshot()
-    leaderless = replace(trading, leader=None)
+    starting = replace(trading, leader=None, cycles=())
     session = Session(tmp_path)
     errors = ProcessErrors(session)
     session.add_event(Severity.INFO, "supervisor", "started")
-    session.add_event(Severity.ERROR, "node-1", "ended with code 1")
-    assert errors.lines(leaderless) == []
-    assert errors.lines(trading) == ["node-1: ended with code 1"]
-    session.add_event(Severity.ERROR, "node-2", "ended with code 1")
-    assert errors.lines(leaderless) == ["node-2: ended with code 1"]
+    for snapshot, count in ((starting, 1), (starting, 0), (trading, 1)):
+        session.add_event(Severity.ERROR, "node-1", "ended with code 1")
+        assert errors.lines(snapshot) == ["node-1: ended with code 1"] * count
 
 
 def test_a_wrong_clock_is_not_right_again_when_the_nodes_stop():
