@@ -4,29 +4,31 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Iterable
 from dataclasses import dataclass
 from functools import cached_property, partial
 
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.records import Fault
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided
-from core.node.faults import beyond_limits
+from core.node.context import NodeContext
+from core.node.faults import FaultyWire, beyond_limits
 from core.node.leadership.trading_parts import TradingParts
 from core.node.live_prices import StepMissedError
 from core.node.opinions import Opinions
-from core.node.optimistic.single_round import SingleRound
 from core.node.plans.leading import LeaderPlans
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines
-from core.state.entries import DecisionBatch, ReportBatch, SignedOpinions, encode_decisions, encode_reports
+from core.state.entries import DecisionBatch, SignedOpinions, encode_decisions, encode_reports
 from core.state.limits import reduces_only
 from core.state.order_terms import deadlines_of
 from core.state.plan_messages import PlanRefusedError
 from core.strategy.trader import Trader
 from core.tracing.coordination import with_steps_timed
+from core.tracing.cycle_trace import TraceBuffer
 from core.tracing.tracer import CycleTracer
 from net.consensus.batch import Batcher, BatchPolicy
 
@@ -48,21 +50,19 @@ class Coordinator:
 
     def __init__(
         self,
+        context: NodeContext,
         *,
-        node: int,
         parts: TradingParts,
         trader: Trader,
         opinions: Opinions,
         tracer: CycleTracer,
-        overlimit: Callable[[], bool],
-        record_activity: Callable[[tuple[int, int, int]], None],
-        plans: LeaderPlans | None,
-        take_reports: Callable[[], ReportBatch | None],
+        faults: FaultyWire,
+        trace: TraceBuffer,
+        plans: LeaderPlans,
     ) -> None:
-        """`take_reports()` returns the gateway's reports that the log lacks. See `CycleRunner` for the rest."""
-        self._node = node
-        self._settings = parts.settings
-        self._state = parts.state
+        self._node = context.node
+        self._settings = context.settings
+        self._state = context.state
         self._orders = parts.orders
         self._agreement = parts.agreement
         self._prices = parts.prices
@@ -71,11 +71,10 @@ class Coordinator:
         self._trader = trader
         self._opinions = opinions
         self._tracer = tracer
-        self._overlimit = overlimit
+        self._faults = faults
         self._plans = plans
-        self._record_activity = record_activity
-        self._take_reports = take_reports
-        self._may_take_one_round = parts.single_round is not None and not _may_outlast_deadline(parts.settings)
+        self._record_activity = trace.activity.append
+        self._may_take_one_round = not _may_outlast_deadline(context.settings)
         """Whether a batch may be committed while the peers are still judging it (`SingleRound`). On a live market a
         quorum must confirm each step's bars."""
         self._early_round = parts.early_round
@@ -99,23 +98,21 @@ class Coordinator:
         self._cuts = cuts
         self._strategy_s = strategy_s
         with self._tracer.coordination():
-            if self._prices.is_live and self._single_round is not None:
-                await self._choose_live_round(self._single_round, step, proposals, toggles)
+            if self._prices.is_live:
+                await self._choose_live_round(step, proposals, toggles)
             deciding = with_steps_timed(self._coordinate(step, proposals, toggles), self._record_activity)
             grace_s = self.deadlines.lifetime_ms / 1e3
             try:
                 return await self._prices.in_time(step, grace_s, deciding)
             except (PlanRefusedError, StepMissedError) as error:
-                if self._fits is not None:
-                    self._fits.note_no_quorum(step)
-                if self._plans is None or isinstance(error, StepMissedError):
+                self._fits.note_no_quorum(step)
+                if isinstance(error, StepMissedError):
                     raise
                 await self._plans.give_way(step, error)
 
-    async def _choose_live_round(
-        self, single_round: SingleRound, step: int, proposals: NDArray[np.void], toggles: Toggles
-    ) -> None:
+    async def _choose_live_round(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> None:
         """Decide whether a live step may take one round. Unless that round is early, wait for the peers' digests."""
+        single_round = self._single_round
         is_one_batch = proposals.size <= (self._settings.batch_max if toggles.batching else 1)
         self._is_early = (
             self._early_round is not None
@@ -201,7 +198,7 @@ class Coordinator:
         self, step: int, proposals: NDArray[np.void], toggles: Toggles, *, reports: bool
     ) -> list[Decided]:
         """Gather opinions on these proposals and commit them as one batch. If `reports`, add the gateway's reports."""
-        is_overlimit = self._overlimit()
+        is_overlimit = self._faults.fault is Fault.OVERLIMIT
         if is_overlimit:
             proposals = self._prices.held(beyond_limits(proposals, self._state.limits))
         draft = _Draft(
@@ -219,7 +216,7 @@ class Coordinator:
     async def _decide_in_one_round(self, draft: _Draft, toggles: Toggles, *, reports: bool) -> list[Decided] | None:
         """Commit the batch while the peers judge it. Return None, with nothing sent, if it needs two rounds."""
         single_round = self._single_round
-        if single_round is None or not self._may_take_one_round:
+        if not self._may_take_one_round:
             return None
         has_orders = any(draft.proposals["side"].tolist())
         if not single_round.applies(toggles, draft.deadline_ms, has_orders=has_orders):
@@ -229,7 +226,7 @@ class Coordinator:
             if not self._early_round.can_propose:
                 return None
             agree = partial(self._early_round.agree, draft.step)
-        if self._plans is not None and not self._plans.expects_agreement():
+        if not self._plans.expects_agreement():
             return None
         batch = self._build_batch(draft, opinions=())
         payload = encode_decisions(batch, toggles.serialization)
@@ -244,7 +241,7 @@ class Coordinator:
         try:
             return await single_round.decide(batch, payloads, prepare, agree)
         except PlanRefusedError as error:
-            if self._plans is not None and error.is_final and toggles.consensus is not Consensus.BFT:
+            if error.is_final and toggles.consensus is not Consensus.BFT:
                 single_round.pause()
                 await self._plans.withdraw(batch)
             raise
@@ -252,8 +249,7 @@ class Coordinator:
     async def _decide_in_two_rounds(self, draft: _Draft, toggles: Toggles, *, reports: bool) -> list[Decided]:
         """Gather the peers' opinions first, and then commit the batch with them."""
         single_round = self._single_round
-        if single_round is not None:
-            self._after_index = single_round.pause()
+        self._after_index = single_round.pause()
         opinions = await self._gather_opinions(draft, is_first=reports)
         if self._must_renew_deadline(draft.deadline_ms):
             draft.deadline_ms = self._new_deadline()
@@ -264,7 +260,7 @@ class Coordinator:
         prepare = self._orders.prepare if toggles.optimistic_execution else None
         with self._tracer.span("quic_consensus"):
             decided = await self._agreement.agree(payloads, prepare)
-        if single_round is not None and single_round.is_on(toggles):
+        if single_round.is_on(toggles):
             single_round.decided_in_two_rounds(batch)
         return decided
 
@@ -299,7 +295,7 @@ class Coordinator:
             generation=generation,
             deadline_ms=draft.deadline_ms,
             missed=self._prices.missed_extremes(draft.step, draft.proposals),
-            planned_index=None if self._plans is None else self._plans.planned_index,
+            planned_index=self._plans.planned_index,
             distances=self._trader.logged_distances(draft.proposals),
             last_report=self._trader.planned_report,
             own_limits=self._trader.logged_own_limits(draft.proposals),
@@ -308,11 +304,9 @@ class Coordinator:
 
     def _extra_payloads(self, toggles: Toggles, *, reports: bool) -> list[bytes]:
         """Return extra payloads for the next commit: opinions not yet logged and, if `reports`, execution reports."""
-        payloads = []
-        if self._single_round is not None:
-            payloads += self._single_round.take_unlogged()
+        payloads = self._single_round.take_unlogged()
         if reports:
-            batch = self._take_reports()
+            batch = self._orders.take_reports(self._state.last_report)
             if batch is not None:
                 payloads.append(encode_reports(batch, toggles.serialization))
         return payloads

@@ -10,7 +10,7 @@ import itertools
 import struct
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from enum import IntEnum
 from functools import lru_cache
 from random import Random
@@ -20,12 +20,15 @@ import msgpack
 
 from core.market.live.quiet_period import QUIET
 from core.model.node_status import PeerNews
+from core.model.records import Severity
 from core.model.rules import NEWEST_RULES
+from core.node.context import NodeContext
 from core.node.faults import Wire
 from core.state.hashing import HASH_EVERY_ENTRIES
 from core.state.limits import worst_exposure
-from core.state.machine import SwarmState
+from core.strategy.trader import Trader
 from net.consensus.gossip import Gossip
+from net.consensus.replica.core import Replica
 from net.messages import GossipDigest, GossipMessage
 
 HASHES_TOLD: Final = 16
@@ -73,35 +76,17 @@ class Liveness(NamedTuple):
 class NodeGossip:
     """Publishes this node's gossip, relays that of its peers, and compares their state hashes with its own."""
 
-    def __init__(
-        self,
-        node: int,
-        members: Mapping[int, bytes],
-        sign: Callable[[bytes], bytes],
-        wire: Wire,
-        state: SwarmState,
-        memory: Callable[[], tuple[int, bytes]],
-        step: Callable[[], int],
-        on_disagreement: Callable[[int, int], None],
-        strategy: bytes = b"",
-        on_other_strategy: Callable[[int], None] = lambda _: None,
-    ) -> None:
-        """`memory()` returns the number of trades in the trade memory, and their 16-byte digest.
-
-        `on_disagreement(peer, index)` is called once for each peer whose state differs. `on_other_strategy(peer)` is
-        called once for each peer whose strategy hash differs from `strategy`, the SHA-256 of this node's strategy.
-        """
-        self._strategy = strategy
-        self._on_other_strategy = on_other_strategy
+    def __init__(self, context: NodeContext, wire: Wire, trader: Trader) -> None:
+        self._trader = trader
+        self._strategy = trader.strategy_digest
+        self._events = context.events
         self._other_strategies: set[int] = set()
-        self._node = node
-        self._key = members[node]
+        self._node = context.node
+        self._key = context.identity.public_key
         self._wire = wire
-        self._state = state
-        self._memory = memory
-        self._step = step
-        self._on_disagreement = on_disagreement
-        self._gossip = Gossip(node, members, sign, Random(), time.time_ns())
+        self._state = context.state
+        members = {**context.state.membership.keys, context.node: self._key}
+        self._gossip = Gossip(context.node, members, context.identity.sign, Random(), time.time_ns())
         self._hashes: OrderedDict[int, bytes] = OrderedDict()
         self._holdings = b""
         self.disagreements: dict[int, int] = {}
@@ -135,17 +120,14 @@ class NodeGossip:
         for send in self._gossip.step(sender, message, time.monotonic()):
             self._wire.send(send.to, send.message)
 
-    async def run(self) -> None:
-        await self.run_with_rests(lambda: None)
-
-    async def run_with_rests(self, current_leader: Callable[[], int | None]) -> None:
+    async def run(self, replica: Replica) -> None:
         """Gossip with random peers. At rest, gossip only with the leader, which passes on the news of the others."""
         for round_number in itertools.count():
             self._publish()
             if round_number % SUMMARY_ROUNDS == 0:
                 self._publish_summaries()
             self._compare()
-            leader = current_leader() if QUIET.is_resting else None
+            leader = replica.leader if QUIET.is_resting else None
             for send in self._gossip.tick(time.monotonic()):
                 if leader is None:
                     self._wire.send(send.to, send.message)
@@ -156,21 +138,21 @@ class NodeGossip:
     def _publish(self) -> None:
         newest = [(index, self._hashes[index]) for index in list(self._hashes)[-HASHES_TOLD:]]
         # The timestamp changes the value every time, which distinguishes an idle node from a dead one.
-        liveness = (self._step(), self._state.applied_index, newest, (time.time_ns(), NEWEST_RULES))
+        liveness = (self._trader.step, self._state.applied_index, newest, (time.time_ns(), NEWEST_RULES))
         self._gossip.publish(Topic.LIVENESS, msgpack.packb(liveness))
         if self._strategy:
             self._gossip.publish(Topic.STRATEGY, self._strategy)
 
     def _publish_summaries(self) -> None:
         self._gossip.publish(Topic.HOLDINGS, self._holdings)
-        self._gossip.publish(Topic.MEMORY, _MEMORY.pack(*self._memory()))
+        self._gossip.publish(Topic.MEMORY, _MEMORY.pack(*self._trader.memory_digest()))
 
     def _compare(self) -> None:
         for entry in self._gossip.entries():
             differs = entry.key == Topic.STRATEGY and entry.value != self._strategy
             if differs and self._strategy and entry.origin not in self._other_strategies:
                 self._other_strategies.add(entry.origin)
-                self._on_other_strategy(entry.origin)
+                self._events.add(Severity.ERROR, f"node {entry.origin} runs a different strategy than this node")
         for origin, said in self._liveness().items():
             if said.rules != NEWEST_RULES:  # An earlier release ignores the upgrade, so its state differs from there.
                 continue
@@ -179,7 +161,8 @@ class NodeGossip:
                 if ours is None or ours == told or origin in self.disagreements:
                     continue
                 self.disagreements[origin] = index
-                self._on_disagreement(origin, index)
+                text = f"node {origin} has diverged: it holds another state than this node after entry {index}"
+                self._events.add(Severity.ERROR, text)
 
     def _liveness(self) -> dict[int, Liveness]:
         """Return each peer's latest liveness report, skipping malformed ones."""

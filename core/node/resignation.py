@@ -24,18 +24,19 @@ In Byzantine mode the followers also replace a leader that does not resign (`cor
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from core.model.records import Severity
 from core.node.agreement import Agreement
+from core.node.events import EventLog
 
 
 class Resigner:
     """Gives up this node's leadership. A resignation can fail, so callers repeat it while their reason lasts."""
 
-    def __init__(self, agreement: Agreement, event: Callable[[Severity, str], None]) -> None:
+    def __init__(self, agreement: Agreement, events: EventLog) -> None:
         self._agreement = agreement
-        self._event = event
+        self._events = events
         self._attempts = 0
 
     def resign(self, successors: Sequence[int], reason: str) -> None:
@@ -45,7 +46,7 @@ class Resigner:
         """
         successor = successors[self._attempts % len(successors)]
         self._attempts += 1
-        self._event(Severity.WARNING, f"resigning as leader: {reason}")
+        self._events.add(Severity.WARNING, f"resigning as leader: {reason}")
         # These errors mean that a transfer of leadership or a change of epoch is already in progress.
         with contextlib.suppress(RuntimeError, ValueError):
             self._agreement.shell.resign(successor)

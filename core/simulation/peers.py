@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from core.model.messages import OrderKind
 from core.model.proposals import OPINION_DTYPE, Veto
 from core.model.toggles import Serialization
+from core.node.context import NodeContext
 from core.node.faults import Wire
 from core.node.opinions import OpinionKind, Opinions, Request, unwrapped
 from core.simulation.network import Port
@@ -49,13 +50,14 @@ class Peers:
 class Peer(Opinions):
     """One node's real `Opinions` component, with simulated links and random vetoes."""
 
-    def __init__(self, world: World, peers: Peers, port: Port, deadlines: Deadlines) -> None:
+    def __init__(self, context: NodeContext, world: World, peers: Peers, port: Port, deadlines: Deadlines) -> None:
         wire = cast(Wire, self)  # opinions need only `broadcast`
-        super().__init__(port.id, NODES, QUORUM, wire, Key(port.id).sign, self._toss, time.time_ns, deadlines)
+        super().__init__(
+            context, wire, judge=self._toss, clock_ns=time.time_ns, deadlines=deadlines, judges_again=peers.judge_again
+        )
         self._world, self._network, self._port = world, peers, port
         self._first_answers: dict[int, tuple[int, dict[int, NDArray[np.void]]]] = {}
         """By request id, the deadline of each of this node's proposals and the first responses to it, by peer."""
-        self.judges_again = peers.judge_again
         self._verdicts: dict[bytes, NDArray[np.void]] = {}
         """If `judges_again`, the opinions on each batch of proposals. They survive `forget`."""
         peers.nodes.append(self)

@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from core.market.live.quiet_period import QUIET
 from core.model.fit_events import Waiting, fit_duration
@@ -19,6 +19,7 @@ from core.model.node_status import FitState
 from core.model.records import Severity
 from core.model.verification import Verification
 from core.node.agreement import Agreement
+from core.node.context import NodeContext
 from core.node.faults import Wire
 from core.node.fits.readiness import LeaderLag, Outlook, Readiness
 from core.node.fits.reports import STARTING, FitReports
@@ -28,7 +29,6 @@ from core.node.prices import Prices
 from core.node.resignation import Resigner
 from core.node.wakeup import Wakeup
 from core.state.entries import Applied
-from core.state.machine import SwarmState
 from core.state.plan_messages import FitReport, Objection
 from core.strategy.trader import Trader
 from net.messages import Application, Committed
@@ -50,30 +50,27 @@ class FitCoordinator(LogFollower):
 
     def __init__(
         self,
-        node: int,
-        state: SwarmState,
+        context: NodeContext,
         *,
         trader: Trader,
         prices: Prices,
         agreement: Agreement,
         resigner: Resigner,
         wire: Wire,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        wake_leader: Callable[[], None],
-        event: Callable[[Severity, str], None],
+        leader_wakeup: Wakeup,
     ) -> None:
-        self._node = node
-        self._state = state
+        self._node = context.node
+        self._state = context.state
         self._trader = trader
         self._prices = prices
         self._agreement = agreement
         self._resigner = resigner
-        self._wake_leader = wake_leader
-        self._spawn = spawn
-        self._event = event
+        self._leader_wakeup = leader_wakeup
+        self._tasks = context.tasks
+        self._events = context.events
         self._has_joined = False
         self._is_on = False
-        self._reports = FitReports(node, state, wire)
+        self._reports = FitReports(context.node, context.state, wire)
         self._lag = LeaderLag()
         self._changed = Wakeup()
         self._fit_began = asyncio.Event()
@@ -90,7 +87,7 @@ class FitCoordinator(LogFollower):
         """Begin to report and fit. Call it once the log is replayed, and again if the strategy starts after that."""
         self._has_joined = True
         if self._trader.models:
-            self._spawn(self._await_fits_forever())
+            self._tasks.spawn(self._await_fits_forever())
         self._switch_on_if_needed()
         self._update()
 
@@ -106,7 +103,7 @@ class FitCoordinator(LogFollower):
     def _switch_on_if_needed(self) -> None:
         if not self._is_on and self._is_needed():
             self._is_on = True
-            self._spawn(self._check_while_needed())
+            self._tasks.spawn(self._check_while_needed())
 
     async def _check_while_needed(self) -> None:
         """Notice what has no event, such as a bar that passes undecided, a lost model or a successful retry."""
@@ -168,7 +165,7 @@ class FitCoordinator(LogFollower):
 
     def _notify(self) -> None:
         self._changed.set()
-        self._wake_leader()
+        self._leader_wakeup.set()
 
     def _next_step(self) -> int:
         """Return the oldest step that a leader may still decide, or whose plan this node is still checking."""
@@ -223,7 +220,7 @@ class FitCoordinator(LogFollower):
         postponed = None
         while self.postpones(step := await self._prices.next_step()):
             postponed = step
-            self._wake_leader()
+            self._leader_wakeup.set()
             while self.postpones(step):
                 self._changed.clear()
                 await self._changed.sleep(CHECK_INTERVAL_S)
@@ -236,7 +233,7 @@ class FitCoordinator(LogFollower):
     def _warn_if_stale(self, step: int) -> None:
         age_s = (self._prices.now_ms() - self._prices.closing_ms(step)) / 1e3
         if age_s >= STALE_S and self._outlook(step) is Outlook.READY:
-            self._event(
+            self._events.add(
                 Severity.WARNING,
                 f"step {step:,} waited for the strategy until {fit_duration(age_s)} after its close; its orders are"
                 " priced from that close, so they may not fill",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
 from decimal import Decimal
 from typing import Final
 
@@ -13,6 +12,7 @@ from core.model.node_status import RuleNotice
 from core.model.orders.rules import InstrumentRules, differences, grid_of, has_finer_prices, plain, session_steps
 from core.model.records import Severity
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
+from core.node.context import NodeContext
 from core.state.entries import encode_rules_update
 from core.state.machine import SwarmState
 from core.state.venue_rules import NoteKind, RuleNote, RulesUpdate, TickStop, decode_update
@@ -25,10 +25,10 @@ NOTICE_MS: Final = 60_000
 class RulesRelay:
     """Keeps each gateway's latest update of the order rules on every node, so that any leader can commit it."""
 
-    def __init__(self, state: SwarmState, agreement: Agreement, event: Callable[[Severity, str], None]) -> None:
-        self._state = state
+    def __init__(self, context: NodeContext, agreement: Agreement) -> None:
+        self._state = context.state
         self._agreement = agreement
-        self._event = event
+        self._events = context.events
         self._offers: dict[int, RulesUpdate] = {}
         self._last_note = 0
         self._wake = asyncio.Event()
@@ -71,7 +71,7 @@ class RulesRelay:
             return
         for note in notes if self._agreement.leads() else ():
             if note.number > self._last_note:
-                self._event(Severity.WARNING, describe(note, self._state.spec))
+                self._events.add(Severity.WARNING, describe(note, self._state.spec))
         self._last_note = notes[-1].number
 
 

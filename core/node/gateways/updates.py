@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from core.model.messages import OrderKind, application
 from core.model.toggles import LinkToggles
+from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.state.entries import Applied, encode_limits_change, encode_trading_change
-from core.state.machine import SwarmState
 from core.state.order_messages import ConditionReport, Members, OperatorChange
 from core.state.signed_changes import ConditionChange, LimitsChange, ToggleChange, TradingChange
 from net.consensus.membership import encode_membership
@@ -24,12 +23,10 @@ from net.wire.kinds import CodecKind
 
 @dataclass(frozen=True, slots=True)
 class GatewayUpdates(LogFollower):
-    node: int
-    state: SwarmState
+    context: NodeContext
     replica: Replica
     endpoint: Endpoint
-    certify: Callable[[Committed], Committed]
-    links: GatewayLinks | None
+    links: GatewayLinks
     _changes: dict[type, Committed] = field(default_factory=dict, init=False)
     """The entries of the latest changes of the trading state and the limits."""
 
@@ -49,14 +46,14 @@ class GatewayUpdates(LogFollower):
 
     def apply_toggles(self) -> None:
         """Apply the network toggles and the injected condition to this node's links, and send them to the gateways."""
-        LinkToggles.of(self.state.toggles).apply(self.endpoint)
-        if self.state.injected.signed_ns:
-            self.endpoint.inject(self.state.injected.condition.effect.link)
+        LinkToggles.of(self.context.state.toggles).apply(self.endpoint)
+        if self.context.state.injected.signed_ns:
+            self.endpoint.inject(self.context.state.injected.condition.effect.link)
         self._tell_toggles()
 
     def _tell_toggles(self) -> None:
-        self._send(application(Channel.ORDER, OrderKind.TOGGLES, LinkToggles.of(self.state.toggles).to_dict()))
-        injected = self.state.injected
+        self._send(application(Channel.ORDER, OrderKind.TOGGLES, LinkToggles.of(self.context.state.toggles).to_dict()))
+        injected = self.context.state.injected
         if injected.signed_ns:
             self._send(ConditionReport(injected.condition, injected.signed_ns).message())
 
@@ -67,15 +64,15 @@ class GatewayUpdates(LogFollower):
         the leader can sign one. The bare change convinces a gateway once f + 1 voters have sent it, which covers a
         leader that died and a snapshot, which has no certificates.
         """
-        if self.state.trading_change is not None:
-            self._send(OperatorChange(applied=encode_trading_change(self.state.trading_change)).message())
-        if self.state.limits_change is not None:
-            self._send(OperatorChange(applied=encode_limits_change(self.state.limits_change)).message())
+        if self.context.state.trading_change is not None:
+            self._send(OperatorChange(applied=encode_trading_change(self.context.state.trading_change)).message())
+        if self.context.state.limits_change is not None:
+            self._send(OperatorChange(applied=encode_limits_change(self.context.state.limits_change)).message())
         for entry in self._changes.values():
             raft = entry.certificate.mode is not Mode.BFT
-            if raft and self.replica.leader != self.node:
+            if raft and self.replica.leader != self.context.node:
                 continue
-            proof = CommittedEntries(entry.epoch, entry.entry.index, (self.certify(entry) if raft else entry,))
+            proof = CommittedEntries(entry.epoch, entry.entry.index, (self.context.certify(entry) if raft else entry,))
             self._send(OperatorChange(proof=encode(proof, CodecKind.CAPNP)).message())
 
     def tell_members(self) -> None:
@@ -86,14 +83,15 @@ class GatewayUpdates(LogFollower):
         """
         replica = self.replica
         membership = encode_membership(replica.membership)
-        body = Members(replica.epoch, replica.mode, membership, replica.running_epoch.rules, self.state.last_report)
+        body = Members(
+            replica.epoch, replica.mode, membership, replica.running_epoch.rules, self.context.state.last_report
+        )
         if replica.log.warrant is not None:
             body.warrant = encode_record(replica.log.warrant)
         self._send(body.message())
         self._tell_toggles()  # the gateway may be new, or may count other voters now
-        if self.links is not None:
-            self.links.announce()
+        self.links.announce()
 
     def _send(self, message: Application) -> None:
-        for gateway in self.state.generations.keys:
+        for gateway in self.context.state.generations.keys:
             self.endpoint.send(gateway, message)

@@ -10,6 +10,7 @@ from typing import Final
 from core.model.node_status import ExitObstacle
 from core.model.orders.exit_pauses import QUOTE_PAUSE_MAX_S, longest_pause_s
 from core.model.proposals import STOP_REASONS, Reason
+from core.node.context import NodeContext
 from core.node.execution import Fence
 from core.node.leadership.trading_parts import TradingParts
 from core.state.exits import DueExit, without_open_orders
@@ -44,12 +45,12 @@ class _Attempts:
 class ExitSender:
     """Has the gateway price the due exits, commits them and sends them."""
 
-    def __init__(self, parts: TradingParts) -> None:
-        self._state = parts.state
+    def __init__(self, context: NodeContext, parts: TradingParts) -> None:
+        self._state = context.state
         self._orders = parts.orders
         self._agreement = parts.agreement
         self._prices = parts.prices
-        self._in_flight = parts.settings.orders_in_flight
+        self._in_flight = context.settings.orders_in_flight
         self._attempts: dict[DueExit, _Attempts] = {}
         self._pressed_ns = 0
         """The change of the trading state under which `_attempts` were made."""

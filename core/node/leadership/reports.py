@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
 
 from core.market.live.quiet_period import QUIET
 from core.model.records import Severity, VenueState
 from core.node.agreement import LeadershipLostError, RefusedError
+from core.node.context import NodeContext
 from core.node.execution import GatewayAwayError, outage_cause
 from core.node.leadership.trading_parts import TradingParts
 from core.state.entries import (
@@ -24,15 +24,12 @@ REPORTS_INTERVAL_S = 1.0
 class ReportCommitter:
     """Requests execution reports from the gateway, and commits them to the log."""
 
-    def __init__(
-        self, parts: TradingParts, venue: Callable[[], VenueState], event: Callable[[Severity, str], None]
-    ) -> None:
-        self._state = parts.state
+    def __init__(self, context: NodeContext, parts: TradingParts) -> None:
+        self._state = context.state
         self._orders = parts.orders
         self._agreement = parts.agreement
         self._single_round = parts.single_round
-        self._venue = venue
-        self._event = event
+        self._events = context.events
         self._next_request_s = 0.0
         self._fetching = asyncio.Lock()
         """Keeps one task from concluding that there are no reports, while another is still committing them."""
@@ -44,14 +41,14 @@ class ReportCommitter:
 
     async def commit_next(self) -> None:
         """Commit the gateway's next batch of reports, if it has any. Raises GatewayAwayError if the venue is lost."""
-        if self._venue() is not VenueState.CONNECTED:
-            raise GatewayAwayError(outage_cause(self._venue()))
+        if self._orders.venue is not VenueState.CONNECTED:
+            raise GatewayAwayError(outage_cause(self._orders.venue))
         async with self._fetching:
             await self._fetch_and_commit(once=True)
 
     async def poll(self) -> None:
         """Commit the reports that have arrived, and request more now and then. Never wait for the gateway."""
-        if self._venue() is not VenueState.CONNECTED:
+        if self._orders.venue is not VenueState.CONNECTED:
             return
         batch = self._orders.take_reports(self._state.last_report)
         if batch is not None:
@@ -61,7 +58,7 @@ class ReportCommitter:
             self._orders.request_reports(self._state.last_report)
 
     async def _fetch_and_commit(self, *, once: bool) -> None:
-        while self._venue() is VenueState.CONNECTED:
+        while self._orders.venue is VenueState.CONNECTED:
             batch = self._orders.take_reports(self._state.last_report)
             if batch is None:
                 if not self._orders.request_reports(self._state.last_report):
@@ -70,7 +67,7 @@ class ReportCommitter:
                     async with asyncio.timeout(REPORTS_TIMEOUT_S):
                         await self._orders.reports_arrived.wait()
                 except TimeoutError:
-                    self._event(Severity.WARNING, "the gateway sent no order reports in time; retrying")
+                    self._events.add(Severity.WARNING, "the gateway sent no order reports in time; retrying")
                     continue
                 batch = self._orders.take_reports(self._state.last_report)
             await self._commit_batch(batch)
@@ -79,7 +76,7 @@ class ReportCommitter:
 
     async def _commit_batch(self, batch: ReportBatch | None) -> None:
         """Commit `batch`, after any opinions that the log still lacks."""
-        payloads = [] if self._single_round is None else self._single_round.take_unlogged()
+        payloads = self._single_round.take_unlogged()
         if batch is not None:
             payloads.append(encode_reports(batch, self._state.toggles.serialization))
         try:
@@ -89,5 +86,5 @@ class ReportCommitter:
                 await self._agreement.commit(payloads[0])
         except RefusedError as error:
             text = f"the gateway's reports were refused, retrying: {error}; check that its key matches the roster"
-            self._event(Severity.ERROR, text)
+            self._events.add(Severity.ERROR, text)
             await asyncio.sleep(REPORTS_TIMEOUT_S)

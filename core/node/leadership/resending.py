@@ -10,6 +10,7 @@ from typing import Final
 from core.model.records import Severity
 from core.model.toggles import Consensus, Toggles
 from core.node.checkpoint import NodeCheckpoint
+from core.node.context import NodeContext
 from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError
 from core.node.leadership.trading_parts import TradingParts
 from core.state.cash import sales_first
@@ -39,17 +40,17 @@ class Resender:
 
     def __init__(
         self,
+        context: NodeContext,
         parts: TradingParts,
         checkpoint: NodeCheckpoint,
         *,
-        event: Callable[[Severity, str], None],
         show_activity: Callable[[str], None],
     ) -> None:
-        self._state = parts.state
+        self._state = context.state
         self._orders = parts.orders
         self._agreement = parts.agreement
         self._checkpoint = checkpoint
-        self._event = event
+        self._events = context.events
         self._show_activity = show_activity
         self.trouble = ""
         """Why the gateway cannot accept orders, or empty. Trading pauses meanwhile, to avoid orders at stale prices."""
@@ -61,7 +62,7 @@ class Resender:
             self._show_activity(f"waiting for the proofs of {missing} entries")
             if time.monotonic() > deadline:
                 text = f"no peer sent the proofs of {missing} entries: their orders are not sent to the gateway"
-                self._event(Severity.ERROR, text)
+                self._events.add(Severity.ERROR, text)
                 return
             await asyncio.sleep(PROOFS_INTERVAL_S)
 
@@ -70,7 +71,7 @@ class Resender:
         epoch, term = self._agreement.place()
         if not self.trouble:
             text = f"sending the gateway the earlier decisions that have no order result yet: {len(decisions)}"
-            self._event(Severity.INFO, text)
+            self._events.add(Severity.INFO, text)
         # A Byzantine leader can leave too many orders for one round trip each. The venue still gets them one by one.
         toggles = Toggles(parallel_orders=self._state.toggles.consensus is Consensus.BFT)
         for at in range(0, len(decisions), RESENT_TOGETHER):
@@ -86,4 +87,4 @@ class Resender:
         is_repeated = bool(trouble) and trouble == self.trouble
         self.trouble = trouble
         if not is_repeated:
-            self._event(Severity.WARNING, f"the status of some orders is still unknown: {error}")
+            self._events.add(Severity.WARNING, f"the status of some orders is still unknown: {error}")

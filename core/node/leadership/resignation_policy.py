@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -22,11 +22,11 @@ from core.node.agreement import Agreement
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
-from core.node.leadership.trading_parts import TradingParts
 from core.node.resignation import Resigner
 from core.state.entries import Applied, DecisionBatch
 from core.state.machine import SwarmState
 from core.state.signed_changes import TradingChange, TradingState
+from core.strategy.trader import Trader
 from net.messages import Committed
 
 PATIENCE_S: Final = 3.0
@@ -232,23 +232,6 @@ class StrategyFailures:
         return [fault for fault in self._faults.values() if fault]
 
 
-def resignation_checks(
-    *,
-    policy: ResignationPolicy,
-    parts: TradingParts,
-    gossip: NodeGossip,
-    gateways: GatewayLinks,
-    strategies: Callable[[], Sequence[StrategyStatus]],
-    resigner: Resigner,
-) -> Iterator[Coroutine[object, object, None]]:
-    """Yield the background tasks that apply `policy`."""
-    yield resign_when_unfit(policy, parts.state, parts.agreement, gossip=gossip, gateways=gateways, resigner=resigner)
-    if strategies():
-        yield resign_without_strategy(
-            policy, parts.state, parts.agreement, gossip=gossip, strategies=strategies, resigner=resigner
-        )
-
-
 async def resign_when_unfit(
     policy: ResignationPolicy,
     state: SwarmState,
@@ -280,7 +263,7 @@ async def resign_without_strategy(
     state: SwarmState,
     agreement: Agreement,
     gossip: NodeGossip,
-    strategies: Callable[[], Sequence[StrategyStatus]],
+    trader: Trader,
     resigner: Resigner,
 ) -> None:
     """Gossip how many strategies are failing here, and resign when `policy` requires. Runs on every node.
@@ -289,7 +272,7 @@ async def resign_without_strategy(
     """
     failures = StrategyFailures()
     while True:
-        faults = failures.update(strategies())
+        faults = failures.update(trader.strategies)
         gossip.publish_failed_strategies(len(faults))
         own = faults if agreement.leads() else []
         failed = {peer: gossip.failed_strategies(peer) for peer in gossip.peers_with_gateway_link()} if own else {}

@@ -9,13 +9,12 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Callable
 from typing import Final
 
 from core.model.records import Severity
 from core.node.agreement import LeadershipLostError, RefusedError
+from core.node.context import NodeContext
 from core.node.execution import Fence, GatewayAwayError
-from core.node.gateways.stops import StopLink
 from core.node.leadership.reports import ReportCommitter
 from core.node.leadership.trading_parts import TradingParts
 from core.runtime.process_care import essential
@@ -30,10 +29,11 @@ RESEND_S: Final = 1.0
 class StopSender:
     """Has the gateway sign the due stops, commits them and sends them."""
 
-    def __init__(self, parts: TradingParts, link: StopLink) -> None:
+    def __init__(self, context: NodeContext, parts: TradingParts) -> None:
         self._parts = parts
-        self._state = parts.state
-        self._link = link
+        self._state = context.state
+        self._link = parts.stops
+        self._in_flight = context.settings.orders_in_flight
         self._resend_s: dict[str, float] = {}
         """By id, the monotonic time at which each stop order under way is sent again."""
 
@@ -55,20 +55,18 @@ class StopSender:
         if due:
             self._resend_s.update(dict.fromkeys(due, now_s + RESEND_S))
             fence = Fence(*parts.agreement.place())
-            parts.orders.send([orders[name] for name in due], parts.settings.orders_in_flight, fence)
+            parts.orders.send([orders[name] for name in due], self._in_flight, fence)
 
 
 class LiveStops:
     """A task that commits reports and places stops as soon as the gateway has news, whatever the loop is doing."""
 
-    def __init__(
-        self, parts: TradingParts, link: StopLink, *, reports: ReportCommitter, event: Callable[[Severity, str], None]
-    ) -> None:
-        self._state = parts.state
-        self._link = link
-        self._sender = StopSender(parts, link)
+    def __init__(self, context: NodeContext, parts: TradingParts, *, reports: ReportCommitter) -> None:
+        self._state = context.state
+        self._link = parts.stops
+        self._sender = StopSender(context, parts)
         self._reports = reports
-        self._event = event
+        self._events = context.events
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -93,7 +91,7 @@ class LiveStops:
             except (GatewayAwayError, LeadershipLostError):
                 pass  # The loop reports these, and the gateway repeats what is still due.
             except RefusedError as error:
-                self._event(Severity.WARNING, f"placing stops was interrupted, and will be tried again: {error}")
+                self._events.add(Severity.WARNING, f"placing stops was interrupted, and will be tried again: {error}")
 
     async def _serve(self) -> None:
         await self._reports.commit_next()

@@ -12,11 +12,11 @@ from core.model.node_status import Duty
 from core.model.records import Severity
 from core.model.toggles import differences, in_words
 from core.node.agreement import Agreement, RefusedError
+from core.node.context import NodeContext
 from core.state.entries import (
     encode_condition_change,
     encode_toggle_change,
 )
-from core.state.machine import SwarmState
 from core.state.signed_changes import CONSENSUS_OF, ConditionChange, ToggleChange
 
 CHANGES_QUEUED_MAX = 64
@@ -41,17 +41,16 @@ class ToggleChanges:
 
     def __init__(
         self,
-        state: SwarmState,
+        context: NodeContext,
         agreement: Agreement,
-        event: Callable[[Severity, str], None],
         show_activity: Callable[[str], None],
         drain_orders: Callable[[], Awaitable[None]],
     ) -> None:
         """`drain_orders` waits until the orders of earlier cycles have ended."""
         self._drain_orders = drain_orders
-        self._state = state
+        self._state = context.state
         self._agreement = agreement
-        self._event = event
+        self._events = context.events
         self._show_activity = show_activity
         self._queue: deque[tuple[ToggleChange | ConditionChange, asyncio.Future[ToggleAnswer]]] = deque()
 
@@ -98,7 +97,7 @@ class ToggleChanges:
             return ToggleAnswer(str(error))
         if self._state.injected.signed_ns != change.signed_ns:
             return ToggleAnswer(applied.problem)
-        self._event(Severity.INFO, text)
+        self._events.add(Severity.INFO, text)
         return ToggleAnswer(text)
 
     async def _commit(self, change: ToggleChange) -> ToggleAnswer:
@@ -144,7 +143,7 @@ class ToggleChanges:
         deadline = time.monotonic() + SWITCH_TIMEOUT_S
         while self._state.switch_order == order:
             if time.monotonic() > deadline:
-                self._event(
+                self._events.add(
                     Severity.ERROR, f"the consensus mode did not switch within {SWITCH_TIMEOUT_S:g} s; still trying"
                 )
                 return

@@ -12,29 +12,25 @@ from core.node.leadership.condition_check import ConditionCheck
 from core.node.optimistic.early_round import EarlyRound
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import Prices
+from core.node.wakeup import Wakeup
 from core.runtime.settings import Settings
-from core.state.machine import SwarmState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TradingParts:
     """The components that `LeaderLoop` and `CycleRunner` share."""
 
-    settings: Settings
-    state: SwarmState
     orders: OrderFlow
     agreement: Agreement
     prices: Prices
-    single_round: SingleRound | None
-    """Commits a batch while the peers are still judging it. If None, every batch takes two rounds."""
-    condition: ConditionCheck | None = None
-    """None for a leader outside a node, where no condition is injected."""
-    stops: StopLink | None = None
-    """None for a leader outside a node, which places no stop orders."""
-    fits: FitCoordinator | None = None
-    """None for a leader outside a node, which waits for no fit."""
-    early_round: EarlyRound | None = None
-    """None on a recording, and for a leader outside a node, which always waits for the digests of live bars."""
+    single_round: SingleRound
+    condition: ConditionCheck
+    stops: StopLink
+    fits: FitCoordinator
+    wakeup: Wakeup
+    """Ends the idle wait of the leader's loop."""
+    early_round: EarlyRound | None
+    """None on a recording."""
 
 
 def needs_lockstep(settings: Settings, prices: Prices) -> bool:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
 from typing import Final
 
 from core.model.node_status import Duty
 from core.model.records import Severity
+from core.node.events import EventLog
 from core.runtime.session.attendance import UNATTENDED_INTERVAL_S, UNATTENDED_PACE, Attendance
 
 CHECK_INTERVAL_S: Final = 0.25
@@ -19,10 +19,9 @@ ACTIVITY: Final = f"{Duty.LEADING}, {CAPTION}"
 class Slowdown:
     """Decides when the leader pauses between the cycles of an unattended demonstration."""
 
-    def __init__(self, attendance: Attendance | None, event: Callable[[Severity, str], None]) -> None:
-        """Without `attendance`, the leader is never slowed."""
+    def __init__(self, attendance: Attendance, events: EventLog) -> None:
         self._attendance = attendance
-        self._event = event
+        self._events = events
         self._was_unattended = False
         self._next_check_s = -math.inf
         self._paused_until_s: float | None = None
@@ -34,8 +33,6 @@ class Slowdown:
         return (CAPTION,) if self._is_unattended() else ()
 
     def _is_unattended(self) -> bool:
-        if self._attendance is None:
-            return False
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._next_check_s:
             self._next_check_s = now_s + CHECK_INTERVAL_S
@@ -58,7 +55,7 @@ class Slowdown:
         if self._is_unattended():
             self._paused_until_s = asyncio.get_running_loop().time() + UNATTENDED_INTERVAL_S
             if not was_slowed:
-                self._event(Severity.INFO, f"the demonstration is {CAPTION}")
+                self._events.add(Severity.INFO, f"the demonstration is {CAPTION}")
         elif was_slowed:
             self._paused_until_s = None
-            self._event(Severity.INFO, "the demonstration runs at full speed again")
+            self._events.add(Severity.INFO, "the demonstration runs at full speed again")

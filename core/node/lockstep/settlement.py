@@ -8,8 +8,10 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from core.model.records import Severity
+from core.node.context import NodeContext
 from core.node.execution import OrderFlow
-from core.state.machine import SwarmState
+from core.node.leadership.reports import ReportCommitter
+from core.node.lockstep.stops import RecordedStops
 from core.state.open_orders import open_ids, orders_under_way
 
 POLL_S: Final = 0.05
@@ -21,26 +23,21 @@ class Settlement:
 
     def __init__(
         self,
-        state: SwarmState,
+        context: NodeContext,
         orders: OrderFlow,
-        book_reports: Callable[[], Awaitable[None]],
-        resend_open_orders: Callable[[], Awaitable[None]],
-        event: Callable[[Severity, str], None],
-        patience_s: float,
         *,
-        prepare_stops: Callable[[int], Awaitable[None]] | None = None,
+        reports: ReportCommitter,
+        stops: RecordedStops,
+        resend_open_orders: Callable[[], Awaitable[None]],
     ) -> None:
-        """`book_reports` commits the gateway's next reports.
-
-        The wait is abandoned after `patience_s` without a new report. `prepare_stops` is `RecordedStops.prepare`.
-        """
-        self._state = state
+        self._state = context.state
         self._orders = orders
-        self._book_reports = book_reports
+        self._reports = reports
         self._resend_open_orders = resend_open_orders
-        self._event = event
-        self._patience_s = patience_s
-        self._prepare_stops = prepare_stops
+        self._events = context.events
+        self._patience_s = context.settings.gateway_drain_s
+        """The wait is abandoned after this long without a new report."""
+        self._stops = stops
         self._abandoned: set[str] = set()
 
     def will_ask(self) -> bool:
@@ -54,13 +51,13 @@ class Settlement:
         return [name for name in earlier if name not in self._abandoned]
 
     async def settle(self, step: int) -> None:
-        """Wait until the log has every fill that precedes the close of `step`. Callbacks' errors propagate."""
+        """Wait until the log has every fill that precedes the close of `step`."""
         await self.settle_orders(step)
-        if self._prepare_stops is not None and self._state.has_stops_within_bar:
-            await self._prepare_stops(step)
+        if self._state.has_stops_within_bar:
+            await self._stops.prepare(step)
 
     async def settle_orders(self, step: int) -> None:
-        """Wait until the orders of all steps before `step` have closed and are booked. Callbacks' errors propagate."""
+        """Wait until the orders of all steps before `step` have closed and are booked."""
         state = self._state
         self._abandoned.intersection_update(open_ids(state))
         deadline_s = time.monotonic() + self._patience_s
@@ -72,7 +69,7 @@ class Settlement:
                 return
             booked = state.last_report
             is_watched = await self._orders.until_ended(pending, POLL_S)
-            await self._book_reports()
+            await self._reports.commit_next()
             if state.last_report > booked:
                 deadline_s, idle_polls = time.monotonic() + self._patience_s, 0
             elif not is_watched and (idle_polls := idle_polls + 1) > 1:
@@ -86,7 +83,7 @@ class Settlement:
 
     def _abandon(self, names: list[str], step: int) -> None:
         self._abandoned.update(names)
-        self._event(
+        self._events.add(
             Severity.WARNING,
             f"trading step {step} although {len(names)} earlier orders have had no result for {self._patience_s:g} s;"
             " the strategy treats them as filled, so this run's trades may differ from a backtest's",

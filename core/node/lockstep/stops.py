@@ -15,8 +15,8 @@ from collections.abc import Awaitable, Callable, Hashable
 from typing import Final
 
 from core.model.records import Severity
+from core.node.context import NodeContext
 from core.node.gateways.next_bar import is_between_steps
-from core.node.gateways.stops import StopLink
 from core.node.leadership.reports import ReportCommitter
 from core.node.leadership.stops import RESEND_S, StopSender
 from core.node.leadership.trading_parts import TradingParts
@@ -36,15 +36,14 @@ class RecordedStops:
     Its methods raise LeadershipLostError, RefusedError or GatewayAwayError, and may then be called again.
     """
 
-    def __init__(
-        self, parts: TradingParts, link: StopLink, *, reports: ReportCommitter, event: Callable[[Severity, str], None]
-    ) -> None:
+    def __init__(self, context: NodeContext, parts: TradingParts, *, reports: ReportCommitter) -> None:
         self._parts = parts
-        self._state = parts.state
-        self._link = link
-        self._sender = StopSender(parts, link)
+        self._state = context.state
+        self._settings = context.settings
+        self._link = parts.stops
+        self._sender = StopSender(context, parts)
         self._reports = reports
-        self._event = event
+        self._events = context.events
         self._has_warned = False
         self._settled: Hashable = None
         """The `_situation` in which the gateway last had nothing more to do, even if a stop could not rest."""
@@ -57,10 +56,10 @@ class RecordedStops:
 
     async def place(self) -> None:
         """Place the wanted stops. A step that is partly decided has had its stops already."""
-        if self._parts.settings.gateway_protocol == "fix":
+        if self._settings.gateway_protocol == "fix":
             if not self._has_warned:
                 self._has_warned = True
-                self._event(Severity.WARNING, NOT_OVER_FIX)
+                self._events.add(Severity.WARNING, NOT_OVER_FIX)
         elif is_between_steps(self._state) and not self._rest_as_wanted() and self._situation() != self._settled:
             await self._repeat(self._place_once, f"the stops for step {self._state.cycles_done}")
             self._settled = self._situation()
@@ -79,20 +78,21 @@ class RecordedStops:
 
     async def _repeat(self, attempt: Callable[[], Awaitable[bool]], subject: str) -> None:
         """Call `attempt` until it returns True, or warn once the gateway has been without a new report for too long."""
-        settings = self._parts.settings
+        settings = self._settings
         # A lost gateway's stop order can be replaced only after its deadline.
         patience_s = settings.gateway_drain_s + 2 * settings.order_lifetime_s
         progress_s = time.monotonic()
         while time.monotonic() < progress_s + patience_s:
-            if self._parts.single_round is not None:
-                self._parts.single_round.pause()  # The gateway waits for the followers, who need the commit index.
+            self._parts.single_round.pause()  # The gateway waits for the followers, who need the commit index.
             booked = self._state.last_report
             if await attempt():
                 return
             if self._state.last_report > booked:
                 progress_s = time.monotonic()
         problem = f"the gateway has not confirmed {subject} for {patience_s:g} s"
-        self._event(Severity.WARNING, f"{problem}; trading goes on, so this run's trades may differ from a backtest's")
+        self._events.add(
+            Severity.WARNING, f"{problem}; trading goes on, so this run's trades may differ from a backtest's"
+        )
 
     async def _place_once(self) -> bool:
         self._sender.send()

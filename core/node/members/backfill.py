@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import time
 import zlib
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -20,6 +20,7 @@ import msgspec
 from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import Severity
+from core.node.context import NodeContext
 from core.node.history import EntryOrders, OrderHistoryWriter, history_files, history_path
 from net.consensus.membership import weak_quorum
 from net.messages import Application, Channel
@@ -99,14 +100,10 @@ def _repeated(excerpts: list[Excerpt], needed: int) -> Excerpt | None:
 class HistoryBackfill:
     """Fetches the missing parts of this node's order history from other nodes, and serves their requests in turn."""
 
-    def __init__(
-        self,
-        history: OrderHistoryWriter,
-        endpoint: Endpoint,
-        voters: Callable[[], Collection[int]],
-        event: Callable[[Severity, str], None],
-    ) -> None:
-        self._history, self._endpoint, self._voters, self._event = history, endpoint, voters, event
+    def __init__(self, context: NodeContext, history: OrderHistoryWriter, endpoint: Endpoint) -> None:
+        self._history = history
+        self._endpoint = endpoint
+        self._context = context
         self._obstacle = ""
         """Why the last attempt left a gap."""
         self._request_id = 0
@@ -168,11 +165,13 @@ class HistoryBackfill:
             retry_s = min(2 * retry_s, RETRY_MAX_S) if gaps == before else RETRY_S
             due_s = time.monotonic() + retry_s
             if not gaps:
-                self._event(Severity.INFO, "this node has fetched the earlier orders; its order history is complete")
+                self._context.events.add(
+                    Severity.INFO, "this node has fetched the earlier orders; its order history is complete"
+                )
 
     async def _fill(self, after: int, last: int) -> None:
         while after < last:
-            needed = weak_quorum(len(self._voters()))
+            needed = weak_quorum(len(self._context.state.membership.voters))
             excerpts = await self._ask(after, last, needed)
             if (agreed := agreed_excerpt(excerpts, after, needed)) is not None:
                 path = history_path(self._history.folder, after, agreed.last)
@@ -194,7 +193,7 @@ class HistoryBackfill:
         self._request_id += 1
         self._responses = asyncio.Queue()
         body = msgspec.msgpack.encode((after, last))
-        others = set(self._voters()) - {self._endpoint.identity.id}
+        others = set(self._context.other_voters())
         self._awaited = {node for node in others if self._send(node, Control.HISTORY_WANTED, self._request_id, body)}
         excerpts: list[Excerpt] = []
         with contextlib.suppress(TimeoutError):

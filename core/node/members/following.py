@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
 
 from core.model.records import Severity
+from core.node.context import NodeContext
 from core.node.members.first_start import DiskRegister, lost_disk
+from core.node.operators import ControlClaims
 from core.runtime.hosts.admission import change_text
 from core.runtime.session import Session
 from net.consensus.replica.core import Replica
@@ -43,28 +44,27 @@ class NodeMembers:
 
     def __init__(
         self,
+        context: NodeContext,
+        *,
         session: Session,
         chain: RosterChain,
-        identity: Identity,
         endpoint: Endpoint,
-        event: Callable[[Severity, str], None],
         replica: Replica,
         disks: DiskRegister,
-        on_roster: Callable[[Roster], None],
+        claims: ControlClaims,
     ) -> None:
-        """`on_roster` is called with each new roster."""
         self._session = session
         self._chain = chain
-        self._identity = identity
+        self._identity = context.identity
         self._endpoint = endpoint
-        self._event = event
-        self._name = f"node-{identity.id}"
+        self._events = context.events
+        self._name = f"node-{context.identity.id}"
         self._is_spread = session.is_spread()
         self._follower = RosterFollower(chain, endpoint, self._changed)
         self._replica = replica
-        self._on_roster = on_roster
+        self._claims = claims
         self.disks = disks
-        chain.on_unstored = lambda error: event(Severity.ERROR, f"cannot store a change of the members: {error}")
+        chain.on_unstored = self._report_unstored
         endpoint.roster_may_lag = self._is_spread or chain.revision > 0
         self._trust_operators()
         self.follow_log()
@@ -84,7 +84,7 @@ class NodeMembers:
 
     async def confirm_first_start(self) -> None:
         """Wait until the other nodes confirm that this node has never run before. Raises SessionError if it has."""
-        self._event(Severity.INFO, "first start: waiting for most of the other nodes before taking part")
+        self._events.add(Severity.INFO, "first start: waiting for most of the other nodes before taking part")
         await self.disks.confirm(self._name, self._other_nodes)
 
     def _other_nodes(self) -> list[int]:
@@ -95,10 +95,13 @@ class NodeMembers:
         return [each.id for each in nodes if each.public_key not in spare and each.id != self._identity.id]
 
     def _changed(self, change: RosterChange) -> None:
-        self._event(Severity.INFO, change_text(self._chain, change))
+        self._events.add(Severity.INFO, change_text(self._chain, change))
         self._trust_operators()
         self._dial()
-        self._on_roster(self._chain.roster)
+        self._claims.follow(self._chain.roster)
+
+    def _report_unstored(self, error: OSError) -> None:
+        self._events.add(Severity.ERROR, f"cannot store a change of the members: {error}")
 
     def _trust_operators(self) -> None:
         vouchers = self._replica.log.vouchers

@@ -8,21 +8,19 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
 from typing import Final, Protocol
 
 from core.model.proposals import Veto
 from core.model.records import Severity
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided, progress_timeout_s
+from core.node.context import NodeContext
 from core.node.opinions import Opinions
 from core.node.optimistic.notices import Notices
 from core.node.optimistic.single_round import Agree, Log, Prepare, SingleRound
 from core.node.optimistic.veto_budget import VetoBudget
 from core.node.optimistic.vote_gate import VoteGate, is_dispute
-from core.runtime.settings import Settings
 from core.state.entries import DecisionBatch
-from core.state.machine import SwarmState
 from core.tracing.tracer import CycleTracer
 
 RETRY_AFTER_S: Final = 60.0
@@ -49,21 +47,13 @@ class ByzantineRound(SingleRound):
     """A `SingleRound` that also runs in Byzantine mode."""
 
     def __init__(
-        self,
-        state: SwarmState,
-        opinions: Opinions,
-        *,
-        log: ByzantineLog,
-        tracer: CycleTracer,
-        gate: VoteGate,
-        settings: Settings,
-        event: Callable[[Severity, str], None],
+        self, context: NodeContext, opinions: Opinions, *, log: ByzantineLog, tracer: CycleTracer, gate: VoteGate
     ) -> None:
-        super().__init__(state, opinions, log=log, tracer=tracer)
+        super().__init__(context.state, opinions, log=log, tracer=tracer)
         self._gate = gate
         self._consensus = log
-        self._notices = Notices(event)
-        self._timeout_s = progress_timeout_s(settings)
+        self._notices = Notices(context.events)
+        self._timeout_s = progress_timeout_s(context.settings)
         self._retry_at_s = -math.inf
         self._failed_step = -1
         self._slow_until_s = -math.inf

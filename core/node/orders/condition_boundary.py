@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from core.model.conditions import Condition
 from core.model.records import CycleRecord, Severity
+from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.node.orders.fill_timer import FillTimer
 from core.state.entries import Applied
-from core.state.machine import SwarmState
 from core.tracing.order_latency import OrderLatency
 from net.messages import Committed
 
@@ -21,13 +19,11 @@ class ConditionBoundary(LogFollower):
     under the old condition.
     """
 
-    def __init__(
-        self, state: SwarmState, fills: FillTimer, latency: OrderLatency | None, event: Callable[[Severity, str], None]
-    ) -> None:
-        self._state = state
+    def __init__(self, context: NodeContext, fills: FillTimer, latency: OrderLatency | None) -> None:
+        self._state = context.state
         self._fills = fills
         self._latency = latency
-        self._event = event
+        self._events = context.events
         self._condition = Condition.NONE
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
@@ -42,7 +38,9 @@ class ConditionBoundary(LogFollower):
         """Return whether the condition changed during the cycle that just ended, by a former leader's late commit."""
         if record.condition is self._condition:
             return False
-        self._event(Severity.INFO, f"cycle {record.cycle} ran under two conditions and is excluded from statistics")
+        self._events.add(
+            Severity.INFO, f"cycle {record.cycle} ran under two conditions and is excluded from statistics"
+        )
         return True
 
     def _restart(self) -> None:

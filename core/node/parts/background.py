@@ -1,15 +1,14 @@
-"""A node's background tasks, and the routine work that belongs to no single component."""
+"""The routine work of a node that belongs to no single component."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
 
 from core.market.live.quiet_period import QUIET
 from core.model.messages import Control, application
 from core.model.records import Severity
 from core.node.checkpoint import NodeCheckpoint
+from core.node.events import EventLog
 from core.node.observer import ConsensusObserver
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.session import GATEWAY_ID
@@ -18,7 +17,6 @@ from core.strategy.trader import Trader
 from net.consensus.membership import byzantine_quorum
 from net.consensus.replica.core import Replica
 from net.messages import Channel
-from net.tasks import cancel_all
 from net.transport.endpoint import Endpoint
 
 LEARN_INTERVAL_S = 1.0
@@ -34,43 +32,19 @@ FIRST_LINKS_WAIT_S = 0.5
 FIRST_LINKS_CHECK_S = 0.005
 
 
-class BackgroundTasks:
-    """Runs tasks until the node closes. A task's failure is written to the event log."""
-
-    def __init__(self, event: Callable[[Severity, str], None]) -> None:
-        self._event = event
-        self._tasks: set[asyncio.Task[object]] = set()
-
-    def spawn(self, work: Coroutine[Any, Any, object]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._on_done)
-
-    async def close(self) -> None:
-        await cancel_all(*self._tasks)
-
-    def _on_done(self, task: asyncio.Task[object]) -> None:
-        self._tasks.discard(task)
-        if task.cancelled():
-            return
-        error = task.exception()
-        if error is not None:
-            self._event(Severity.ERROR, f"{type(error).__name__}: {error}")
-
-
-async def switch_kernels(kernels: KernelSwitch, event: Callable[[Severity, str], None]) -> None:
+async def switch_kernels(kernels: KernelSwitch, events: EventLog) -> None:
     """Replace the numpy fallbacks with the compiled kernels as they become available."""
     await kernels.run()
-    event(Severity.INFO, "all kernels are compiled: the numpy fallback is no longer used")
+    events.add(Severity.INFO, "all kernels are compiled: the numpy fallback is no longer used")
 
 
-async def compile_kernels(event: Callable[[Severity, str], None]) -> None:
+async def compile_kernels(events: EventLog) -> None:
     if all_compiled():
         return
     try:
-        await compile_in_subprocess(lambda line: event(Severity.INFO, f"compiling kernels: {line}"))
+        await compile_in_subprocess(lambda line: events.add(Severity.INFO, f"compiling kernels: {line}"))
     except CompilerError as error:
-        event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
+        events.add(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
 
 
 async def wait_for_first_links(peers: Sequence[int], is_connected: Callable[[int], bool]) -> None:

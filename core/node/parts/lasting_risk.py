@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from core.model.records import Severity
+from core.node.events import EventLog
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
 from net.bounded import read_bytes
 from net.storage.files import replace_file, sync_file, sync_folder
@@ -30,10 +30,10 @@ class _Day(msgspec.Struct, frozen=True):
 class LastingRisk(PreTradeRisk):
     """Pre-trade checks that measure a day's loss from the equity that was first recorded for that day."""
 
-    def __init__(self, limits: PreTradeLimits, file: Path, event: Callable[[Severity, str], None]) -> None:
+    def __init__(self, limits: PreTradeLimits, file: Path, events: EventLog) -> None:
         super().__init__(limits)
         self._file = file
-        self._event = event
+        self._events = events
         self._syncing: asyncio.Task[None] | None = None
 
     def open_day(self, time_ns: int, lap: int, equity: int, *, paid_in: int | None = None) -> None:
@@ -71,7 +71,7 @@ class LastingRisk(PreTradeRisk):
         except FileNotFoundError:
             return None
         except (OSError, ValueError, msgspec.MsgspecError) as error:
-            self._event(Severity.WARNING, f"cannot read {self._file} ({error}); the daily loss counts from now")
+            self._events.add(Severity.WARNING, f"cannot read {self._file} ({error}); the daily loss counts from now")
             return None
 
     def _write(self, day: _Day) -> None:
@@ -79,7 +79,7 @@ class LastingRisk(PreTradeRisk):
             replace_file(self._file, msgspec.json.encode(day), durable=False)
             self._sync_later()
         except OSError as error:
-            self._event(Severity.WARNING, f"cannot write {self._file} ({error}); a restart forgets today's loss")
+            self._events.add(Severity.WARNING, f"cannot write {self._file} ({error}); a restart forgets today's loss")
 
     def _sync_later(self) -> None:
         try:
@@ -94,7 +94,7 @@ class LastingRisk(PreTradeRisk):
         try:
             await asyncio.to_thread(self._sync)
         except OSError as error:
-            self._event(Severity.WARNING, f"cannot sync {self._file} ({error}); a power cut may lose today's loss")
+            self._events.add(Severity.WARNING, f"cannot sync {self._file} ({error}); a power cut may lose today's loss")
 
     def _sync(self) -> None:
         with self._file.open("rb") as file:

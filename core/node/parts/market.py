@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
@@ -16,13 +15,13 @@ from core.market.live.opening import source_for
 from core.market.live.pause import Pause
 from core.market.live.source import MarketSource
 from core.model.records import Severity
+from core.node.context import NodeContext
 from core.node.faults import FaultyWire
 from core.node.live_prices import LivePrices
 from core.node.prices import Prices, PricesWithGaps, RecordedPrices
 from core.runtime.session import Session
 from core.runtime.session.market import live_market
 from core.runtime.settings import Settings
-from core.state.machine import SwarmState
 from core.state.order_terms import reserved_fee_ppm
 from core.strategy.trader import Trader
 
@@ -46,29 +45,27 @@ def open_exchange(session: Session, settings: Settings, data: MarketData) -> Exc
 
 
 def open_prices(
+    context: NodeContext,
     *,
-    node: int,
-    settings: Settings,
     data: MarketData,
     exchange: ExchangeAccess | None,
-    state: SwarmState,
     trader: Trader,
     wire: FaultyWire,
-    event: Callable[[Severity, str], None],
 ) -> Prices:
     """Return the recording's prices, or set up this node's own feed of live prices from `exchange`."""
+    settings = context.settings
     has_strategy = bool(settings.strategy)
     if data.causes is not None:
-        return PricesWithGaps(state=state, trader=trader, data=data, event=event, has_strategy=has_strategy)
+        return PricesWithGaps(context, trader=trader, data=data, has_strategy=has_strategy)
     if exchange is None:
-        return RecordedPrices(state, trader, has_strategy=has_strategy)
+        return RecordedPrices(context.state, trader, has_strategy=has_strategy)
     trader.cash_rules.fee_ppm = reserved_fee_ppm(settings, exchange.market.taker_ppm)
     bars = data.events
     assert isinstance(bars, LiveBars)
     if has_strategy:
         trader.live.window = FitWindows(exchange.market, exchange.source, bars).window
     listings = watch_listings(
-        exchange.market, exchange.source, exchange.pause, on_problem=partial(event, Severity.WARNING)
+        exchange.market, exchange.source, exchange.pause, on_problem=partial(context.events.add, Severity.WARNING)
     )
     # A user's strategy is not loaded yet, so fetch as many missed bars as its `history` could ask for.
     history = HISTORY_ROWS if has_strategy else data.layout.history_rows
@@ -76,19 +73,10 @@ def open_prices(
         market=exchange.market,
         source=exchange.source,
         bars=bars,
-        event=partial(event, Severity.INFO),
+        event=partial(context.events.add, Severity.INFO),
         history=history,
         listings=listings,
     )
     return LivePrices(
-        market=exchange.market,
-        feed=feed,
-        bars=bars,
-        state=state,
-        trader=trader,
-        wire=wire,
-        peers=lambda: [peer for peer in state.membership.voters if peer != node],
-        fault=lambda: wire.fault,
-        event=event,
-        pause=exchange.pause,
+        context, market=exchange.market, feed=feed, bars=bars, trader=trader, wire=wire, pause=exchange.pause
     )

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from core.model.verification import Verification
 from core.node.followers import LogFollower
 from core.node.prices import Prices
 from core.state.entries import Applied
 from core.state.machine import SwarmState
 from core.state.recent_exposure import KEPT_INDICES
 from core.strategy.step.basis import Basis
+from core.strategy.trader import Trader
 from net.messages import Committed
 
 CLOCK_ERROR_MS: Final = 2_000
@@ -30,14 +31,14 @@ class _Kept:
 
 
 class RecentBases(LogFollower):
-    def __init__(self, state: SwarmState, prices: Prices, is_needed: Callable[[], bool]) -> None:
+    def __init__(self, state: SwarmState, prices: Prices, trader: Trader) -> None:
         self._state = state
         self._prices = prices
-        self._is_needed = is_needed
+        self._trader = trader
         self._kept = deque([_Kept(Basis.of(state))], maxlen=KEPT_INDICES)
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
-        is_needed = self._is_needed()
+        is_needed = self._trader.verification is Verification.PLANS
         if recovered or not is_needed:
             self._kept.clear()  # After a restart, it is unknown how long ago an entry was superseded.
         elif self._kept:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from contextlib import AbstractContextManager
 from enum import Enum, auto
 
@@ -16,8 +15,8 @@ from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, veto_quorum
 from core.model.records import Severity
 from core.model.toggles import Consensus
 from core.model.verification import Verification, refusal_prefix
+from core.node.context import NodeContext
 from core.node.faults import Wire
-from core.node.fits.coordinator import FitCoordinator
 from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import bars_in, bars_of
 from core.node.optimistic.notices import Notices
@@ -48,27 +47,18 @@ class Verdict(Enum):
 
 
 class PlanCheck:
-    def __init__(
-        self,
-        node: int,
-        parts: TradingParts,
-        *,
-        trader: Trader,
-        fits: FitCoordinator,
-        wire: Wire,
-        event: Callable[[Severity, str], None],
-    ) -> None:
-        self._state = parts.state
+    def __init__(self, context: NodeContext, parts: TradingParts, *, trader: Trader, wire: Wire) -> None:
+        self._state = context.state
         self._agreement = parts.agreement
-        self._fits = fits
+        self._fits = parts.fits
         self._trader = trader
-        self._event = event
-        self._notices = Notices(event)
-        self.bases = RecentBases(parts.state, parts.prices, is_needed=lambda: self.is_on)
-        self._own = OwnPlans(parts.state, trader, parts.prices, self.bases, leads=parts.agreement.leads)
-        self.polling = Polling(node, parts, plans=self._own, wire=wire)
+        self._events = context.events
+        self._notices = Notices(context.events)
+        self.bases = RecentBases(context.state, parts.prices, trader)
+        self._own = OwnPlans(context.state, trader, parts.prices, self.bases, agreement=parts.agreement)
+        self.polling = Polling(context, parts, plans=self._own, wire=wire)
         self._erratic = ErraticResults()
-        self.standing = Standing(parts.state, trader, self._erratic)
+        self.standing = Standing(context.state, trader, self._erratic)
         self._offered: dict[int, StepPlan] = {}
         """The latest plan that each node has sent as leader."""
         self._last_verdict: tuple[object, Verdict | Refusal] | None = None
@@ -236,7 +226,7 @@ class PlanCheck:
         if not self.follows(leader) or self._opposed_place == self._agreement.place():
             return
         self._opposed_place = self._agreement.place()
-        self._event(Severity.WARNING, refusal_prefix(step, leader) + difference)
+        self._events.add(Severity.WARNING, refusal_prefix(step, leader) + difference)
         if self._state.toggles.consensus is Consensus.BFT:
             self._agreement.shell.give_up_view()
 

@@ -14,6 +14,7 @@ from core.model.proposals import BAR_DTYPE, veto_quorum
 from core.model.toggles import Consensus
 from core.model.verification import Verification
 from core.node.agreement import RefusedError
+from core.node.context import NodeContext
 from core.node.execution import Fence
 from core.node.faults import Wire
 from core.node.leadership.trading_parts import TradingParts
@@ -36,7 +37,7 @@ PAUSE_MAX_S: Final = 3.0
 class LeaderPlans:
     def __init__(
         self,
-        node: int,
+        context: NodeContext,
         parts: TradingParts,
         *,
         trader: Trader,
@@ -45,9 +46,9 @@ class LeaderPlans:
         wire: Wire,
         resigner: Resigner,
     ) -> None:
-        self._node = node
+        self._context = context
         self._parts = parts
-        self._state = parts.state
+        self._state = context.state
         self._trader = trader
         self._opinions = opinions
         self._standing = standing
@@ -76,9 +77,8 @@ class LeaderPlans:
             self._announce(OpinionKind.MATCHING, step)
 
     def _announce(self, kind: OpinionKind, step: int) -> None:
-        if self._parts.single_round is not None:
-            self._parts.single_round.pause()  # The followers need the commit index now.
-        peers = [peer for peer in self._state.membership.voters if peer != self._node]
+        self._parts.single_round.pause()  # The followers need the commit index now.
+        peers = self._context.other_voters()
         index = self._state.applied_index
         self._wire.broadcast(peers, Application(Channel.OPINION, kind, index, step, 0, b"", b""))
         self._wire.flush()
@@ -116,7 +116,7 @@ class LeaderPlans:
         plan = self._opinions.plan
         if plan is None:
             return True
-        if self._parts.fits is not None and not self._parts.fits.allows_one_round(plan.step):
+        if not self._parts.fits.allows_one_round(plan.step):
             return False
         agreed = self._state.live_bars
         has_late_bar = agreed is not None and (

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections import deque
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
@@ -16,6 +15,7 @@ from core.model.instrument_state import Cause
 from core.model.node_status import FitState
 from core.model.orders.weights import REBALANCE_REASONS
 from core.model.proposals import STOP_REASONS
+from core.node.agreement import Agreement
 from core.node.orders.backlog import hold_entries
 from core.node.plans.bases import RecentBases
 from core.node.plans.numbers import numbers_of, remembers_alike, with_numbers
@@ -83,9 +83,9 @@ class Comparison:
 
 class OwnPlans:
     def __init__(
-        self, state: SwarmState, trader: Trader, prices: Prices, bases: RecentBases, *, leads: Callable[[], bool]
+        self, state: SwarmState, trader: Trader, prices: Prices, bases: RecentBases, *, agreement: Agreement
     ) -> None:
-        self._leads = leads
+        self._agreement = agreement
         self._state = state
         self._trader = trader
         self._prices = prices
@@ -137,10 +137,10 @@ class OwnPlans:
         basis = self._bases.find(step, index)
         # A node with a slow strategy would never catch up if it planned the steps that the others have left behind.
         is_left_behind = self._trader.is_slow and self._state.is_decided(step + 1)
-        if basis is None or is_left_behind or step < self._trader.step or self._leads():
+        if basis is None or is_left_behind or step < self._trader.step or self._agreement.leads():
             return None
         bars = await self._prices.step_bars(step, basis, proposed_bars)
-        if self._leads():  # The trader now belongs to this node's own cycle.
+        if self._agreement.leads():  # The trader now belongs to this node's own cycle.
             return None
         states = [_STATES[cause] for cause in bars.causes] if basis.is_live else None
         computation = await self._trader.compute(step, basis, states=states, missed=bars.missed, held=held)

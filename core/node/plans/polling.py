@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from core.node.context import NodeContext
 from core.node.faults import Wire
 from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import OpinionKind
@@ -26,10 +27,10 @@ WAIT_S: Final = 0.3
 class Polling:
     """Runs one poll at a time, and responds to one poll of each peer at a time."""
 
-    def __init__(self, node: int, parts: TradingParts, *, plans: OwnPlans, wire: Wire) -> None:
-        self._node = node
-        self._state = parts.state
-        self._wait_s = WAIT_S * timer_scale(parts.settings)
+    def __init__(self, context: NodeContext, parts: TradingParts, *, plans: OwnPlans, wire: Wire) -> None:
+        self._node = context.node
+        self._state = context.state
+        self._wait_s = WAIT_S * timer_scale(context.settings)
         self._plans = plans
         self._wire = wire
         self._poll: Poll | None = None

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import numpy as np
 from numpy.typing import NDArray
 
@@ -11,26 +9,21 @@ from core.market.events import MarketData
 from core.market.live.live_bars import LiveBars
 from core.model.price_chart import STEPS_MAX, PriceChart
 from core.node.followers import LogFollower
+from core.node.reporting.results import NodeResults
 from core.state.entries import Applied
 from core.state.machine import SwarmState
+from core.strategy.trader import Trader
 from net.messages import Committed
 
 
 class ChartHistory(LogFollower):
     """Records the equity as the log is applied, and serves charts from memory. Never reveals future steps."""
 
-    def __init__(
-        self,
-        data: MarketData,
-        state: SwarmState,
-        step: Callable[[], int],
-        closes: Callable[[], NDArray[np.int64] | None] = lambda: None,
-    ) -> None:
-        """`step()` returns this node's current market step. `closes()` returns the last decided step's closes."""
-        self._agreed_closes = closes
+    def __init__(self, data: MarketData, state: SwarmState, *, trader: Trader, results: NodeResults) -> None:
         self._data = data
         self._state = state
-        self._step = step
+        self._trader = trader
+        self._results = results
         self._steps = np.full(STEPS_MAX, -1, np.int64)
         self._equity = np.zeros(STEPS_MAX)
 
@@ -42,7 +35,7 @@ class ChartHistory(LogFollower):
         state = self._state
         step = max(state.decided_step.tolist())
         if step >= 0:
-            slot, closes = step % STEPS_MAX, self._agreed_closes()
+            slot, closes = step % STEPS_MAX, self._results.closes
             equity = state.portfolio.equity(state.marks if closes is None else closes)
             self._steps[slot], self._equity[slot] = step, equity * state.spec.quantum
 
@@ -53,7 +46,7 @@ class ChartHistory(LogFollower):
             raise ValueError(f"cannot draw a chart: {symbol!r} is not traded in this session")
         if not 1 <= steps <= STEPS_MAX:
             raise ValueError(f"cannot chart {steps} steps: must be 1 to {STEPS_MAX}")
-        layout, step = self._data.layout, self._step()
+        layout, step = self._data.layout, self._trader.step
         last = layout.row_of(step)
         if self._awaits_first_bar(last):
             last -= 1

@@ -6,24 +6,24 @@ import hmac
 import json
 import secrets
 from collections import Counter
-from collections.abc import Callable
 from dataclasses import asdict
 from math import inf
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
 from core.model.conditions import Condition
 from core.model.messages import NodeReport, plain_number
 from core.model.records import EventRow
+from core.node.events import EventLog
 from core.node.orders.fill_timer import FillTimer
 from core.tracing.histogram import Histogram
 from core.tracing.order_latency import OrderLatency
 from net.bounded import KIB, read_text
 from net.storage.files import create_secret
 from net.transport.endpoint import Endpoint
-from net.transport.http import HttpAnswer, HttpRequest
+from net.transport.http import HttpAnswer, HttpRequest, PlainHttpServer
 from net.transport.link import HandshakeRefusal
 
 JSON: Final = "application/json"
@@ -36,26 +36,31 @@ def load_or_create_token(path: Path) -> str:
     return read_text(path, KIB, "a token").strip()
 
 
+class Reporter(Protocol):
+    """Builds the node's status report (`core.node.telemetry.NodeReporter`)."""
+
+    def report(self, events: tuple[EventRow, ...]) -> NodeReport: ...
+
+
 class ControlPages:
     def __init__(
         self,
         token: str,
         endpoint: Endpoint,
-        report: Callable[[tuple[EventRow, ...]], NodeReport],
-        events: Callable[[], tuple[EventRow, ...]],
         *,
-        fills: FillTimer | None = None,
-        latency: OrderLatency | None = None,
-        unanswered: Callable[[], int] = lambda: 0,
+        reporter: Reporter,
+        events: EventLog,
+        fills: FillTimer,
+        latency: OrderLatency | None,
     ) -> None:
         self._wanted = f"Bearer {token}".encode()
         self._endpoint = endpoint
-        self._report = report
+        self._reporter = reporter
         self._events = events
-        self.unanswered = unanswered
-        """Returns the number of plain HTTP requests that got no response."""
         self.latency = latency
         self.fills = fills
+        self.server = PlainHttpServer(self.answer)
+        """Serves the routes over plain HTTP, once it is started."""
 
     def answer(self, request: HttpRequest) -> HttpAnswer:
         if not hmac.compare_digest(request.authorization.encode("latin-1", "replace"), self._wanted):
@@ -66,16 +71,16 @@ class ControlPages:
         path = request.path.partition("?")[0]
         if path == "/status":
             # An unbounded parameter has an infinite limit, which JSON cannot express; msgspec writes null.
-            return HttpAnswer(200, JSON, msgspec.json.encode(self._report(()), enc_hook=plain_number))
+            return HttpAnswer(200, JSON, msgspec.json.encode(self._reporter.report(()), enc_hook=plain_number))
         if path == "/events":
-            rows = "".join(json.dumps(asdict(event)) + "\n" for event in self._events())
+            rows = "".join(json.dumps(asdict(event)) + "\n" for event in self._events.rows())
             return HttpAnswer(200, "application/x-ndjson", rows.encode())
         if path == "/metrics":
             return HttpAnswer(200, PROMETHEUS, self._metrics().encode())
         return HttpAnswer(404, "text/plain", b"there are /status, /metrics and /events\n")
 
     def _metrics(self) -> str:
-        report, endpoint = self._report(()), self._endpoint
+        report, endpoint = self._reporter.report(()), self._endpoint
         metrics = _Metrics()
         metrics.add("tradetui_cycles_total", "counter", "Trading cycles done.", report.cycles_total)
         metrics.add("tradetui_decisions_total", "counter", "Decisions committed.", report.decisions_total)
@@ -85,11 +90,10 @@ class ControlPages:
         if self.latency is not None:
             text = "Time from the close of a bar to the exchange's first acknowledgement of an order."
             metrics.add_histogram("tradetui_bar_to_order_seconds", text, self.latency.histogram, report.condition)
-        if self.fills is not None:
-            text = "Time from the start of a cycle, or the close of a live bar, until the gateway had an order's fill."
-            metrics.add_histogram("tradetui_fill_latency_seconds", text, self.fills.histogram, report.condition)
-            text = "Orders of this node's cycles that never reached the venue."
-            metrics.add("tradetui_orders_expired_total", "counter", text, self.fills.expired)
+        text = "Time from the start of a cycle, or the close of a live bar, until the gateway had an order's fill."
+        metrics.add_histogram("tradetui_fill_latency_seconds", text, self.fills.histogram, report.condition)
+        text = "Orders of this node's cycles that never reached the venue."
+        metrics.add("tradetui_orders_expired_total", "counter", text, self.fills.expired)
         replica = report.status.replica
         if replica is not None:
             metrics.add("tradetui_commit_index", "gauge", "Highest committed entry.", replica.commit_index)
@@ -107,7 +111,7 @@ class ControlPages:
         ):
             metrics.add(f"tradetui_{name}_total", "counter", text, getattr(endpoint, name))
         text = "Plain HTTP requests without a response: clients slow, gone, or too many."
-        metrics.add("tradetui_http_unanswered_total", "counter", text, self.unanswered())
+        metrics.add("tradetui_http_unanswered_total", "counter", text, self.server.unanswered)
         refusals: Counter[str] = Counter()
         for reason, count in endpoint.refusals.items():
             refusals[HandshakeRefusal.category(reason)] += count

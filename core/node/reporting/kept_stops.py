@@ -6,20 +6,20 @@ from collections.abc import Callable
 
 from core.model.records import Severity
 from core.model.stops import is_stop_kept
+from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.state.entries import Applied
-from core.state.machine import SwarmState
 from net.messages import Committed
 
 
 class KeptStops(LogFollower):
     """Reports each position once while this node leads. On a recording, it reports each instrument once."""
 
-    def __init__(self, state: SwarmState, *, leads: Callable[[], bool], event: Callable[[Severity, str], None]) -> None:
-        self._state = state
+    def __init__(self, context: NodeContext, *, leads: Callable[[], bool]) -> None:
+        self._state = context.state
         self._leads = leads
-        self._event = event
-        self._distances = state.tracks.latest.distances.copy()
+        self._events = context.events
+        self._distances = context.state.tracks.latest.distances.copy()
         self._reported: dict[int, int] = {}
         """By instrument, the entry step of the position that was reported last."""
 
@@ -50,4 +50,4 @@ class KeptStops(LogFollower):
         if is_reported:
             level = abs(own.kept_ticks) * state.spec.tick_sizes[at]
             text = f"{state.spec.symbols[at]} keeps its stop at {level:,.10g}, although the strategy gave a looser one"
-            self._event(Severity.INFO, f"{text}; to loosen a stop, return none for one bar")
+            self._events.add(Severity.INFO, f"{text}; to loosen a stop, return none for one bar")

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final
 
 from core.market.live.quiet_period import QUIET
 from core.model.closed_trades import reason_word
 from core.model.records import Severity
+from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.state.entries import Applied
-from core.state.machine import SwarmState
 from net.messages import Committed
 
 LIVE_DELAY_S: Final = 0.3
@@ -22,19 +22,12 @@ NAMED_MAX: Final = 5
 class StopEvents(LogFollower):
     """Collects the stops that trigger while this node leads, and reports them in one event after a delay."""
 
-    def __init__(
-        self,
-        state: SwarmState,
-        *,
-        leads: Callable[[], bool],
-        spawn: Callable[[Coroutine[Any, Any, object]], None],
-        event: Callable[[Severity, str], None],
-    ) -> None:
-        self._state = state
+    def __init__(self, context: NodeContext, *, leads: Callable[[], bool]) -> None:
+        self._state = context.state
         self._leads = leads
-        self._spawn = spawn
-        self._event = event
-        self._stops = state.tracks.latest.stops
+        self._tasks = context.tasks
+        self._events = context.events
+        self._stops = context.state.tracks.latest.stops
         self._triggered: list[tuple[int, int, int | None]] = []
         """The instrument, reason and close of each stop during the delay. The close is None within a bar."""
 
@@ -53,7 +46,7 @@ class StopEvents(LogFollower):
         for at, reason in new.items():
             self._triggered.append((at, reason, None if at in fired else tracks.closes[at]))
         if was_empty and self._triggered:
-            self._spawn(self._report_later())
+            self._tasks.spawn(self._report_later())
 
     def on_restore(self) -> None:
         self._stops = self._state.tracks.latest.stops
@@ -73,4 +66,4 @@ class StopEvents(LogFollower):
         if len(self._triggered) > NAMED_MAX:
             texts.append(f"and {len(self._triggered) - NAMED_MAX:,} more")
         self._triggered.clear()
-        self._event(Severity.INFO, "; ".join(texts))
+        self._events.add(Severity.INFO, "; ".join(texts))

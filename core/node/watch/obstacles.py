@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from core.node.context import NodeContext
 from core.node.fits.coordinator import FitCoordinator
 from core.node.leader import LeaderLoop
-from core.state.machine import SwarmState
 from core.tracing.processor_time import ProcessorClock
+from net.transport.endpoint import Endpoint
 
 OVERLOAD_SHARE: Final = 0.05
 """A machine is overloaded if the node's event loop waits for a processor for this share of the time."""
@@ -30,22 +30,14 @@ class Obstacles(NamedTuple):
 
 
 class ObstacleFinder:
-    def __init__(
-        self,
-        node: int,
-        state: SwarmState,
-        *,
-        loop: LeaderLoop,
-        fits: FitCoordinator,
-        is_connected: Callable[[int], bool],
-    ) -> None:
-        self._node = node
-        self._state = state
+    def __init__(self, context: NodeContext, *, loop: LeaderLoop, fits: FitCoordinator, endpoint: Endpoint) -> None:
+        self._node = context.node
+        self._state = context.state
         self._loop = loop
         self._fits = fits
-        self._is_connected = is_connected
+        self._endpoint = endpoint
         self._processor = ProcessorClock()
-        self._generation = state.generations.current.number
+        self._generation = context.state.generations.current.number
         self._checked_s = time.monotonic()
 
     def check(self, leader: int | None, interval_s: float) -> Obstacles:
@@ -65,7 +57,7 @@ class ObstacleFinder:
     def _reaches_quorum(self, leader: int | None) -> bool:
         # The leader always counts, so that it cannot excuse itself by closing its links.
         peers = [each for each in self._state.membership.voters if each != self._node]
-        return 1 + sum(each == leader or self._is_connected(each) for each in peers) >= self._state.opinion_quorum
+        return 1 + sum(each == leader or self._endpoint.connected(each) for each in peers) >= self._state.opinion_quorum
 
     def _stalled_s(self, interval_s: float) -> float:
         """Return the wait for a processor, which only Linux reports, or the check's own delay if that is longer."""

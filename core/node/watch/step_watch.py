@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from core.node.context import NodeContext
 from core.node.leadership.trading_parts import TradingParts
 from core.node.live_prices import LivePrices
 from core.node.watch.obstacles import Obstacles
@@ -9,8 +10,8 @@ from core.node.watch.steps import StepDebt, Workload
 
 
 class StepWatch:
-    def __init__(self, parts: TradingParts, workload: Workload) -> None:
-        self._state = parts.state
+    def __init__(self, context: NodeContext, parts: TradingParts, workload: Workload) -> None:
+        self._state = context.state
         self._prices = parts.prices
         self._condition = parts.condition
         self.workload = workload
@@ -56,7 +57,7 @@ class StepWatch:
         """Return whether trading may have paused for an injected condition, and if so, ask the gateway about it."""
         has_paused = self._checked == self._decided
         self._checked = self._decided
-        if not has_paused or self._condition is None or self._condition.is_confirmed:
+        if not has_paused or self._condition.is_confirmed:
             return False
         self._condition.request()
         return True

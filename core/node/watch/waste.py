@@ -7,10 +7,11 @@ delays, the log shows one of two results: a veto that a correct leader would not
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from core.model.proposals import Veto
+from core.node.opinions import Opinions
 from core.node.watch.debts import FORGIVEN_PER_CHECK, LATE_CHECKS
 from core.state.entries import Applied, DecisionBatch, OpenDecision
 from core.state.exits import LONG_BAR_MS
@@ -33,9 +34,8 @@ CHECKS_KEPT: Final = 2_048
 class WastedOrders:
     """One follower's count of the checks at which the leader had wasted an order. Times are on the exchange's clock."""
 
-    def __init__(self, state: SwarmState, lifetime_ms: int, has_judged: Callable[[DecisionBatch], bool]) -> None:
-        """Only batches that this node `has_judged` count. Those with which it catches up would all seem late."""
-        self._has_judged = has_judged
+    def __init__(self, state: SwarmState, lifetime_ms: int, opinions: Opinions) -> None:
+        self._opinions = opinions
         self._state = state
         self._lifetime_ms = lifetime_ms
         self._open: dict[str, int] = {}
@@ -88,6 +88,10 @@ class WastedOrders:
             is_out_of_time = not veto and 0 < decision.deadline_ms <= now_ms + DEADLINE_MARGIN_MS
             if is_out_of_time or veto in AVOIDABLE_VETOES:
                 yield committed_ms
+
+    def _has_judged(self, batch: DecisionBatch) -> bool:
+        """Only batches that this node has judged count. Those with which it catches up would all seem late."""
+        return self._opinions.given_on(batch) is not None
 
     def _has_met_stop(self, decision: OpenDecision) -> bool:
         """Return whether the instrument's stop fired after the order was planned, so that the gateway dropped it."""

@@ -13,16 +13,18 @@ from typing import Final
 from core.market.live.quiet_period import QUIET
 from core.model.records import Severity
 from core.model.toggles import Consensus, Toggles
+from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.leadership.trading_parts import TradingParts
+from core.node.opinions import Opinions
 from core.node.optimistic.veto_budget import VetoBudget
 from core.node.watch.debts import Lapse, LeaderDebts
 from core.node.watch.obstacles import ObstacleFinder, Obstacles
 from core.node.watch.step_watch import StepWatch
 from core.node.watch.waste import WastedOrders
 from core.runtime.endpoints import timer_scale
-from core.state.entries import Applied, DecisionBatch
+from core.state.entries import Applied
 from core.state.open_orders import has_open_orders, open_ids_up_to, orders_of_step
 from core.state.order_messages import AUDITED_MAX, Audit, AuditResult
 from core.state.order_terms import deadlines_of
@@ -53,6 +55,7 @@ class LeaderWatch(LogFollower):
 
     def __init__(
         self,
+        context: NodeContext,
         parts: TradingParts,
         replica: Replica,
         *,
@@ -60,32 +63,31 @@ class LeaderWatch(LogFollower):
         own_budget: VetoBudget,
         steps: StepWatch,
         obstacles: ObstacleFinder,
-        has_judged: Callable[[DecisionBatch], bool],
+        opinions: Opinions,
         resign: Callable[[], None],
-        event: Callable[[Severity, str], None],
     ) -> None:
         """`own_budget` is the budget that this node keeps to while it leads."""
-        self._state = parts.state
+        self._state = context.state
         self._agreement = parts.agreement
         self._own_budget = own_budget
         self._replica = replica
         self._gateways = gateways
-        self._event = event
+        self._events = context.events
         self._prices = parts.prices
         self._orders = parts.orders
         self._stops = parts.stops
         self._steps = steps
         self._obstacles = obstacles
         self._resign = resign
-        self._interval_s = CHECK_INTERVAL_S * timer_scale(parts.settings)
+        self._interval_s = CHECK_INTERVAL_S * timer_scale(context.settings)
         self._leader: int | None = None
         """The watched leader. A renewal of the view keeps the leader, and so its record."""
         self._first_view = (0, 0)
         """The epoch and view in which that leader took office. Earlier entries are a predecessor's."""
         self._was_byzantine = False
         self._debts = LeaderDebts()
-        deadlines = deadlines_of(parts.settings, len(parts.state.spec.instruments))
-        self._waste = WastedOrders(parts.state, deadlines.lifetime_ms, has_judged)
+        deadlines = deadlines_of(context.settings, len(context.state.spec.instruments))
+        self._waste = WastedOrders(context.state, deadlines.lifetime_ms, opinions)
         self._vetoes = VetoBudget()
         self._reported: set[Lapse] = set()
         self._ignores_vetoes = False
@@ -208,7 +210,7 @@ class LeaderWatch(LogFollower):
             lapse = self._debts.audited(result, last_report=state.last_report, exits=exits, grace=grace)
             if self._debts.is_clear and state.applied_index == self._checked_index and not self._busy_checks:
                 self._audits_to_skip = SKIPPED_AUDITS
-        are_stops_due = self._stops is not None and self._stops.is_work_due
+        are_stops_due = self._stops.is_work_due
         if not (names or exits or are_stops_due):
             self._debts.settled()
         elif self._audits_to_skip and not are_stops_due:
@@ -223,5 +225,5 @@ class LeaderWatch(LogFollower):
         if lapse not in self._reported:
             self._reported.add(lapse)
             text = f"voting to replace the leader, node {self._leader}: {lapse.value}; check that node and its host"
-            self._event(Severity.WARNING, text)
+            self._events.add(Severity.WARNING, text)
         self._agreement.shell.give_up_view()

@@ -16,6 +16,7 @@ from core.model.fit_events import fitted_text
 from core.model.messages import Telemetry, node_report
 from core.model.node_status import FitStatus, MarketStatus
 from core.model.records import Severity, StopState, SwarmSnapshot
+from core.node.events import EventLog
 from core.node.telemetry import NodeTelemetry
 from core.recorder.notify.watch import IDLE_LOOKS, STANDS_LOOKS, AlertWatch
 from tests.support.sessions.node_reports import report
@@ -100,8 +101,9 @@ def test_a_fit_is_shown_once_whatever_it_took_on_each_node() -> None:
     news = SwarmNews()
     for node, text in enumerate(texts):
         status = node_report(report(node))
-        telemetry = NodeTelemetry(f"node {node}", Mock(), lambda events, status=status: replace(status, events=events))
-        telemetry.event(Severity.INFO, "other")
-        telemetry.event(Severity.INFO, text)
-        news.hear(node, Telemetry.STATUS, telemetry._status_with(telemetry.events()).body)
+        log = EventLog(f"node {node}")
+        telemetry = NodeTelemetry(log, Mock(), lambda events, status=status: replace(status, events=events), Mock())
+        log.add(Severity.INFO, "other")
+        log.add(Severity.INFO, text)
+        news.hear(node, Telemetry.STATUS, telemetry._status_with(log.rows()).body)
     assert [event.text for event in news.snapshot().events] == ["other", texts[0], "other", "other", texts[2]]

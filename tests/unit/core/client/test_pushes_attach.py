@@ -16,6 +16,7 @@ from core.model.messages import NodeReport, Telemetry, gateway_report, node_repo
 from core.model.orders import Order, OrderRequest, TimeInForce
 from core.model.proposals import Side
 from core.model.records import EventRow, OrderState, Severity
+from core.node.events import EventLog
 from core.node.telemetry import RECORDS_PER_MESSAGE, NodeTelemetry
 from core.runtime.push_schedule import BESIDE_INTERVAL_S, PUSH_INTERVAL_S, PushSchedule
 from net.messages import Application
@@ -53,14 +54,15 @@ def status(events: tuple[EventRow, ...]) -> NodeReport:
 def test_a_node_tells_who_comes_back_what_it_does_not_know_yet_once() -> None:
     """A recorder that was killed with news in hand comes back under the same name."""
     wire = Wire()
-    telemetry = NodeTelemetry("node 0", wire, status)
-    telemetry.event(Severity.INFO, "one")
+    log = EventLog("node 0")
+    telemetry = NodeTelemetry(log, wire, status, leads=lambda: False)
+    log.add(Severity.INFO, "one")
     telemetry.subscribe(OPERATOR, 1, 0)
     telemetry._push(OPERATOR)
     telemetry._push(OPERATOR)
     assert wire.events() == ["one"]
-    heard_ns = telemetry.events()[-1].time_ns
-    telemetry.event(Severity.INFO, "two")
+    heard_ns = log.rows()[-1].time_ns
+    log.add(Severity.INFO, "two")
     telemetry._push(OPERATOR)
     assert wire.events() == ["two"]
     telemetry.subscribe(OPERATOR, 1, heard_ns)
@@ -82,8 +84,9 @@ def test_who_is_told_the_same_at_the_same_time_costs_no_second_report(monkeypatc
         return status(events)
 
     wire = Wire()
-    telemetry = NodeTelemetry("node 0", wire, counted)
-    telemetry.event(Severity.INFO, "one")
+    log = EventLog("node 0")
+    telemetry = NodeTelemetry(log, wire, counted, leads=lambda: False)
+    log.add(Severity.INFO, "one")
     for operator in (OPERATOR, OPERATOR + 1):
         telemetry.subscribe(operator, 1, 0)
     telemetry._push(OPERATOR)
@@ -99,7 +102,8 @@ def test_a_leader_sends_all_cycles_at_once_and_one_status_per_frame(monkeypatch)
     now_s = 100.0 - PUSH_INTERVAL_S
     monkeypatch.setattr("core.runtime.push_schedule.time.time", lambda: now_s)
     wire = Wire()
-    telemetry = NodeTelemetry("node 0", wire, status)
+    log = EventLog("node 0")
+    telemetry = NodeTelemetry(log, wire, status, leads=lambda: False)
     telemetry.subscribe(OPERATOR, 1, 0)
     model = FakeSession(seed=5, cycles=1).snapshot().cycles[0]
     numbers = count(1)
@@ -116,7 +120,7 @@ def test_a_leader_sends_all_cycles_at_once_and_one_status_per_frame(monkeypatch)
 
     cycles = [Telemetry.CYCLES]
     assert [push(model) for _ in range(6)] == [both, cycles, cycles, both, cycles, both]
-    telemetry.event(Severity.INFO, "news")
+    log.add(Severity.INFO, "news")
     assert push(model) == both, "an event does not wait"
     switched = replace(model, toggles=replace(model.toggles, batching=not model.toggles.batching))
     assert push(switched) == both, "nor does a change of the toggles"
@@ -125,16 +129,18 @@ def test_a_leader_sends_all_cycles_at_once_and_one_status_per_frame(monkeypatch)
 
 def test_who_stops_says_the_last_of_it() -> None:
     wire = Wire()
-    telemetry = NodeTelemetry("node 0", wire, status)
+    log = EventLog("node 0")
+    telemetry = NodeTelemetry(log, wire, status, leads=lambda: False)
     telemetry.subscribe(OPERATOR, 1, 0, 1.0)
-    telemetry.event(Severity.INFO, "last")
+    log.add(Severity.INFO, "last")
     asyncio.run(telemetry.close())
     assert wire.events() == ["last"]
 
 
 def test_who_stops_tells_every_cycle_however_many_a_message_takes() -> None:
     wire = Wire()
-    telemetry = NodeTelemetry("node 0", wire, status)
+    log = EventLog("node 0")
+    telemetry = NodeTelemetry(log, wire, status, leads=lambda: False)
     telemetry.subscribe(OPERATOR, 1, 0, 1.0)
     model = FakeSession(seed=5, cycles=1).snapshot().cycles[0]
     numbers = range(1, 2 * RECORDS_PER_MESSAGE + 8)
@@ -243,15 +249,16 @@ def test_events_after_a_clock_was_set_back_are_told(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr("core.gateway.monitors.time.time_ns", lambda: now_ns)
     wire = Wire()
     feed = MonitorFeed(wire, load_market("us-stocks").spec)
-    telemetry = NodeTelemetry("node 0", wire, status)
-    for tell in (feed.event, telemetry.event):
+    log = EventLog("node 0")
+    telemetry = NodeTelemetry(log, wire, status, leads=lambda: False)
+    for tell in (feed.event, log.add):
         tell(Severity.INFO, "before")
     now_ns -= 3_600 * 10**9
-    for tell in (feed.event, telemetry.event):
+    for tell in (feed.event, log.add):
         tell(Severity.INFO, "meanwhile")
     feed.subscribe(OPERATOR, 10**18)
     telemetry.subscribe(OPERATOR, 1, 10**18)
-    for tell in (feed.event, telemetry.event):
+    for tell in (feed.event, log.add):
         tell(Severity.INFO, "after")
     feed._push(OPERATOR)
     assert wire.events() == ["meanwhile", "after"]
@@ -278,7 +285,8 @@ def test_orders_that_nobody_could_be_told_of_are_counted() -> None:
 def test_only_the_first_cycle_is_pushed_ahead_of_the_schedule(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(PushSchedule, "_push_forever", lambda _: asyncio.Event().wait())
     wire = Wire()
-    telemetry = NodeTelemetry("node 0", wire, status)
+    log = EventLog("node 0")
+    telemetry = NodeTelemetry(log, wire, status, leads=lambda: False)
 
     async def work() -> None:
         telemetry.start()

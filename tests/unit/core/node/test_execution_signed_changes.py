@@ -15,12 +15,13 @@ from core.node.observer import ConsensusObserver
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import encode_limits_change, encode_trading_change
 from core.state.snapshot import take_snapshot
-from net.consensus.certificate import with_word
 from net.consensus.membership import Member, Membership
 from net.identity import Roster, RosterEntry
 from net.messages import Application, Mode
 from tests.support.gateway.kill_switch import Bench, narrowed
-from tests.support.state.machine import KEYS, committed
+from tests.support.node_context import node_context
+from tests.support.state.generations import signer
+from tests.support.state.machine import committed
 from tests.support.state.trading import ACTIVE, HALTED, press, state_with_operator
 
 WORDS = (encode_trading_change(press(ACTIVE, 6)), encode_limits_change(narrowed(7, 6)))
@@ -38,8 +39,9 @@ class TellingNode:
         others: Any = MagicMock()
         self.endpoint: Any = MagicMock(send=self._send)
         self.observer = ConsensusObserver(
-            node=node,
-            state=self.state,
+            node_context(
+                node=node, sign=signer(node), state=self.state, event=lambda severity, text: self.events.append(text)
+            ),
             replica=self.replica,
             endpoint=self.endpoint,
             trader=others,
@@ -50,9 +52,13 @@ class TellingNode:
             pending=others,
             leader=others,
             accusations=others,
-            certify=lambda entry: with_word(entry, node, lambda data: KEYS[node].sign(data).signature),
-            event=lambda severity, text: self.events.append(text),
             chart=others,
+            prices=others,
+            results=others,
+            gateways=others,
+            members=others,
+            followers=(),
+            displays=(),
         )
 
     def _send(self, peer: int, message: Application) -> bool:

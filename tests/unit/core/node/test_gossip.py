@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from itertools import count
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgpack
 import pytest
@@ -18,6 +19,7 @@ from core.state.hashing import HASH_EVERY_ENTRIES
 from core.state.machine import SwarmState
 from net.consensus.gossip import gossip_bytes
 from net.messages import EntryKind, GossipDelta, GossipEntry, GossipMessage
+from tests.support.node_context import node_context
 from tests.support.state.machine import KEYS, committed, make_state
 
 MEMBERS = {node: KEYS[node].verify_key.encode() for node in (0, 1)}
@@ -28,23 +30,19 @@ class Pair:
 
     def __init__(self) -> None:
         self.states = [make_state(), make_state()]
-        self.told: list[tuple[int, int, int]] = []
+        self.told: list[tuple[int, str]] = []
         self.nodes = [self._make(node, state) for node, state in enumerate(self.states)]
 
     def _make(self, node: int, state: SwarmState) -> NodeGossip:
         def sign(data: bytes) -> bytes:
             return KEYS[node].sign(data).signature
 
-        return NodeGossip(
-            node,
-            MEMBERS,
-            sign,
-            self._wire(node),
-            state,
-            lambda: (5, b"m" * 16),
-            lambda: 77,
-            lambda peer, index: self.told.append((node, peer, index)),
-        )
+        context = node_context(node=node, sign=sign, state=state, event=lambda _, text: self.told.append((node, text)))
+        context.identity.public_key = KEYS[node].verify_key.encode()
+        trader = Mock(step=77, strategy_digest=b"", memory_digest=lambda: (5, b"m" * 16))
+        gossip = NodeGossip(context, self._wire(node), trader)
+        gossip.set_members(MEMBERS)
+        return gossip
 
     def _wire(self, node: int) -> Wire:
         return Wire(lambda to, message: self.nodes[to].deliver(node, message))
@@ -68,7 +66,7 @@ class Wire:
 async def exchange(pair: Pair) -> None:
     """Let both begin one exchange."""
     for _ in range(2):
-        tasks = [asyncio.create_task(node.run()) for node in pair.nodes]
+        tasks = [asyncio.create_task(node.run(Mock(leader=None))) for node in pair.nodes]
         await asyncio.sleep(0)
         for task in tasks:
             task.cancel()
@@ -88,7 +86,7 @@ def test_peers_are_heard_of_and_equal_states_are_no_news() -> None:
 def test_the_size_of_a_growing_memory_reaches_the_peers_once_in_several_rounds(monkeypatch):
     pair = Pair()
     lessons = count()
-    pair.nodes[1]._memory = lambda: (next(lessons), b"m" * 16)
+    pair.nodes[1]._trader.memory_digest = lambda: (next(lessons), b"m" * 16)
     published = []
     clock = SimpleNamespace(monotonic=lambda: 100.0 + len(published), time_ns=time.time_ns)
     monkeypatch.setattr("core.node.gossip.time", clock)
@@ -101,7 +99,7 @@ def test_the_size_of_a_growing_memory_reaches_the_peers_once_in_several_rounds(m
 
     monkeypatch.setattr("core.node.gossip.QUIET.sleep", next_round)
     with pytest.raises(asyncio.CancelledError):
-        asyncio.run(pair.nodes[1].run())
+        asyncio.run(pair.nodes[1].run(Mock(leader=None)))
     assert published == [0] * SUMMARY_ROUNDS + [1]
 
 
@@ -127,7 +125,8 @@ def test_another_state_behind_the_same_entry_is_told_once_by_both() -> None:
         asyncio.run(exchange(pair))
         for node in pair.nodes:
             node._compare()
-    assert sorted(pair.told) == [(0, 1, HASH_EVERY_ENTRIES), (1, 0, HASH_EVERY_ENTRIES)]
+    text = f"has diverged: it holds another state than this node after entry {HASH_EVERY_ENTRIES}"
+    assert sorted(pair.told) == [(0, f"node 1 {text}"), (1, f"node 0 {text}")]
     assert pair.nodes[0].disagreements == {1: HASH_EVERY_ENTRIES}
 
 

@@ -16,6 +16,7 @@ from core.node.lockstep.log_progress import LogProgress
 from core.node.opinions import REQUESTS_IN_FLIGHT_MAX, OpinionKind
 from core.node.prices import STEPS_AHEAD_MAX, RecordedPrices
 from net.messages import Application, Channel
+from tests.support.node_context import node_context
 from tests.support.state.machine import make_state
 
 OWN_BARS = object()
@@ -34,16 +35,18 @@ class Follower:
         self.state, self.opinions = make_state(), Mock()
         self.tasks: list[asyncio.Task[None]] = []
         self.trader = Mock(takes_time=has_strategy, foresee=AsyncMock(), closing_bars=lambda asked: OWN_BARS)
+        context = node_context(
+            settings=Mock(strategy="mine.py" if has_strategy else ""),
+            spawn=lambda work: self.tasks.append(asyncio.create_task(work)),
+        )
         self.judge = Judge(
+            context=context,
             trader=self.trader,
             prices=prices or RecordedPrices(self.state, self.trader, has_strategy=has_strategy),
             opinions=self.opinions,
             progress=LogProgress(self.state),
             trace=Mock(),
             rounds=Mock(),
-            has_strategy=has_strategy,
-            spawn=lambda work: self.tasks.append(asyncio.create_task(work)),
-            event=Mock(),
             gate=Mock(),
             plans=plans or Mock(is_on=False),
             early_round=None,

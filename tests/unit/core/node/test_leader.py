@@ -18,6 +18,7 @@ from core.runtime.settings import Settings
 from core.state.entries import REPORT_DTYPE, ReportBatch, decode
 from core.state.signed_changes import TradingState
 from tests.support.leader_loop import leader_loop
+from tests.support.node_context import node_context
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.generations import Log
 from tests.support.state.validity import content_is_valid
@@ -33,7 +34,6 @@ def test_a_transfer_is_committed_during_a_halt() -> None:
     )
     agreement = Mock(commit=AsyncMock(side_effect=LeadershipLostError()))
     leader = leader_loop(Settings(), log.state, orders=orders, agreement=agreement)
-    leader.venue = VenueState.CONNECTED
     leader._resend_open_orders = AsyncMock()  # type: ignore[method-assign]
     with pytest.raises(LeadershipLostError):
         asyncio.run(asyncio.wait_for(leader.run(), 10))
@@ -47,7 +47,6 @@ def test_a_new_leader_in_lockstep_resends_only_the_orders_of_a_whole_step(instru
     log.apply(log.decisions(*instruments))
     orders = Mock(take_reports=lambda since: None, reports_arrived=AsyncMock(), execute=AsyncMock())
     leader = leader_loop(Settings.model_construct(strategy="mine.py"), log.state, orders=orders)
-    leader.venue = VenueState.CONNECTED
     asyncio.run(leader._resend_open_orders())
     assert [each.instrument for call in orders.execute.await_args_list for each in call.args[0]] == resent
 
@@ -65,7 +64,6 @@ def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) 
     prices = Mock(next_step=AsyncMock(return_value=7))
     agreement = Mock(commit=commit, has_entries_under_way=False)
     leader = leader_loop(settings, log.state, orders=orders, agreement=agreement, prices=prices)
-    leader.venue = VenueState.CONNECTED
     assert asyncio.run(leader._wait_for_step()) == 7
     assert log.state.applied_index == reached
 
@@ -83,7 +81,6 @@ def test_the_step_is_chosen_after_the_entries_under_way(is_live: bool) -> None:
     async def main() -> None:
         prices = Mock(is_live=is_live, next_step=next_step)
         leader = leader_loop(Settings(), Log().state, agreement=agreement, prices=prices)
-        leader.venue = VenueState.CONNECTED
         waiting = asyncio.create_task(leader._wait_for_step())
         await asyncio.sleep(2.5)
         undecided.remove(7)
@@ -103,7 +100,6 @@ def test_an_overdue_cycle_sends_nothing_and_is_repeated_if_the_resignation_fails
 
     async def main() -> None:
         leader = leader_loop(Settings(), Log().state)
-        leader.venue = VenueState.CONNECTED
         leader._resend_open_orders = AsyncMock()
         leader._trade = trade_slowly
         leader.start()
@@ -131,12 +127,12 @@ def test_a_resting_leader_sleeps_until_it_is_woken(venue: VenueState) -> None:
         state.trading = TradingState.HALTED
         cycle = Mock()
         leader = leader_loop(Settings(), state, cycle=cycle)
-        leader.venue = venue
+        leader._orders.venue = venue
         resting = asyncio.create_task(leader._wait_for_step())
         await asyncio.sleep(9.5)
         assert cycle.forget_last.call_count == 10
         state.trading = TradingState.ACTIVE
-        leader.venue = VenueState.CONNECTED
+        leader._orders.venue = VenueState.CONNECTED
         leader.wake()
         await asyncio.wait_for(resting, 0.01)
 
@@ -149,8 +145,7 @@ def test_a_resting_leader_sleeps_until_it_is_woken(venue: VenueState) -> None:
 def test_waiting_orders_learn_whether_the_gateway_or_the_venue_is_away(venue: VenueState, reason: str) -> None:
     orders = Mock()
     leader = leader_loop(Settings(), Log().state, orders=orders)
-    leader.venue_changed(VenueState.CONNECTED)
     leader.venue_changed(venue)
     orders.gateway_lost.assert_called_once_with(reason)
     with pytest.raises(GatewayAwayError, match=reason):
-        run_virtually(ReportCommitter(Mock(), lambda: venue, Mock()).commit_next())
+        run_virtually(ReportCommitter(node_context(), Mock(orders=orders)).commit_next())

@@ -11,6 +11,7 @@ from unittest.mock import Mock, patch
 import numpy as np
 import pytest
 
+from core.market.live.pause import Pause
 from core.market.symbol_rules import UNLISTED
 from core.model.instrument_state import Cause
 from core.model.proposals import OPINION_DTYPE, Side, Veto
@@ -18,12 +19,13 @@ from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
 from core.node.instruments_out import instruments_out
 from core.node.live_prices import LivePrices
-from core.node.opinions import OpinionKind, Opinions, OtherBarsError, bars_in
+from core.node.opinions import OpinionKind, OtherBarsError, bars_in
 from core.state.entries import DecisionBatch
 from core.state.snapshot import restore_snapshot, take_snapshot
 from core.state.vote_check import ContentVerdict, judge_content
 from net.messages import Application
 from tests.support.market.bad_day import BadDayExchange, true_bar
+from tests.support.node_context import node_context, opinions_of
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.machine import KEYS, SPEC, committed, encoded, make_state, proposals
 from tests.support.state.venue_rules import publish
@@ -47,15 +49,21 @@ class Node:
         self.swarm, self.number = swarm, number
         self.state = make_state(replace(SPEC, step_ms=swarm.exchange.market.step_ms), swarm.rules)
         self.fault, self.events = Fault.NONE, list[str]()
-        self.opinions = Opinions(number, NODES, 3, self, lambda text: KEYS[number].sign(text).signature, self._judge)
+        self.opinions = opinions_of(
+            number, wire=self, judge=self._judge, sign=lambda text: KEYS[number].sign(text).signature
+        )
 
     def start(self) -> None:
         self.feed, self.bars = self.swarm.exchange.feed()
-        peers = [peer for peer in NODES if peer != self.number]
+        context = node_context(node=self.number, state=self.state, event=lambda _, text: self.events.append(text))
         self.prices = LivePrices(
-            *(self.swarm.exchange.market, self.feed, self.bars, self.state, Mock(), self, lambda: peers),
-            lambda: self.fault,
-            lambda severity, text: self.events.append(text),
+            context,
+            market=self.swarm.exchange.market,
+            feed=self.feed,
+            bars=self.bars,
+            trader=Mock(),
+            wire=self,
+            pause=Pause(),
         )
         self.running = asyncio.create_task(self.prices.run())
 

@@ -10,8 +10,8 @@ import pytest
 
 from core.model.instrument_state import Cause
 from core.model.proposals import Side
-from core.model.records import Fault
 from core.node.live_prices import LivePrices
+from tests.support.node_context import node_context
 from tests.support.state.machine import SPEC, make_state, proposals
 
 
@@ -23,7 +23,13 @@ def live_prices(*, is_awaited: bool = True, was_on_time: bool = True) -> LivePri
     feed.punctuality.was_on_time.return_value = was_on_time
     state = make_state(replace(SPEC, step_ms=1_000))
     return LivePrices(
-        MagicMock(step_ms=1_000), feed, MagicMock(), state, Mock(), Mock(), list, lambda: Fault.NONE, Mock()
+        node_context(state=state),
+        market=MagicMock(step_ms=1_000),
+        feed=feed,
+        bars=MagicMock(),
+        trader=Mock(),
+        wire=Mock(),
+        pause=Mock(),
     )
 
 

@@ -17,15 +17,21 @@ from core.model.messages import Claim, Control
 from core.model.toggles import BASELINE
 from core.node.operators import FREE_TO_READ, ControlClaims, LoopProfiler, OperatorCommands
 from net.identity import Identity, Roster, RosterEntry
+from tests.support.node_context import node_context
 
 OBSERVER = 300
 NOW_NS = 1_000_000_000_000
 
 
+@pytest.fixture(autouse=True)
+def stopped_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.node.operators.time", Mock(time_ns=lambda: NOW_NS))
+
+
 def claims() -> ControlClaims:
     members = [(0, "node"), (200, "operator"), (201, "operator"), (OBSERVER, "observer")]
     roster = Roster(RosterEntry(i, f"{role}-{i}", role, Identity.generate(i).public_key) for i, role in members)
-    return ControlClaims(roster, lambda: NOW_NS)
+    return ControlClaims(roster)
 
 
 def test_an_observer_may_read_and_nothing_else_whoever_is_in_control() -> None:
@@ -118,7 +124,7 @@ def test_what_is_no_claim_is_refused(values: dict[str, object]) -> None:
 def profiled_cycles(during: list[int], after: list[int]) -> tuple[list[int], list[str]]:
     """Return the excluded cycles and the events of a node that leads these cycles during and after a profile."""
     state, events = SimpleNamespace(cycles_done=9, decisions_committed=0, toggles=BASELINE), []
-    profiler = LoopProfiler(state, lambda _, text: events.append(text.partition(" ran")[0]))
+    profiler = LoopProfiler(node_context(state=state, event=lambda _, text: events.append(text.partition(" ran")[0])))
 
     def lead(cycles: list[int]) -> list[int]:
         state.cycles_done = max(cycles, default=state.cycles_done)

@@ -13,6 +13,7 @@ from core.node.opinions import Opinions
 from core.state.deadlines import Deadlines
 from core.state.entries import opinion_bytes
 from net.messages import Application
+from tests.support.node_context import opinions_of
 from tests.support.state.generations import signer
 from tests.support.state.machine import proposals
 
@@ -30,8 +31,15 @@ def test_a_deadline_that_has_passed_or_is_beyond_lifetime_and_skew_is_vetoed(ahe
 
     def node(number: int) -> Opinions:
         judge = lambda step, rows, asked_ns: np.zeros(rows.size, OPINION_DTYPE)  # noqa: E731
-        return Opinions(
-            number, (0, 1), 2, Wire(), signer(number), judge, lambda: NOW_MS * 10**6, Deadlines(10_000, 1_000)
+        return opinions_of(
+            number,
+            wire=Wire(),
+            judge=judge,
+            sign=signer(number),
+            voters=(0, 1),
+            quorum=2,
+            clock_ns=lambda: NOW_MS * 10**6,
+            deadlines=Deadlines(10_000, 1_000),
         )
 
     nodes, rows = [node(0), node(1)], proposals(0, (0, Side.BUY, 10, 5_000))

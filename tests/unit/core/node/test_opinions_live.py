@@ -13,6 +13,7 @@ from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto, bar_rows
 from core.node.opinions import Opinions, OtherBarsError, bars_in
 from core.state.entries import SignedOpinions, opinion_bytes
 from net.messages import Application
+from tests.support.node_context import opinions_of
 
 KEYS = [SigningKey(bytes([node + 1]) * 32) for node in range(4)]
 
@@ -47,7 +48,7 @@ class Room:
                 for peer in peers:
                     wire.carry(node, peer, message)
 
-        return Opinions(node, range(4), 3, From(), lambda said: KEYS[node].sign(said).signature, judge)
+        return opinions_of(node, wire=From(), judge=judge, sign=lambda said: KEYS[node].sign(said).signature)
 
     def carry(self, sender: int, to: int, message: Application) -> None:
         asked = bars_in(message)

@@ -2,11 +2,10 @@
 
 from dataclasses import fields
 from types import SimpleNamespace
-from unittest.mock import MagicMock
-
-import numpy as np
+from unittest.mock import MagicMock, Mock
 
 from core.model.fit_events import Waiting
+from core.node.reporting.positions import PositionRows
 from core.node.telemetry import NodeReporter
 from net.messages import Mode
 from tests.support.state.machine import make_state
@@ -16,11 +15,8 @@ from tests.support.state.venue_rules import READ_MS, publish, rules
 def test_before_its_first_step_a_restarted_node_values_positions_at_the_prices_in_the_log():
     state = make_state()
     state.marks[:] = 5_000
-    trader = SimpleNamespace(marks=np.zeros_like(state.marks))
-    reporter = NodeReporter(**{field.name: None for field in fields(NodeReporter)} | {"state": state, "trader": trader})
-    assert reporter._valuation().rows[0].mark_price == 5_000 * state.spec.tick_sizes[0]
-    trader.marks += 6_000
-    assert reporter._valuation().rows[0].mark_price == 6_000 * state.spec.tick_sizes[0]
+    positions = PositionRows(Mock(), state, closes=lambda: None)
+    assert positions.valuation().rows[0].mark_price == 5_000 * state.spec.tick_sizes[0]
 
 
 def test_a_change_of_the_venues_rules_is_recent_by_the_exchanges_clock():

@@ -8,6 +8,7 @@ import pytest
 
 from core.model.records import Severity
 from core.node.resignation import Resigner
+from tests.support.node_context import event_log
 
 
 @pytest.mark.parametrize("error", [None, RuntimeError, ValueError])
@@ -15,7 +16,7 @@ def test_each_attempt_is_logged_and_picks_the_next_successor(error: type[Excepti
     agreement = Mock()
     agreement.shell.resign.side_effect = error
     event = Mock()
-    resigner = Resigner(agreement, event)
+    resigner = Resigner(agreement, event_log(event))
     reasons = ["its fit has failed", "it is overdue", "its fit has failed"]
     for reason in reasons:
         resigner.resign([3, 0], reason)

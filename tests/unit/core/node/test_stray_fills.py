@@ -26,7 +26,7 @@ def test_the_count_survives_a_restart_whether_or_not_its_entries_are_replayed(tm
         log.appoint()
         checkpoint = NodeCheckpoint(log.state, tmp_path / "proofs", durable=False)
         assert checkpoint.strays.count == stored
-        applier = _LogApplier(log.state, checkpoint, followers=[], pending=Mock(), leader=Mock(), event=Mock())
+        applier = _LogApplier(log.state, checkpoint, followers=[], pending=Mock(), leader=Mock(), events=Mock())
         for trade_id in range(1, fills + 1):
             report = log.report("tt-unknown", OrderState.FILLED, trade_id, lots=10)
             applier.committed(committed(log.state.applied_index + 1, report), denied=False, recovered=True)
@@ -61,7 +61,7 @@ def test_only_an_operators_resume_clears_the_count(tmp_path: Path, state: Tradin
         log = Log()
         log.appoint()
         checkpoint = NodeCheckpoint(log.state, tmp_path / "proofs", durable=False)
-        applier = _LogApplier(log.state, checkpoint, followers=[], pending=Mock(), leader=Mock(), event=Mock())
+        applier = _LogApplier(log.state, checkpoint, followers=[], pending=Mock(), leader=Mock(), events=Mock())
         change = encode_trading_change(sign_trading(state, 1, member, "checked", signer(member)))
         for number in range(1, entries + 1):
             payload = change if number == 2 else log.report("tt-unknown", OrderState.FILLED, number, lots=10)

@@ -103,7 +103,7 @@ def test_a_leader_refuses_what_its_strategy_cannot_have_whoever_signed_it() -> N
 
     parts: dict[str, Any] = dict.fromkeys(field.name for field in fields(OperatorCommands))
     parts |= {"state": state, "leader": SimpleNamespace(leads=True), "agreement": SimpleNamespace(commit=commit)}
-    parts["strategies"] = lambda: [StrategyStatus("mine.py", "", 0, 0, "", 0, parameters=KNOWN)]
+    parts["trader"] = SimpleNamespace(strategies=[StrategyStatus("mine.py", "", 0, 0, "", 0, parameters=KNOWN)])
     commands = OperatorCommands(**parts)
     for values, told in (({"steps": 201.0}, "from 2 to 200"), ({"step": 3.0}, "no parameter 'step'")):
         with pytest.raises(ValueError, match=told):

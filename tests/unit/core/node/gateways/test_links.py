@@ -16,6 +16,7 @@ from core.runtime.session import GATEWAY_ID
 from core.state.generations import NONCE_BYTES, encode_candidacy, sign_candidacy
 from core.state.order_messages import Audit, Offer
 from net.messages import Application, Channel
+from tests.support.node_context import node_context
 from tests.support.state.generations import Log, signer
 
 OFFER = sign_candidacy(GATEWAY_ID, bytes(NONCE_BYTES), 0, signer(GATEWAY_ID))
@@ -27,14 +28,13 @@ class Node:
         self.commit = AsyncMock()
         self.event = Mock()
         self.links = GatewayLinks(
-            state=log.state,
+            node_context(state=log.state, sign=signer(0), event=self.event),
             wire=self.wire,
             orders=Mock(),
             agreement=Mock(commit=self.commit),
             leader=Mock(),
-            sign=signer(0),
             on_trading=Mock(),
-            event=self.event,
+            stops=Mock(),
         )
 
 

@@ -16,6 +16,7 @@ from core.runtime.session import GATEWAY_ID
 from core.state.machine import SwarmState
 from core.state.signed_changes import sign_flatten
 from core.state.venue_rules import encode_update
+from tests.support.node_context import node_context
 from tests.support.state.generations import STANDBY_ID, Log
 from tests.support.state.machine import SPEC, make_state
 from tests.support.state.venue_rules import READ_MS, publish, rules, update
@@ -45,7 +46,7 @@ def test_a_follower_commits_an_update_once_it_leads_and_logs_it_once() -> None:
     log, events = Log(), []
     log.appoint()
     agreement: Any = Leadership(log)
-    relay = RulesRelay(log.state, agreement, lambda _, text: events.append(text))
+    relay = RulesRelay(node_context(state=log.state, event=lambda _, text: events.append(text)), agreement)
     relay.offered(GATEWAY_ID, encode_update(update(log.state, rules(), rules(lot="10"))))
     relay.offered(STANDBY_ID, encode_update(update(log.state, rules(), rules(), gateway=STANDBY_ID)))
     asyncio.run(relay.commit())

@@ -8,6 +8,7 @@ import pytest
 
 from core.node.gateways.updates import GatewayUpdates
 from core.state.entries import Applied, encode_trading_change, sum_of
+from tests.support.node_context import node_context
 from tests.support.state.machine import committed, make_state
 from tests.support.state.trading import ACTIVE, press
 
@@ -16,7 +17,7 @@ from tests.support.state.trading import ACTIVE, press
 def test_a_refused_change_is_sent_neither_at_once_nor_later(problem: str, is_sent: bool) -> None:
     endpoint = Mock()
     updates = GatewayUpdates(
-        node=0, state=make_state(), replica=Mock(leader=0), endpoint=endpoint, certify=lambda entry: entry, links=None
+        context=node_context(state=make_state()), replica=Mock(leader=0), endpoint=endpoint, links=Mock()
     )
     change = press(ACTIVE, 1)
     payload = encode_trading_change(change)

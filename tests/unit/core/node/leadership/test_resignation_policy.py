@@ -117,7 +117,12 @@ def test_a_node_gossips_and_resigns_for_a_strategy_that_has_not_worked(
 
     async def check_once() -> None:
         watch = resign_without_strategy(
-            ResignationPolicy(0, make_state()), state, agreement, gossip, lambda: [status], Resigner(agreement, Mock())
+            ResignationPolicy(0, make_state()),
+            state,
+            agreement,
+            gossip,
+            Mock(strategies=[status]),
+            Resigner(agreement, Mock()),
         )
         task = asyncio.create_task(watch)
         await asyncio.sleep(0)

@@ -2,20 +2,17 @@
 
 import asyncio
 import contextlib
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
 
-from core.model.records import VenueState
-from core.node.leader import LeaderLoop
-from core.node.leadership.trading_parts import TradingParts
-from core.node.leadership.unattended import CAPTION, Slowdown
-from core.node.prices import Prices
+from core.node.leadership.unattended import CAPTION
 from core.runtime.session import Session
 from core.runtime.session.attendance import Attendance
 from core.runtime.settings import Settings
 from core.state.signed_changes import TradingState
+from tests.support.leader_loop import leader_loop
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.generations import Log
 
@@ -30,24 +27,7 @@ class Demonstration:
         self.events = []
         self.starts_s = []
         self.went_straight_on = []
-        parts = TradingParts(
-            settings=Settings(),
-            state=self.state,
-            orders=Mock(take_reports=lambda since: None),
-            agreement=Mock(has_entries_under_way=False),
-            prices=Prices(self.state),
-            single_round=None,
-        )
-        self.leader = LeaderLoop(
-            parts=parts,
-            cycle=Mock(),
-            checkpoint=Mock(),
-            event=self._event,
-            on_cycle=Mock(),
-            is_lockstep=False,
-            slowdown=Slowdown(self.attendance, self._event),
-        )
-        self.leader.venue = VenueState.CONNECTED
+        self.leader = leader_loop(Settings(), self.state, event=self._event, attendance=self.attendance)
         self.leader._resend_open_orders = AsyncMock()
         self.leader._trade = self._trade
 

@@ -13,6 +13,7 @@ import pytest
 from core.model.proposals import Side
 from core.node.lockstep.settlement import Settlement
 from tests.support.leader_loop import leader_loop
+from tests.support.node_context import node_context
 from tests.support.state.machine import committed, encoded, judged, make_state, proposals
 
 
@@ -26,7 +27,13 @@ class Gateway:
         self.polls, self.sent, self.now_s, self.resends = polls, sent, 0, 0
         self.events: list[str] = []
         orders = cast(Any, SimpleNamespace(until_ended=self.until_ended))
-        self.settlement = Settlement(self.state, orders, self.book, self.resend_open_orders, self.event, 10)
+        self.settlement = Settlement(
+            node_context(state=self.state, settings=Mock(gateway_drain_s=10), event=self.event),
+            orders,
+            reports=Mock(commit_next=self.book),
+            stops=Mock(),
+            resend_open_orders=self.resend_open_orders,
+        )
 
     def settle(self, step: int) -> None:
         with patch("core.node.lockstep.settlement.time", SimpleNamespace(monotonic=lambda: self.now_s)):

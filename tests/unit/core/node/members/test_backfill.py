@@ -22,6 +22,7 @@ from net.identity import Identity, RosterEntry
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 from net.transport.settings import TransportSettings
+from tests.support.node_context import node_context
 from tests.support.sessions.node_reports import SESSION, report
 from tests.support.sessions.past import flip_a_bit
 from tests.support.state.machine import make_state
@@ -74,7 +75,7 @@ class Member:
             lambda event: None,
         )
         self.history = restored(folder, LAST)
-        self.backfill = HistoryBackfill(self.history, self.endpoint, lambda: range(4), lambda severity, text: None)
+        self.backfill = HistoryBackfill(node_context(node=node, state=make_state()), self.history, self.endpoint)
 
 
 @contextlib.asynccontextmanager

@@ -11,6 +11,7 @@ from core.node.agreement import PendingCommits
 from core.node.optimistic.reserved_entries import ReservedEntries
 from net.messages import Mode
 from tests.support.net.raft_cores import append, entry, membership
+from tests.support.node_context import node_context
 
 
 def reserved_entries(mode: Mode = Mode.RAFT) -> ReservedEntries:
@@ -19,7 +20,12 @@ def reserved_entries(mode: Mode = Mode.RAFT) -> ReservedEntries:
     agreement.reserve.return_value = append(term=1, leader=0, previous=(1, 1), entries=(entry(2, 1),), commit=1)
     bar_check = Mock(digest=lambda step: b"digest", until_quorum_has=AsyncMock())
     return ReservedEntries(
-        agreement=agreement, bar_check=bar_check, wire=Mock(), rounds=Mock(), timeout_s=1.0, event=Mock(), spawn=Mock()
+        context=node_context(spawn=Mock()),
+        agreement=agreement,
+        bar_check=bar_check,
+        wire=Mock(),
+        rounds=Mock(),
+        timeout_s=1.0,
     )
 
 
@@ -35,7 +41,7 @@ def test_a_reservation_outlives_its_cycle_but_not_its_term(place: tuple[int, int
         cycle.cancel()
         await asyncio.wait([cycle])
         reserved.agreement.place.return_value = place
-        await reserved.spawn.call_args.args[0]
+        await reserved.context.tasks.spawn.call_args.args[0]
 
     asyncio.run(run())
     expected = [call(appends=is_confirmed)] if place == (1, 1) else []

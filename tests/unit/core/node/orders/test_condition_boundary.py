@@ -10,6 +10,7 @@ from core.model.conditions import Condition
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
 from core.state.entries import Applied
+from tests.support.node_context import node_context
 from tests.support.state.machine import committed, make_state
 from tests.support.tui.fixtures import FakeSession
 
@@ -22,7 +23,9 @@ def test_a_change_ends_the_timing_of_earlier_orders_and_excludes_the_running_cyc
         events = []
         state = make_state()
         fills = FillTimer(published.append, lifetime_ms=8_000, is_live=False)
-        boundary = ConditionBoundary(state, fills, None, lambda severity, text: events.append(text))
+        boundary = ConditionBoundary(
+            node_context(state=state, event=lambda severity, text: events.append(text)), fills, None
+        )
         fills.add_orders(before.step, time.perf_counter_ns(), ["open"])
         fills.add_cycle(before)
         fills.add_orders(failed.step, time.perf_counter_ns(), ["without a record"])

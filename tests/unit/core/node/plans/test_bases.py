@@ -2,9 +2,11 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from core.model.verification import Verification
 from core.node.plans.bases import RecentBases
 from net.messages import EntryKind
 from tests.support.state.machine import SPEC, committed, make_state
@@ -25,7 +27,7 @@ CLOSE_MS = 60_000
 def test_a_superseded_state_counts_only_within_its_step(applied_ms, recovered, decided_step, is_current):
     state = make_state(replace(SPEC, step_ms=60_000))
     prices = SimpleNamespace(now_ms=lambda: applied_ms, closing_ms=lambda step: CLOSE_MS)
-    bases = RecentBases(state, prices, is_needed=lambda: True)
+    bases = RecentBases(state, prices, Mock(verification=Verification.PLANS))
     entry = committed(1, b"", EntryKind.NOOP)
     state.decided_step[0] = decided_step
     bases.on_entry(entry, state.apply(entry), recovered)

@@ -14,6 +14,7 @@ from core.node.plans.check import PlanCheck
 from core.node.plans.poll import Outcome
 from core.runtime.settings import Settings
 from core.state.plan_messages import Objection, Refusal
+from tests.support.node_context import node_context
 from tests.support.state.machine import make_state, proposals
 
 LEADER = 0
@@ -24,8 +25,8 @@ def test_a_false_plan_costs_only_its_own_leader_the_view(leader_after_poll, give
     state = make_state()
     state.toggles = replace(state.toggles, consensus=Consensus.BFT)
     agreement = Mock(leader=LEADER)
-    parts = Mock(settings=Settings(), state=state, agreement=agreement)
-    check = PlanCheck(1, parts, trader=Mock(), fits=Mock(), wire=Mock(), event=Mock())
+    parts = Mock(agreement=agreement)
+    check = PlanCheck(node_context(node=1, state=state, settings=Settings()), parts, trader=Mock(), wire=Mock())
 
     async def poll(*arguments):
         agreement.leader = leader_after_poll

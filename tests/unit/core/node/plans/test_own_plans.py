@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
 from core.model.stops import Distances
+from core.model.verification import Verification
 from core.node.plans.bases import RecentBases
 from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import OwnPlans
@@ -40,8 +42,8 @@ class Pair:
         state = self.follower.state
         self.leader.state.remembered = state.remembered
         self._prices = RecordedPrices(state, self.follower.trader, has_strategy=True)
-        bases = RecentBases(state, self._prices, is_needed=lambda: True)
-        self.plans = OwnPlans(state, self.follower.trader, self._prices, bases, leads=lambda: False)
+        bases = RecentBases(state, self._prices, Mock(verification=Verification.PLANS))
+        self.plans = OwnPlans(state, self.follower.trader, self._prices, bases, agreement=Mock(leads=lambda: False))
 
     def plan(self) -> StepPlan:
         rows = self.leader.propose(self.step)

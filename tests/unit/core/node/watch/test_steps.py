@@ -14,6 +14,7 @@ from core.node.watch.obstacles import ObstacleFinder, Obstacles
 from core.node.watch.step_watch import StepWatch
 from core.node.watch.steps import OVERLOAD_FACTOR, StepDebt, Workload
 from core.runtime.settings import Settings
+from tests.support.node_context import node_context
 from tests.support.state.generations import Log
 
 GRACE = 5
@@ -61,8 +62,8 @@ def test_the_grace_doubles_once_an_honest_leader_was_overdue():
 def test_deciding_some_instruments_pays_nothing(excuse):
     log = Log()
     log.appoint()
-    parts = Mock(state=log.state, condition=Mock(is_confirmed=excuse != "condition"))
-    watch = StepWatch(parts, Mock(allowance_s=Mock(return_value=0.0)))
+    parts = Mock(condition=Mock(is_confirmed=excuse != "condition"))
+    watch = StepWatch(node_context(state=log.state), parts, Mock(allowance_s=Mock(return_value=0.0)))
     obstacles = CLEAR._replace(is_interrupted=excuse == "interruption")
     for _ in range(BOUND):
         log.apply(log.decisions(0))
@@ -91,7 +92,10 @@ def test_slow_work_lengthens_the_grace():
 @pytest.mark.parametrize(("connected", "is_interrupted"), [({2}, False), ({1}, True)])
 def test_the_link_to_the_leader_is_no_obstacle(connected, is_interrupted):
     finder = ObstacleFinder(
-        0, Log().state, loop=Mock(may_trade=True), fits=NO_FITS, is_connected=connected.__contains__
+        node_context(state=Log().state),
+        loop=Mock(may_trade=True),
+        fits=NO_FITS,
+        endpoint=Mock(connected=connected.__contains__),
     )
     assert finder.check(leader=1, interval_s=1.0).is_interrupted == is_interrupted
 
@@ -100,7 +104,12 @@ def test_a_failover_and_waits_for_a_processor_are_obstacles(monkeypatch):
     monkeypatch.setattr("core.node.watch.obstacles.time", Mock(monotonic=lambda: 0.0))
     monkeypatch.setattr("core.node.watch.obstacles.ProcessorClock.lap", lambda self: (1.0, 200.0))
     log = Log()
-    finder = ObstacleFinder(0, log.state, loop=Mock(may_trade=True), fits=NO_FITS, is_connected=lambda peer: True)
+    finder = ObstacleFinder(
+        node_context(state=log.state),
+        loop=Mock(may_trade=True),
+        fits=NO_FITS,
+        endpoint=Mock(connected=lambda peer: True),
+    )
     log.appoint()
     assert finder.check(1, 1.0) == Obstacles(is_interrupted=True, is_overloaded=True, stalled_s=0.2)
     assert not finder.check(1, 1.0).is_interrupted

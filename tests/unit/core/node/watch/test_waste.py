@@ -29,7 +29,9 @@ class Follower:
         view = Mock(open_decisions=state.open_decisions, generations=state.generations, recent=state.recent)
         view.stops = state.stops
         view.spec = Mock(step_ms=step_ms)
-        self.waste = WastedOrders(view, LIFETIME_MS, lambda batch: has_judged)
+        self.waste = WastedOrders(
+            view, LIFETIME_MS, Mock(given_on=lambda batch: batch.proposals if has_judged else None)
+        )
 
     def decide(self, **changes: object) -> Applied:
         batch = replace(decode(self.log.decisions(0)), **changes)
