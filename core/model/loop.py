@@ -6,6 +6,7 @@ untrusted: never use one as markup, SQL or a column name.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -32,6 +33,13 @@ def function_of(name: str) -> str:
     """Return `FUNCTION` of `MODULE:FUNCTION`, and any other name as it is."""
     module, _, function = name.partition(":")
     return function if function and " " not in name and module else name
+
+
+def short_names(tree: SpanTree) -> dict[str, str]:
+    """Return each span's name without its module, unless another span would then have the same name."""
+    names = (*tree.names, UNTIMED)
+    uses = Counter(map(function_of, names))
+    return {name: function_of(name) if uses[function_of(name)] == 1 else name for name in names}
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,7 +118,7 @@ def _table(table: ReportTable) -> str:
 def to_markdown(document: Document) -> str:
     """Render the document as Markdown. Tables replace its pictures, and a rule precedes the folded sections."""
     parts = [f"# {_as_it_is(document.title)}", f"*{_as_it_is(document.subtitle)}*"]
-    first_folded = next((section for section in document.sections if section.is_folded), None)
+    first_folded = next((section for section in document.in_order() if section.is_folded), None)
     for section in document.in_order():
         if section is first_folded:
             parts.append("---")
@@ -260,5 +260,5 @@ class Document:
     sections: tuple[Section, ...]
 
     def in_order(self) -> list[Section]:
-        """Return the open sections, and then the folded ones."""
-        return sorted(self.sections, key=lambda section: section.is_folded)
+        """Return the open sections, and then the folded ones, without those that are empty."""
+        return sorted((section for section in self.sections if section.blocks), key=lambda section: section.is_folded)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from core.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name, sentence
@@ -15,7 +15,7 @@ from core.model.traced_cycles import CycleCause
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.recorder.traced_table import damage_sentence
-from core.report.layout import Block, Document, Items, Paragraph, ReportTable, Section
+from core.report.layout import Block, Items, Paragraph, ReportTable, Section
 from core.runtime.plain_text import duration
 from core.runtime.session import Session
 
@@ -114,17 +114,19 @@ def read_slow_causes(
     return SlowCauses(*totals, tuple(causes))
 
 
-def with_slow_causes(document: Document, slow: SlowCauses | None, hangs: Iterable[Hang] = ()) -> Document:
-    """Return a report with the main cause added to its opening section, and all causes after its second section."""
-    first, second, *others = document.sections
-    if slow is not None and slow.causes:
-        top = slow.causes[0]
-        summary = f"Main cause of slow cycles: {CAUSE_NAMES[top.cause]}, with {top.share:.0%} of their extra time."
-        first = replace(first, blocks=(*first.blocks, Paragraph(summary)))
+def main_cause(slow: SlowCauses | None) -> list[str]:
+    """Return a sentence on the main cause of slow cycles, if there is one."""
+    if slow is None or not slow.causes:
+        return []
+    top = slow.causes[0]
+    return [f"Main cause of slow cycles: {CAUSE_NAMES[top.cause]}, with {top.share:.0%} of their extra time."]
+
+
+def slow_causes_section(slow: SlowCauses | None, hangs: Iterable[Hang] = ()) -> Section:
     blocks = _blocks(slow)
     if unfinished := [hang_text(each) for each in final_hangs(hangs) if each.state is HangState.UNFINISHED]:
         blocks = (Paragraph(f"This section counts only completed cycles. Left out: {'; '.join(unfinished)}."), *blocks)
-    return replace(document, sections=(first, second, Section("Why cycles were slow", blocks), *others))
+    return Section("Why cycles were slow", blocks)
 
 
 def _blocks(slow: SlowCauses | None) -> tuple[Block, ...]:

@@ -29,12 +29,12 @@ _TEXT: Final = """
 .tradetui .headline { font-size: 1.1rem; font-weight: 600; }
 .tradetui header + section > .headline:first-child { font-size: clamp(1.35rem, 4.6vw, 2rem); line-height: 1.2;
   font-weight: 700; letter-spacing: -.015em; margin: 1.2rem 0 .6rem; }
-.tradetui dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(9.5rem, 1fr)); gap: .6rem;
+.tradetui dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(9rem, 1fr)); gap: .6rem;
   margin: 1.1rem 0; }
 .tradetui dl > div { background: var(--panel); border-radius: 10px; padding: .7rem .9rem; }
 .tradetui dt { color: var(--muted); font-size: .8rem; font-weight: 400; float: none; width: auto; }
-.tradetui dd { font-size: clamp(1rem, 4.5vw, 1.4rem); line-height: 1.3; font-weight: 650; margin: 0; float: none;
-  width: auto; }
+.tradetui dd { font-size: clamp(.95rem, 2.2vw, 1.25rem); line-height: 1.3; font-weight: 650; margin: 0;
+  float: none; width: auto; }
 .tradetui section + details { margin-top: 2.4rem; border-top: 1px solid var(--line); }
 .tradetui details { border-bottom: 1px solid var(--line); }
 .tradetui details[open] { padding-bottom: 1rem; }
@@ -68,6 +68,42 @@ _PICTURES: Final = """
 .tradetui svg .stroke { fill: none; stroke: currentColor; vector-effect: non-scaling-stroke; stroke-linejoin: round; }
 """
 
+_ROWS: Final = """
+.tradetui .rows { display: grid; grid-template-columns: minmax(6rem, max-content) minmax(35%, 1fr) max-content;
+  column-gap: 1.1rem; }
+.tradetui .rows > div { display: grid; grid-template-columns: subgrid; grid-column: 1 / -1; align-items: center; }
+.tradetui .rows > div > svg { display: block; grid-column: 2; font-size: 12px; border-radius: 3px; }
+.tradetui .rows .label { max-width: 17rem; overflow-wrap: anywhere; line-height: 1.35; }
+.tradetui .rows .value { max-width: 15rem; text-align: right; font-weight: 600; line-height: 1.35; }
+.tradetui small { color: var(--muted); font-size: .8rem; font-weight: 400; }
+.tradetui .rows small { display: block; line-height: 1.3; }
+.tradetui kbd { font: 600 .85em ui-monospace, monospace; color: var(--accent); background: var(--panel);
+  border: 1px solid var(--line); border-radius: 5px; padding: .05em .4em; }
+.tradetui .rows.thick { row-gap: .55rem; margin-top: 1.5rem; }
+.tradetui .thick .label { font-weight: 600; max-width: 11rem; }
+.tradetui .thick .value { font-size: 1.25rem; }
+.tradetui .rows.thick > div > svg { border-radius: 6px; }
+.tradetui .rows.thin { row-gap: .35rem; }
+.tradetui .thin .value small { display: inline-block; min-width: 3.6rem; }
+.tradetui .gains .line > span { padding: .35rem 0; }
+.tradetui .rows.gains .line > svg { height: 0; min-height: 100%; border-radius: 0; }
+.tradetui .legend { display: flex; flex-wrap: wrap; gap: .1rem 1.4rem; margin: .8rem 0 .3rem; font-size: .9rem; }
+.tradetui .legend svg { display: inline; }
+.tradetui svg .track { color: var(--panel); } .tradetui svg .extra { color: #b48ae0; }
+.tradetui svg .inscription { color: #0d1620; font-size: 14px; font-weight: 600; }
+@media screen and (max-width: 620px) {
+  .tradetui dl > div { padding: .5rem .6rem; }
+  .tradetui .rows { grid-template-columns: minmax(0, 1fr) auto; column-gap: .6rem; }
+  .tradetui .rows > div { align-items: baseline; row-gap: .15rem; }
+  .tradetui .rows > div > svg { grid-column: 1 / -1; grid-row: 2; }
+  .tradetui .rows .value { max-width: 12rem; }
+  .tradetui .thick .label { max-width: none; }
+  .tradetui .thick small { display: inline; }
+  .tradetui .thin > div > svg { height: 7px; }
+  .tradetui .gains .line > span { padding: .6rem 0 0; font-size: .92rem; }
+  .tradetui .rows.gains .line > svg { height: 26px; min-height: 0; } }
+"""
+
 _PRINT: Final = """
 @media print {
   div.tradetui { padding: 0; font-size: 10pt; }
@@ -78,7 +114,7 @@ _PRINT: Final = """
   .tradetui .wide { overflow: visible; } }
 """
 
-STYLE: Final = _THEME + _TEXT + _TABLES + _PICTURES + _PRINT
+STYLE: Final = _THEME + _TEXT + _TABLES + _PICTURES + _ROWS + _PRINT
 PAGE_STYLE: Final = """
 :root { color-scheme: light dark; }
 body { margin: 0; }

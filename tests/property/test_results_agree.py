@@ -276,10 +276,9 @@ def test_every_view_states_the_same_results_and_none_disappears(seed, tmp_path):
     sitting.write_session()
     report = make_report(read_evidence(sitting.session), {})
     assert report.evidence.results == view.key_results
-    sections = re.findall(
-        r"^## What each key did.*?(?=^## )", to_markdown(document_of(report)), re.DOTALL | re.MULTILINE
-    )
-    assert results_in("".join(sections).splitlines()) == table
+    page, _, folded = to_markdown(document_of(report)).partition("\n---\n")
+    assert results_in(folded.splitlines()) == table
+    assert set(results_in(page.splitlines())) <= set(table)
     assert report_values(report)["results"] == results_values(view.key_results, view.snapshot.loop)
     assert len(table) >= 3
 

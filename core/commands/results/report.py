@@ -69,9 +69,9 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.recorder.recording import RecordingError
     from core.report.document import document_of
     from core.report.evidence import read_evidence
-    from core.report.plots import draw
+    from core.report.plots import draw_equity
     from core.report.report import make_report, to_dict
-    from core.report.slow_causes import read_slow_causes, with_slow_causes
+    from core.report.slow_causes import read_slow_causes
     from core.runtime.hosts.records import Part
 
     session = newest_session(arguments.session, console, ended=True, programs=True)
@@ -88,18 +88,16 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
             bot = BotResults.of(read_ledger(found.session, found.last_step))
     report = make_report(evidence, parse_days(arguments.days), earned, bot)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
-    document = with_slow_causes(document_of(report), slow, report.evidence.end.hangs)
-    return _write(
-        document, lambda: to_dict(report) | _slow_field(slow), lambda: draw(report), about, arguments, console
-    )
+    document = document_of(report, slow)
+    plots = dict if earned is None else partial(draw_equity, earned)
+    return _write(document, lambda: to_dict(report) | _slow_field(slow), plots, about, arguments, console)
 
 
 def _report_on_program(session: Session, arguments: argparse.Namespace, console: Console) -> int:
     from core.model.hangs import hangs_json
-    from core.report.plots import draw_program
-    from core.report.program.document import document_of, document_without_cycles, short_names
+    from core.report.program.document import document_of, document_without_cycles
     from core.report.program.findings import make_program_report, read_run, to_dict
-    from core.report.slow_causes import read_slow_causes, with_slow_causes
+    from core.report.slow_causes import read_slow_causes
     from core.runtime.session import SessionError
 
     if arguments.days:
@@ -114,10 +112,9 @@ def _report_on_program(session: Session, arguments: argparse.Namespace, console:
         values = {"session": name, "command": run.program.command, "hangs": hangs_json(run.program.hangs)}
         return _write(document_without_cycles(name, run.program), values.copy, dict, name, arguments, console)
     about = f"{len(report.cycles):,} cycles of {report.session}"
-    plots = partial(draw_program, report, short_names(report))
     slow = read_slow_causes(session, report.run.program.former_cycles)
-    document = with_slow_causes(document_of(report), slow, report.run.program.hangs)
-    return _write(document, lambda: to_dict(report) | _slow_field(slow), plots, about, arguments, console)
+    document = document_of(report, slow)
+    return _write(document, lambda: to_dict(report) | _slow_field(slow), dict, about, arguments, console)
 
 
 def _slow_field(slow: SlowCauses | None) -> dict[str, Any]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from dataclasses import replace
+from pathlib import PurePath
 from typing import Final
 
 from core.analysis.experiment_log import ExperimentState
@@ -12,29 +13,55 @@ from core.analysis.what_if import try_lines
 from core.client.hangs.description import hang_sentence, hang_summary
 from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
 from core.formats import ZONE
+from core.model.conditions import Condition
 from core.model.hangs import HangState, final_hangs
-from core.model.loop import UNTIMED, function_of
+from core.model.loop import UNTIMED, short_names
 from core.model.program import ProgramState, ProgramStatus
 from core.model.tries import NOT_A_SANDBOX
 from core.report.evidence import CYCLES_MIN
 from core.report.experiment_words import effect_text, processor_words
-from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section
+from core.report.layout import Block, Document, Headline, Items, Paragraph, ReportTable, Section
+from core.report.page.bottleneck import before_and_after, cycle_tiles, largest_gain, stage_picture
+from core.report.page.functions import HotFunction, functions_section
+from core.report.page.history import history_picture
+from core.report.page.keys import keys_section, result_tables, table_to_draw
+from core.report.page.notes import notes_sections
 from core.report.program.findings import ProgramReport
-from core.report.results.document import results_sections
+from core.report.slow_causes import SlowCauses, main_cause, slow_causes_section
 from core.runtime.plain_text import duration
 
 PARTS_SHOWN: Final = 4
 PART_SHARE_MIN: Final = 0.02
 
 
-def document_of(report: ProgramReport) -> Document:
-    details = (_whole_run, _stages, _slowest, _tries, _experiments, _code, _measured_under)
-    results = results_sections(report.results, report.run.program.loop)
-    sections = (_in_short(report), *results, *(make(report) for make in details))
+def document_of(report: ProgramReport, slow: SlowCauses | None = None) -> Document:
+    program = report.run.program
+    table = table_to_draw(report.results, Condition.NONE)
+    headline, notes = _findings(report)
+    stages = stage_picture(report.cycles, report.table.tree, f"Mean own time; {_footing(report)}.")
+    gain = largest_gain(table)
+    comparison = () if gain is None else (before_and_after(gain, table, program.loop),)
+    keys = keys_section(table, program.loop)
+    page = (
+        Section("", (Headline(headline), stages, cycle_tiles(report.cycles, program.loop))),
+        replace(keys, blocks=(*keys.blocks, *comparison)),
+        _top_lines(report),
+        *notes_sections((*notes, *main_cause(slow))),
+    )
+    details = (
+        Section("Keys and experiments", (*result_tables(report.results, program.loop, table), *_experiments(report))),
+        _whole_run(report),
+        _stages(report),
+        _slowest(report),
+        slow_causes_section(slow, program.hangs),
+        _tries(report),
+        _code(report),
+        _measured_under(report),
+    )
     return Document(
-        title=f"Where the time of {report.run.program.loop.name} goes",
+        title=f"Where the time of {program.loop.name} goes",
         subtitle=f"session {report.session}, report made {report.made} {ZONE}",
-        sections=tuple(section for section in sections if section.blocks),
+        sections=(*page, *(replace(section, is_folded=True) for section in details)),
     )
 
 
@@ -44,15 +71,8 @@ def document_without_cycles(session: str, program: ProgramStatus) -> Document:
     return Document(
         title=f"Where the time of {program.loop.name} goes",
         subtitle=f"session {session}",
-        sections=(Section("In short", (Headline("The program completed no timed cycle."), Items(items))),),
+        sections=(Section("", (Headline("The program completed no timed cycle."), Items(items))),),
     )
-
-
-def short_names(report: ProgramReport) -> dict[str, str]:
-    """Return each stage's name without its module, unless another stage would then have the same name."""
-    names = (*report.table.tree.names, UNTIMED)
-    uses = Counter(map(function_of, names))
-    return {name: function_of(name) if uses[function_of(name)] == 1 else name for name in names}
 
 
 def _footing(report: ProgramReport) -> str:
@@ -61,15 +81,13 @@ def _footing(report: ProgramReport) -> str:
     return "; ".join((f"{count:,} timed cycle{'s' * (count != 1)}{setting}", *report.run.end.captions))
 
 
-def _in_short(report: ProgramReport) -> Section:
-    table, top = report.table, report.ranking[0]
+def _findings(report: ProgramReport) -> tuple[str, list[str]]:
+    """Return the report's headline, and the notes that qualify it."""
+    top = report.ranking[0]
     headline = f"{top.name} takes {top.exclusive_share:.0%} of the total time."
     if top.name == UNTIMED:
         headline = f"No stage covers {top.exclusive_share:.0%} of the total time; name more stages with `--span`."
-    items = [
-        f"A cycle takes {duration(table.wall_ms / table.cycles)} on average; the median is "
-        f"{duration(table.root.p50_ms)}, and the slowest took {duration(table.root.max_ms)}."
-    ]
+    items = list(report.run.program.warnings)
     if busiest := report.run.program.busiest_outside:
         items.insert(0, f"That covers only the cycles. Outside them, {busiest[0]} takes {busiest[1]:.0%} of the run.")
     items += [f"{slowdown_sentence(each)}." for each in report.run.program.slowdowns]
@@ -94,8 +112,25 @@ def _in_short(report: ProgramReport) -> Section:
         hangs.remove(longest)
         items.insert(0, f"The other figures cover only the completed cycles: {headline}")
         headline = hang_sentence(longest)
-    items += hang_summary(hangs)
-    return Section("In short", (Headline(headline), Items((*items, *report.run.program.warnings))))
+    return headline, items + hang_summary(hangs)
+
+
+def _top_lines(report: ProgramReport) -> Section:
+    """Return the lines on which samples found the most time."""
+    tree = report.table.tree
+    names = short_names(tree)
+    shares = {stage.name: stage.exclusive_share for stage in report.ranking}
+    found = [
+        HotFunction(
+            name=f"{each.call} in {names[each.stage]}" if each.call else names[each.stage],
+            place=f"{PurePath(tree[each.stage].file).name}:{each.line}",
+            share=each.share * shares[each.stage],
+        )
+        for each in report.run.program.lines
+        if each.line and each.stage in shares and each.stage in tree
+    ]
+    found.sort(key=lambda each: -each.share)
+    return functions_section(found, "Share of the cycle that samples put on each line, with what it calls.")
 
 
 def _whole_run(report: ProgramReport) -> Section:
@@ -110,7 +145,7 @@ def _whole_run(report: ProgramReport) -> Section:
 
 
 def _stages(report: ProgramReport) -> Section:
-    names, ran = short_names(report), {row.name: row.cycles_run for row in report.table.rows}
+    names, ran = short_names(report.table.tree), {row.name: row.cycles_run for row in report.table.rows}
     rows = tuple(
         (
             names[stage.name],
@@ -133,7 +168,6 @@ def _stages(report: ProgramReport) -> Section:
     return Section(
         "Stages by share of total time",
         (
-            Figure("ranking", f"Own share of the total time. {_footing(report)}."),
             ReportTable(
                 ("stage", "share", "scatter", "own", "running", "÷2"), rows, f"Mean per cycle; {_footing(report)}."
             ),
@@ -143,14 +177,14 @@ def _stages(report: ProgramReport) -> Section:
 
 
 def _slowest(report: ProgramReport) -> Section:
-    names, items = short_names(report), []
+    names, items = short_names(report.table.tree), []
     explained = {each.cycle: sentence(each) for each in report.run.end.traced or () if each.verdict is not None}
     for record in report.slowest:
         shares = [(name, own_ms / record.wall_ms) for name, own_ms in cycle_parts(record)[:PARTS_SHOWN]]
         parts = ", ".join(f"{names[name]} {share:.0%}" for name, share in shares if share >= PART_SHARE_MIN)
         opening = explained.get(record.cycle, f"Cycle {record.cycle:,} took {duration(record.wall_ms)}.")
         items.append(f"{opening} By stage, including pauses and waits: {parts or 'none stands out'}.")
-    return Section("Slowest cycles", (Figure("cycles", f"Each cycle's time. {_footing(report)}."), Items(tuple(items))))
+    return Section("Slowest cycles", (history_picture(report.run.end.cycles), Items(tuple(items))))
 
 
 def _tries(report: ProgramReport) -> Section:
@@ -160,11 +194,11 @@ def _tries(report: ProgramReport) -> Section:
     return Section("Tries", (*blocks, Paragraph(NOT_A_SANDBOX)) if blocks else ())
 
 
-def _experiments(report: ProgramReport) -> Section:
+def _experiments(report: ProgramReport) -> tuple[Block, ...]:
     items = [_experiment(each) for each in report.experiments]
     if report.experiments_damaged:
         items.append(f"{report.experiments_damaged} damaged lines of experiments.jsonl were skipped.")
-    return Section("Experiments", (Items(tuple(items)),) if items else ())
+    return (Items(tuple(items)),) if items else ()
 
 
 def _experiment(state: ExperimentState) -> str:

@@ -1,16 +1,21 @@
-"""Outside text stays plain text in Markdown, HTML and plots."""
-
-from dataclasses import replace
-from xml.etree import ElementTree
+"""Outside text stays plain text in Markdown and HTML, and both have the same order."""
 
 import pytest
 from markdown_it import MarkdownIt
 
-from core.report.evidence import read_evidence
-from core.report.layout import Document, Headline, Items, Paragraph, ReportTable, Section, to_html, to_markdown
-from core.report.plots import draw
-from core.report.report import make_report
-from tests.support.sessions.recorded import recorded_session
+from core.report.layout import (
+    Document,
+    Headline,
+    Items,
+    Link,
+    Paragraph,
+    Picture,
+    ReportTable,
+    Section,
+    Tiles,
+    to_html,
+    to_markdown,
+)
 
 
 def document_with(text: str) -> Document:
@@ -53,10 +58,21 @@ def test_controls_line_breaks_and_secrets_are_removed():
         assert not [each for each in ("\x1b", "\u202e", "\n# b", "letmein") if each in page]
 
 
-@pytest.mark.slow
-def test_plot_labels_are_no_formulas(tmp_path):
-    report = make_report(read_evidence(recorded_session(tmp_path / "session")), {})
-    names = ("pnl_$_vs_$", "a\x1b[2Jb", "<b>株</b>")
-    ranking = tuple(replace(row, name=name) for row, name in zip(report.profile.ranking, names, strict=False))
-    svg = draw(replace(report, profile=replace(report.profile, ranking=ranking)))["ranking"]
-    assert {"pnl_$_vs_$", "a[2Jb", "<b>株</b>"} <= set(ElementTree.fromstring(svg).itertext())
+def test_folded_sections_come_last_and_empty_ones_not_at_all():
+    sections = (
+        Section("details", (Link("a <b>", "a b.html"),), is_folded=True),
+        Section("empty", ()),
+        Section("", (Tiles((("cycle", "1 ms"),)), Picture("<svg></svg>", table=ReportTable(("x",), (("y",),))))),
+    )
+    document = Document("title", "subtitle", sections)
+    assert to_markdown(document).split("\n\n")[2:] == [
+        "- cycle: **1 ms**",
+        "| x |\n| --- |\n| y |",
+        "---",
+        "## details",
+        "[a \\<b>](a%20b.html)\n",
+    ]
+    page, _, folded = to_html(document).partition("<details>")
+    assert "<figure><svg></svg></figure>" in page
+    assert "<h2>" not in page
+    assert '<a href="a%20b.html">a &lt;b&gt;</a>' in folded

@@ -6,13 +6,13 @@ import json
 from contextlib import closing
 from dataclasses import replace
 from html.parser import HTMLParser
-from xml.etree import ElementTree
 
 import numpy as np
 import pytest
 
 from core.analysis.bootstrap import median_interval, quotient_intervals
 from core.analysis.results.table import Results
+from core.analysis.stages import plain_name
 from core.client.place import LocalPlace
 from core.commands.results.report import parse_days
 from core.cores import usable_cores
@@ -28,7 +28,6 @@ from core.report.document import document_of
 from core.report.evidence import read_evidence, warmed_up
 from core.report.in_short import experiments, headline
 from core.report.layout import ReportTable, to_html, to_markdown
-from core.report.plots import draw
 from core.report.profile import STEPS, Verdict, make_profile, verdict_of
 from core.report.recommendations import gpu_verdict
 from core.report.reference import known_flaws, reference_profile
@@ -120,7 +119,8 @@ def test_captions_are_of_the_whole_time_of_the_cycles(tmp_path):
     assert under["durability strict"] > 150
     short = f"fault: node 3 drops (in {under['fault: node 3 drops']} of {len(evidence.cycles)} cycles)"
     text = to_markdown(document_of(make_report(evidence, {})))
-    assert text.count("fault: node 3 drops") == text.count(short) > 3, "no figure says that it stood all the time"
+    assert short in text
+    assert text.count("node 3 drops (in ") >= 2, "on the page, and among the conditions"
     assert read_evidence(session, BASELINE).captions == ("durability strict",)
     series = load_series(session.directory)
     assert "fault: node 3 drops" in series[OPTIMISED].captions
@@ -145,10 +145,8 @@ def test_the_end_is_that_of_the_last_cycle_not_of_the_stop_after_it(tmp_path):
 
 
 def test_what_an_experiment_was_measured_under_stands_beside_it(report):
-    table = next(block for block in _section(report, "Projected and measured") if isinstance(block, ReportTable))
-    under = {row[0]: row[table.columns.index("captions")] for row in table.rows}
-    assert under["b"] == "venue latency 3 ms (injected)"
-    assert under["m"] == "", "not measured"
+    table = _key_table(report, "captions")
+    assert {row[table.columns.index("captions")] for row in table.rows} == {"venue latency 3 ms (injected)"}
     for text in (to_markdown(document_of(report)), to_html(document_of(report), {})):
         assert "venue latency 3 ms (injected)" in text
 
@@ -162,13 +160,18 @@ def test_coordination_is_split_by_the_sample_of_the_profiled_toggles(report, tmp
     samples = (CoordinationSample(OPTIMISED, 1, (1.0,) * 4), CoordinationSample(BASELINE, 2, (2.0, 10.0, 3.0, 5.0)))
     recording.append([Moment(replace(last, taken_ns=last.taken_ns + 1, coordination=samples))])
     recording.close()
-    _, split = _section(replace(report, evidence=read_evidence(session, BASELINE)), "QUIC")
+    _, split = _section(replace(report, evidence=read_evidence(session, BASELINE)), "Consensus")
     assert split.rows == (
         ("transport", "1.000", "10.0%"),
         ("remote work", "5.000", "50.0%"),
         ("leader's work", "1.500", "15.0%"),
         ("waiting", "2.500", "25.0%"),
     )
+
+
+def _key_table(report, column):
+    blocks = _section(report, "Keys: measurements, limits and advice")
+    return next(block for block in blocks if isinstance(block, ReportTable) and column in block.columns)
 
 
 def _section(report, title):
@@ -202,8 +205,8 @@ def test_a_measurement_stands_beside_the_projection_and_the_gap_is_explained(rep
     assert batching.saved_ms == pytest.approx(report.profile.summary.cycle_ms_mean / 2)
     assert batching.saved_ms_per_day == pytest.approx(batching.saved_ms / 2.5)
     # 80 ms of coordination ÷ 20 leaves 4 beside 20 of placement: 4.2 times; measured 2.0
-    assert "quic_consensus kept 20.00 of 60.00 ms (2.73 ms expected)" in batching.why_different
-    assert "order_placement went to 29.00 of 20.00 ms" in batching.why_different
+    assert "voting kept 20.00 of 60.00 ms (2.73 ms expected)" in batching.why_different
+    assert "placing orders went to 29.00 of 20.00 ms" in batching.why_different
     assert found["m"].measured is None
     assert not found["m"].why_different
     assert found["x"].days == 2.0
@@ -218,7 +221,7 @@ def test_an_experiment_from_on_to_off_measures_the_toggle_too(session):
     batching = report.optimisations[0]
     assert batching.change == "off → on"
     assert (batching.measured.ratio, batching.measured.first_ms, batching.measured.verdict) == (4.0, 80.0, "faster")
-    assert "quic_consensus kept 20.00 of 80.00 ms" in batching.why_different
+    assert "voting kept 20.00 of 80.00 ms" in batching.why_different
     assert "Switch batching on (key b)." in [each.text for each in report.recommendations]
 
 
@@ -243,11 +246,10 @@ def test_whatever_was_measured_is_in_the_report(session):
     assert "b batching on→off" in text
     assert "2.00× slower (1.82–2.22)" in text
     assert "ended early: the lead keeps changing" in text
-    assert "Every toggle is on in this profile. See 'Projected and measured' for the measured gain of each." in text
     assert [each["ratio"] for each in to_dict(report)["experiments"]] == [0.5, 0.9]
 
 
-def test_it_opens_with_what_all_optimisations_bring(session):
+def test_the_json_says_what_all_optimisations_bring(session):
     """An experiment in either direction comes first, then the table of results, then any cycles of both settings."""
     evidence = read_evidence(session, BASELINE)
     own = {"untimed": (40.0, 4.0)}
@@ -269,9 +271,7 @@ def test_it_opens_with_what_all_optimisations_bring(session):
         replace(evidence, experiments=(), by_toggles=few)
     )
     assert "not measured in this session" in headline(replace(evidence, experiments=(), by_toggles={}))
-    first = document_of(make_report(evidence, {})).sections[0]
-    assert first.blocks[2].text == headline(evidence)
-    assert document_of(make_report(evidence, {})).sections[-1].title == "Comparison with the reference profile"
+    assert to_dict(make_report(evidence, {}))["in_short"]["headline"] == headline(evidence)
 
 
 def test_each_experiment_is_a_sentence_without_a_key(session):
@@ -323,7 +323,6 @@ def test_the_first_page_needs_no_explanation(report):
     first, _, last = text.partition("## Comparison with the reference profile")
     assert "reference profile" not in first
     assert last.strip().startswith("The reference profile was measured on the trading system that tradetui")
-    assert text.index("## Summary") < text.index("## Ranking") < text.index("Days and risk")
 
 
 @pytest.mark.slow
@@ -367,18 +366,13 @@ def test_roi_is_share_times_speed_up_by_days(report):
     assert parallel.roi == pytest.approx(parallel.share * 100 * 8 / 2.5, rel=1e-6)
 
 
-def test_what_gains_more_than_its_share_has_no_roi_and_is_not_called_limitless(session):
+def test_what_gains_more_than_its_share_has_no_roi(session):
     evidence = replace(
         read_evidence(session, BASELINE),
         experiments=(experiment(BASELINE, replace(BASELINE, parallel_orders=True), 50.0, {"untimed": (1.0, 0.02)}),),
     )
     report = make_report(evidence, {"z": 1.0})
-    (table,) = (
-        block for block in _section(report, "Return on work: cost and benefit") if isinstance(block, ReportTable)
-    )
-    roi = {row[0]: row[-1] for row in table.rows}
-    assert roi["parallel orders"] == "gains more than its share"
-    assert roi["async confirmation"] == "no limit"
+    assert next(each.roi for each in report.optimisations if each.key == "p") is None
 
 
 def test_an_optimisation_that_costs_time_ranks_before_one_without_an_estimate(session):
@@ -387,14 +381,11 @@ def test_an_optimisation_that_costs_time_ranks_before_one_without_an_estimate(se
         experiments=(experiment(BASELINE, replace(BASELINE, serialization=OPTIMISED.serialization), 0.5, {}),),
     )
     report = make_report(evidence, {"z": 1.0})
-    (table,) = (
-        block for block in _section(report, "Return on work: cost and benefit") if isinstance(block, ReportTable)
-    )
-    ranked = {row[0]: (place, row[6]) for place, row in enumerate(table.rows)}
-    assert ranked["zero rtt"][1] == "0.00", "0-RTT saves nothing in a cycle"
-    assert float(ranked["serialization"][1]) < 0.0
-    assert ranked["zero rtt"][0] < ranked["serialization"][0] < ranked["optimistic execution"][0]
-    assert ranked["optimistic execution"][1] == ""
+    ranked = {row[0]: (place, row[-1]) for place, row in enumerate(_key_table(report, "ms saved per day").rows)}
+    assert ranked["z"][1] == "0.00", "0-RTT saves nothing in a cycle"
+    assert float(ranked["s"][1]) < 0.0
+    assert ranked["z"][0] < ranked["s"][0] < ranked["o"][0]
+    assert ranked["o"][1] == "–"
 
 
 @pytest.mark.slow
@@ -469,25 +460,17 @@ class _Page(HTMLParser):
 
 @pytest.mark.slow
 def test_the_page_holds_all_it_needs(report):
-    text = to_html(document_of(report), draw(report))
+    text = to_html(document_of(report))
     page = _Page()
     page.feed(text)
     assert page.fetched == []
     assert not {"script", "link", "img", "iframe", "object", "embed"} & set(page.tags)
-    assert page.tags.count("svg") == 4
+    assert page.tags.count("figure") == 3
     assert "@import" not in text
     assert "url(http" not in text
     assert "default-src 'none'" in text.replace("&#x27;", "'")
     for name in NAMES:
-        assert name in text
-
-
-@pytest.mark.slow
-def test_plots_are_xml_and_the_same_each_time(report):
-    first, second = draw(report), draw(report)
-    assert first == second
-    for svg in first.values():
-        assert ElementTree.fromstring(svg).tag.endswith("svg")
+        assert name not in text or name == plain_name(name), "people read the names of the screens"
 
 
 def test_text_from_a_session_cannot_become_markup(report):
@@ -543,9 +526,9 @@ def test_the_command_as_a_person_runs_it(session, tmp_path, capsys, monkeypatch)
     assert code == 0, remarks
     assert "59 cycles of session" in " ".join(remarks.split())
     assert html.read_text(encoding="utf-8").startswith("<!doctype html>")
-    assert f"## Ranking of all {len(NAMES) - 1} operations" in md.read_text(encoding="utf-8")
+    assert "## Time per operation" in md.read_text(encoding="utf-8")
     assert json.loads(values.read_text(encoding="utf-8"))["summary"]["cycles"] == 59
-    assert f"Ranking of all {len(NAMES) - 1} operations" in said(capsys, monkeypatch, *words, "baseline")[1]
+    assert "Time per operation" in said(capsys, monkeypatch, *words, "baseline")[1]
     code, _, refusal = said(capsys, monkeypatch, *words, "s=xml")
     assert code == 2
     assert "s='xml'" in refusal

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import re
-import sys
 import tarfile
 from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from rich.console import Console
 
 from core.accounting.profit import equity_curve
 from core.model.node_status import StrategyStatus
 from core.model.orders.ends import LATE_VETO_REASONS, NEVER_COMMITTED
 from core.model.proposals import Veto
 from core.model.records import OrderState
-from core.model.toggles import BASELINE, pressed
+from core.model.toggles import BASELINE
 from core.model.trade_changes import ChangeCount
 from core.recorder.process import recording_file
 from core.recorder.recording import Moment, SessionRecording
@@ -29,8 +26,7 @@ from core.runtime.session import Session
 from tests.support.paths import RELEASED
 from tests.support.recorded.sitting import load
 from tests.support.sessions.pnl import pnl_text
-from tests.support.sessions.recorded import experiment, recorded_session
-from tui.cli.commands import build_parser
+from tests.support.sessions.recorded import recorded_session
 
 
 @pytest.mark.slow
@@ -55,40 +51,6 @@ def test_the_summary_counts_decisions_and_orders_under_all_toggles(tmp_path):
     assert f"decided {sum(each.decisions_committed for each in cycles):,} proposals" in text
     assert f"{sum(each.orders_sent for each in cycles):,} orders were sent" in text
     assert f"In all {len(cycles)} recorded cycles" in text
-
-
-@pytest.mark.slow
-def test_a_report_begins_with_what_was_measured(tmp_path):
-    cycles = [each for each in load()[0].cycles if each.toggles == BASELINE]
-    batching = experiment(BASELINE, pressed(BASELINE, "b"), 4.0, {"quic_consensus": (80.0, 20.0)})
-    evidence = read_evidence(recorded_session(tmp_path / "session", cycles, [batching]))
-    text = to_markdown(document_of(make_report(evidence, {})))
-    assert text.index("**Batching on") < text.index("all optimisations was not measured")
-
-
-@pytest.mark.slow
-def test_without_matplotlib_the_page_is_written_and_says_how_to_get_its_plots(tmp_path, monkeypatch, capsys):
-    monkeypatch.setitem(sys.modules, "matplotlib", None)
-    session, text = recorded_session(tmp_path / "session"), tmp_path / "report.md"
-    words = ["report", str(session.directory), "--html", str(tmp_path / "report.html"), "--md", str(text)]
-    arguments = build_parser().parse_args(words)
-    assert arguments.run(arguments, Console(width=500)) == 0
-    assert re.search(r"has no plots; .*need matplotlib: .*python.* '?matplotlib", capsys.readouterr().out)
-    page = (tmp_path / "report.html").read_text(encoding="utf-8")
-    assert "install matplotlib" in page
-    assert "quic_consensus" in page
-    assert "<svg" not in page
-    assert "matplotlib" not in text.read_text(encoding="utf-8")
-
-
-@pytest.mark.slow
-def test_a_report_opens_with_where_the_time_goes(tmp_path):
-    cycles = [each for each in load()[0].cycles if each.toggles == BASELINE]
-    document = document_of(make_report(read_evidence(recorded_session(tmp_path / "session", cycles)), {}))
-    first, second, *_ = document.sections
-    assert re.match(r"The mean cycle takes [\d.]+ ms. The largest parts are consensus \(", first.blocks[0].text)
-    assert "not measured" not in str(first)
-    assert second.title == "The cycle in eight steps"
 
 
 @pytest.mark.slow

@@ -1,0 +1,1 @@
+"""The folded sections of a swarm's report."""
