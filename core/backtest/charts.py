@@ -96,7 +96,7 @@ def _cells(sharpe: NDArray[np.float64], chosen: tuple[int, int], top_px: float, 
     """Draw a cell for each value of `sharpe`, which is float64[rows, columns], and frame the `chosen` one."""
     columns = sharpe.shape[1]
     most = np.nanmax(np.abs(sharpe), initial=0.01)
-    has_labels = columns <= LABELS_MAX and row_px >= _LABEL_PX
+    has_labels = columns <= LABELS_MAX and row_px == _ROW_PX
 
     def box(row: int, column: int, **attributes: str | float) -> str:
         size = {"width": percent(1 / columns), "height": row_px}

@@ -84,7 +84,7 @@ def trades_picture(profits: Values) -> Picture:
     numbers = np.arange(1, count + 1)
     # A few trades get narrow bars at the left, rather than blocks that fill the page.
     labels = {at: label for at, label in Scale.of_counts(0, count).labels.items() if at}
-    across = Scale(0.5, max(count, 20) + 0.5, labels)
+    across = Scale(0.5, max(count, 10) + 0.5, labels)
     scale = Scale.around(min(0.0, float(profits.min())), max(0.0, float(profits.max())), 5, _signed)
     plot = Plot(x=across, y=scale, top_px=8, height_px=130)
     is_win = profits > 0.0

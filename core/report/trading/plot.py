@@ -24,6 +24,8 @@ _UNITS: Final = 1_800
 """A plot's width and height in the integer coordinates of its paths."""
 _GAPS_MAX: Final = 4.6
 """How many gaps between labels fit across a phone."""
+_EDGE_PER_CHARACTER: Final = 0.007
+"""How far from the left a label must be centred, as a share of the width, to stay on a phone's screen."""
 _TIME_STEPS: Final = (
     ("s", (1, 2, 5, 10, 15, 30), "%H:%M:%S"),
     ("m", (1, 2, 5, 10, 15, 30), "%H:%M"),
@@ -122,8 +124,8 @@ class Plot:
         parts = []
         for value, label in self.x.labels.items():
             share = float(self.x.shares(value))
-            anchor = "start" if share < 0.03 else "middle"
-            parts.append(text(label, x=percent(share), y=self.bottom_px + 17, text_anchor=anchor, class_="muted"))
+            if share >= _EDGE_PER_CHARACTER * len(label):
+                parts.append(text(label, x=percent(share), y=self.bottom_px + 17, text_anchor="middle", class_="muted"))
         return "".join(parts)
 
     def line(self, x: NDArray[np.int64], y: Values, colour: str, width_px: float = 1.25) -> str:
