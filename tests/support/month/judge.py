@@ -70,6 +70,10 @@ class PositionJudge:
         self._entry_price = 0.0
         self._high = 0.0
         """The highest close since the entry."""
+        self._stops: Stops | None = None
+        """The distances at the last close."""
+        self._floor = 0.0
+        """The level before an edit changed the distances. An open position's stop only tightens."""
         self._may_buy = True
         self._must_buy = True
         self._may_sell = False
@@ -92,16 +96,20 @@ class PositionJudge:
 
     def level(self, stops: Stops) -> float:
         best = max(self._entry_price, self._high)
-        return max(self._entry_price * (1 - stops.loss), best * (1 - stops.trailing))
+        return max(self._entry_price * (1 - stops.loss), best * (1 - stops.trailing), self._floor)
 
     def bar_closed(self, close: float, time_s: float, stops: Stops) -> None:
         self._close = close
+        earlier = self._stops or stops
+        self._stops = stops
         if not is_long(close):
             self._may_buy = True
             self._must_buy = True
         if not self.is_open:
             return
         self._high = max(self._high, close)
+        if earlier != stops:
+            self._floor = self.level(earlier)
         self._may_sell |= not is_long(close)
         self.price_reached(close, time_s, stops)
 
@@ -145,6 +153,7 @@ class PositionJudge:
             assert self._may_buy, f"bought again on the same signal: {fill}"
             self._entry_id = fill.order_id
             self._high = 0.0
+            self._floor = 0.0
             self._may_buy = False
             self._must_buy = False
             self._may_sell = False
