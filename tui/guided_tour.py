@@ -92,9 +92,8 @@ class _VisitingTour(Tour):
 class GuidedTour:
     """Runs at most one tour at a time for a monitor."""
 
-    def __init__(self, app: MonitorBase, tell_not_restored: Callable[[str], None]) -> None:
+    def __init__(self, app: MonitorBase) -> None:
         self._app = app
-        self._tell_not_restored = tell_not_restored
         self._tour: _VisitingTour | None = None
         self.work: Worker[None] | None = None
         self.step_s = STEP_S
@@ -114,6 +113,12 @@ class GuidedTour:
         step = self._tour.visit or STEPS[self._tour.number - 1]
         texts = ("Restoring the toggles…",) if self._tour.is_restoring else (step.explanation, step.brief)
         return TourLine(self._tour.number, len(STEPS), texts)
+
+    def blocks_keys(self) -> bool:
+        """Return whether a tour is running, and if so, show a note that the key is ignored."""
+        if self.is_running:
+            self._app.say("ignored: the tour is running; escape stops it")
+        return self.is_running
 
     def request(self, obstacle: Callable[[], str]) -> None:
         """Start the guided tour, after asking the user for confirmation unless the session is new. `obstacle()` returns
@@ -151,7 +156,7 @@ class GuidedTour:
 
     async def _run(self, tour: Tour) -> None:
         try:
-            await tour.run(self._tell_not_restored)
+            await tour.run(self._app.warn_toggles_not_restored)
         except Exception as error:  # report any error and keep the monitor running
             reason = str(error) if isinstance(error, TourError) else said_of(error)
             self._app.notify(reason, title="tour ended early", severity="warning", timeout=15, markup=False)

@@ -237,43 +237,49 @@ _FOLDING_SCREENS: Final = ("compare", "profile", "cycle")
 """The screens that U unfolds, besides a swarm's first screen."""
 
 
-class KeyHints(MonitorBase):
+class KeyHints:
     """Shows hints for keys that do nothing on the current screen. Sees every key that no widget has handled."""
 
-    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+    def __init__(self, app: MonitorBase) -> None:
+        self._app = app
+
+    def is_enabled(self, action: str, parameters: tuple[object, ...]) -> bool:
         """Disable swarm-only actions while monitoring a profiled program. Also disable the action that closes
         notifications while none is shown, so that its key, escape, reaches other bindings."""
         if action == "choose_cycle":
-            return not self.is_swarm
+            return not self._app.is_swarm
         if action == "unfold":
-            return self.is_swarm if self.current_mode == "monitor" else self.current_mode in _FOLDING_SCREENS
-        if not self.is_swarm:
+            return (
+                self._app.is_swarm
+                if self._app.current_mode == "monitor"
+                else self._app.current_mode in _FOLDING_SCREENS
+            )
+        if not self._app.is_swarm:
             if action == "press":
-                keys = self._client.snapshot().loop.keys
+                keys = self._app.source.snapshot().loop.keys
                 return bool(keys) and parameters[0] in (*keys, UNDO)
             if action in SWARM_ACTIONS or (action == "show" and parameters[0] not in modes_of(is_swarm=False)):
                 return False
-        return action != "close_messages" or (isinstance(self.screen, PanelScreen) and bool(self.screen.query("Toast")))
+        return action != "close_messages" or (
+            isinstance(self._app.screen, PanelScreen) and bool(self._app.screen.query("Toast"))
+        )
 
-    def action_close_messages(self) -> None:
-        self.clear_notifications()
-
-    def _is_for_rows(self, key: str) -> bool:
+    def _is_for_rows(self, key: str, keymap: Mapping[str, str]) -> bool:
         """Return whether `key` is a table key. Such keys are inactive while no row is selected."""
         usual = Binding.make_bindings(TablePanel.BINDINGS)
-        return any(key in self._keymap.get(each.id or "", each.key).split(",") for each in usual)
+        return any(key in keymap.get(each.id or "", each.key).split(",") for each in usual)
 
-    def on_key(self, event: events.Key) -> None:
-        if not isinstance(self.screen, PanelScreen):
+    def explain(self, event: events.Key, keymap: Mapping[str, str]) -> None:
+        if not isinstance(self._app.screen, PanelScreen):
             return
-        bound = self.screen.active_bindings.get(event.key)
+        bound = self._app.screen.active_bindings.get(event.key)
         if bound is None and event.key == "escape":
-            if self._frozen is not None:
-                self._frozen = None
-                self.redraw()
+            if self._app.frozen is not None:
+                self._app.frozen = None
+                self._app.redraw()
             return
-        if bound is None and self._is_for_rows(event.key):
+        if bound is None and self._is_for_rows(event.key, keymap):
             event.prevent_default()  # else the key would act on the row at once
-            self._say(self.screen.lead_to_rows())
+            self._app.say(self._app.screen.lead_to_rows())
         elif bound is None:
-            self._say(unbound_note(event))
+            self._app.say(unbound_note(event))

@@ -3,14 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
-from core.client.quote_reading import QuoteReader
+from core.client.quote_reading import QuoteReader, QuoteReading
+from core.model.book_ladder import BookLadder
+from core.model.price_chart import PriceChart
 from core.model.records import PositionRow, StopState
-from tui.messages import ChartTaken, LadderTaken
 
 BOOK_INTERVAL_NS = 1_000_000_000
 """Interval between requests, for the book and the chart alike."""
 STEPS_A_COLUMN_MAX = 16
+
+
+@dataclass
+class LadderTaken:
+    """The venue's order book for the selected instrument. On failure, `ladder` is None and `reason` says why."""
+
+    instrument: str
+    ladder: BookLadder | None
+    reason: str = ""
+    quotes: QuoteReading | None = None
+
+
+@dataclass
+class ChartTaken:
+    """The prices of the selected instrument. On failure, `chart` is None and `reason` says why."""
+
+    instrument: str
+    chart: PriceChart | None
+    reason: str = ""
+    until: int | None = None
+    """The market step of the past view that requested the chart; None for the live view."""
 
 
 class BookPoll:

@@ -156,7 +156,7 @@ def test_history_has_no_hole_after_a_freeze():
         await settle(app, pilot)
         await pilot.press("space")
         await settle(app, pilot)
-        assert sum(second.cycles for second in app._live.seconds) > 280
+        assert sum(second.cycles for second in app.live.seconds) > 280
 
     drive(SIZES[0], body)
 
@@ -503,7 +503,7 @@ def test_strangers_that_the_nodes_turned_away_are_counted_over_all_of_them():
 
 def test_silence_of_the_swarm_is_said():
     app, client = monitor()
-    app._clock_ns = lambda: client.session.now_ns + 7_000_000_000
+    app.clock_ns = lambda: client.session.now_ns + 7_000_000_000
 
     async def session():
         async with app.run_test(size=SIZES[0]) as pilot:
@@ -524,7 +524,7 @@ def test_a_swarm_that_was_stopped_is_not_said_to_trade():
             assert "the swarm was stopped" in text
             assert "gateway is unreachable" not in text
             client.fixed = replace(client.fixed, phase="")
-            app._clock_ns = lambda: client.session.now_ns + 7_000_000_000
+            app.clock_ns = lambda: client.session.now_ns + 7_000_000_000
             assert (await settle(app, pilot)).split("\n")[0].rstrip().endswith("no updates"), "one of another machine"
 
     asyncio.run(session())

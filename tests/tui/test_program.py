@@ -82,7 +82,7 @@ def test_every_screen_of_a_candle_bot_is_as_it_was_looked_at(size):
     program = FakeProgram().advance(240)
 
     async def body(app, press):
-        experiment = app._experiments.start(app._live, ("t",), program.now_ns).experiment
+        experiment = app._experiments.start(app.live, ("t",), program.now_ns).experiment
         while not experiment.finished:
             program.toggles = experiment.wanted
             experiment.observe(program.advance(1).cycles[-1])

@@ -169,7 +169,7 @@ def test_a_running_experiment_is_as_it_was_looked_at(size):
         async with app.run_test(size=size) as pilot:
             await settle(app, pilot)
             await pilot.press(KEY_OF_SCREEN["compare"])
-            running = app._experiments.start(app._live, ("b",), client.session.now_ns).experiment
+            running = app._experiments.start(app.live, ("b",), client.session.now_ns).experiment
             said = []
             for replicates in (1, 5):
                 while running.replicates < replicates or running.place.block < 2:
@@ -343,7 +343,7 @@ def test_an_experiment_is_told_whole_where_there_is_little_room(size, keys):
         async with app.run_test(size=size) as pilot:
             await pilot.press("2")
             said = [await settle(app, pilot)]
-            running = app._experiments.start(app._live, keys, client.session.now_ns)
+            running = app._experiments.start(app.live, keys, client.session.now_ns)
             said.append(await settle(app, pilot))
             running.experiment.give_up("stopped by hand")
             app._experiments.end(client.session.now_ns)
@@ -571,7 +571,7 @@ def test_who_is_in_control_is_shown_and_a_key_changes_it(size):
 def test_a_profile_in_a_and_b_is_shown_by_function_and_as_a_flame(size, tmp_path, monkeypatch):
     async def session():
         app, client = monitor()
-        app._export_directory = tmp_path
+        app.profiles.directory = tmp_path
         async with app.run_test(size=size, notifications=True) as pilot:
             await settle(app, pilot)
             await pilot.press("5")
@@ -662,7 +662,7 @@ def test_a_factorial_result_tells_its_main_effects_and_a_fault_that_is_over():
         app, client = monitor()
         async with app.run_test(size=SIZES[1]) as pilot:
             await settle(app, pilot)
-            started = app._experiments.start(app._live, ("b", "p"), client.session.now_ns)
+            started = app._experiments.start(app.live, ("b", "p"), client.session.now_ns)
             started.saw(("fault: node 2 sends 20 ms late",))
             experiment = started.experiment
             while not experiment.finished:

@@ -1,1 +1,1 @@
-"""What the monitor's keys do, in one mixin of `MonitorApp` per subject."""
+"""What the monitor's keys do. `MonitorApp` holds one object per subject, which owns that subject's state."""

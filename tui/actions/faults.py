@@ -2,110 +2,111 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
-
-from textual import work
 
 from core.analysis.captions import CaptionKind
 from core.client.order_checks import order_checks
 from core.model.conditions import OUTSIDE_VENUE, Condition
 from core.model.records import Fault
+from tui.actions.profile import ProfileControl
 from tui.dialogs.condition import ConditionDialog
 from tui.dialogs.fault import KILL, FaultDialog, Ordered
 from tui.dialogs.venue import ask_first
-from tui.messages import FaultAnswered, FaultFailed, Noted
+from tui.experiments import Experiments
+from tui.guided_tour import GuidedTour
+from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
 
 
-class FaultActions(MonitorBase):
-    def action_fault(self) -> None:
-        snapshot = self._live.snapshot
-        if self._client.read_only or not snapshot.nodes:
-            why = "read-only monitor" if self._client.read_only else "no node available"
-            self._say(f"no fault injected: {why}")
+class FaultControl:
+    """Injects faults and conditions, unless that would spoil a measurement."""
+
+    def __init__(
+        self, app: MonitorBase, *, experiments: Experiments, profiles: ProfileControl, tour: GuidedTour
+    ) -> None:
+        self._app = app
+        self._experiments = experiments
+        self._profiles = profiles
+        self._tour = tour
+
+    def choose_fault(self) -> None:
+        if self._tour.blocks_keys():
+            return
+        snapshot = self._app.live.snapshot
+        if self._app.source.read_only or not snapshot.nodes:
+            why = "read-only monitor" if self._app.source.read_only else "no node available"
+            self._app.say(f"no fault injected: {why}")
             return
         faults = CaptionKind.FAULT.among(snapshot.captions)
         live = any(node.market is not None for node in snapshot.nodes)
         gateway = next((each for each in snapshot.gateways if each.state == "active"), None)
         nodes = [node.node for node in snapshot.nodes]
         dialog = FaultDialog(nodes, snapshot.leader, faults, live=live, gateway=gateway, checks=order_checks(snapshot))
-        self.push_screen(dialog, self._order_fault)
-
-    def action_condition(self) -> None:
-        choose_condition(self, self._running_measurement)
-
-    def _running_measurement(self) -> str:
-        """Describe the measurement that a new condition would spoil; empty if there is none."""
-        if any(each.group == "tour" and not each.is_finished for each in self.workers):
-            return "the tour is running; escape stops it"
-        if self._experiments.running is not None:
-            return "an experiment is running; a stops it"
-        if self._live.is_experiment_elsewhere:
-            return "another client's experiment is running"
-        if self._pairing or self._profiling:
-            return "a profile is running"
-        return ""
+        self._app.push_screen(dialog, self._order_fault)
 
     def _order_fault(self, ordered: Ordered | None) -> None:
         if ordered is not None:
-            ask_first(self, ordered.question, partial(self._switch_fault, ordered))
+            ask_first(self._app, ordered.question, partial(self._start_fault, ordered))
 
-    @work(group="faults", exit_on_error=False)
+    def _start_fault(self, ordered: Ordered) -> None:
+        self._app.run_worker(partial(self._switch_fault, ordered), group="faults", exit_on_error=False)
+
     async def _switch_fault(self, ordered: Ordered) -> None:
         try:
             if ordered.fault == KILL:
-                sentence = await self.swarm.kill_node(ordered.node)
+                sentence = await self._app.swarm.kill_node(ordered.node)
             else:
-                sentence = await self.swarm.set_fault(ordered.node, Fault(ordered.fault))
+                sentence = await self._app.swarm.set_fault(ordered.node, Fault(ordered.fault))
         except Exception as error:  # report any error and keep the monitor running
-            self.post_message(FaultFailed(said_of(error)))
+            self._app.notify(said_of(error), title="fault injection failed", severity="error", timeout=10, markup=False)
+            self._app.redraw()
         else:
-            self.post_message(FaultAnswered(sentence))
+            self._app.post_message(Noted(sentence))
 
-    def on_fault_answered(self, message: FaultAnswered) -> None:
-        self._say(message.sentence)
+    def choose_condition(self) -> None:
+        if self._may_inject():
+            self._app.push_screen(ConditionDialog(self._app.source.snapshot().condition), self._order_condition)
 
-    def on_fault_failed(self, message: FaultFailed) -> None:
-        self.notify(message.reason, title="fault injection failed", severity="error", timeout=10, markup=False)
-        self.redraw()
-
-
-def choose_condition(app: MonitorBase, obstacle: Callable[[], str]) -> None:
-    """Open the dialog, or say why no condition can be chosen now. `obstacle()` names a running measurement, if any."""
-
-    def ask(condition: Condition | None) -> None:
+    def _order_condition(self, condition: Condition | None) -> None:
         if condition is not None:
-            ask_first(app, f"Switch the injected condition to {condition}?", partial(send, condition))
+            question = f"Switch the injected condition to {condition}?"
+            ask_first(self._app, question, partial(self._start_condition, condition))
 
-    def send(condition: Condition) -> None:
-        if _may_inject(app, obstacle()):  # much can change while the dialog is open
-            app.post_message(Noted(f"switching the condition to {condition} after this cycle…"))
-            app.run_worker(_inject(app, condition), group="faults", exit_on_error=False)
+    def _start_condition(self, condition: Condition) -> None:
+        if self._may_inject():  # much can change while the dialog is open
+            self._app.post_message(Noted(f"switching the condition to {condition} after this cycle…"))
+            self._app.run_worker(partial(self._switch_condition, condition), group="faults", exit_on_error=False)
 
-    if _may_inject(app, obstacle()):
-        app.push_screen(ConditionDialog(app.source.snapshot().condition), ask)
+    async def _switch_condition(self, condition: Condition) -> None:
+        try:
+            sentence = await self._app.swarm.set_condition(condition)
+        except Exception as error:  # report any error and keep the monitor running
+            sentence = ""
+            self._app.notify(said_of(error), title="no condition injected", severity="error", timeout=15, markup=False)
+        self._app.post_message(Noted(sentence))
 
+    def _may_inject(self) -> bool:
+        """Return whether a condition may be injected now. If not, show the reason."""
+        source = self._app.source
+        if source.read_only:
+            reason = "no condition injected: this monitor is read-only"
+        elif source.snapshot().settings.get("venue_address"):
+            reason = OUTSIDE_VENUE
+        elif measurement := self._running_measurement():
+            reason = f"no condition injected: {measurement}"
+        else:
+            return True
+        self._app.post_message(Noted(reason))
+        return False
 
-def _may_inject(app: MonitorBase, obstacle: str) -> bool:
-    """Return whether a condition may be injected now. If not, show the reason."""
-    source = app.source
-    if source.read_only:
-        reason = "no condition injected: this monitor is read-only"
-    elif source.snapshot().settings.get("venue_address"):
-        reason = OUTSIDE_VENUE
-    elif obstacle:
-        reason = f"no condition injected: {obstacle}"
-    else:
-        return True
-    app.post_message(Noted(reason))
-    return False
-
-
-async def _inject(app: MonitorBase, condition: Condition) -> None:
-    try:
-        sentence = await app.swarm.set_condition(condition)
-    except Exception as error:  # report any error and keep the monitor running
-        sentence = ""
-        app.notify(said_of(error), title="no condition injected", severity="error", timeout=15, markup=False)
-    app.post_message(Noted(sentence))
+    def _running_measurement(self) -> str:
+        """Describe the measurement that a new condition would spoil; empty if there is none."""
+        if self._tour.is_running:
+            return "the tour is running; escape stops it"
+        if self._experiments.running is not None:
+            return "an experiment is running; a stops it"
+        if self._app.live.is_experiment_elsewhere:
+            return "another client's experiment is running"
+        if self._profiles.is_pairing or self._profiles.is_running:
+            return "a profile is running"
+        return ""

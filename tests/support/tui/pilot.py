@@ -94,7 +94,7 @@ def drive(size, body, **options):
 def play(app: MonitorApp, client: FakeClient, keys: tuple[str, ...]) -> InterleavedExperiment:
     """Run an experiment on the invented session, to its end, without waiting for a clock."""
     session = client.session
-    experiment = app._experiments.start(app._live, keys, session.now_ns).experiment
+    experiment = app._experiments.start(app.live, keys, session.now_ns).experiment
     while not experiment.finished:
         session.toggles = experiment.wanted
         session.advance(1)

@@ -214,7 +214,7 @@ async def take_orders(album: Album) -> None:
         def shows_stops() -> bool:
             protected = [row.instrument for row in app.shown().snapshot.positions if row.has_stop]
             if protected and app.shown().instrument not in protected:
-                app.show_instrument(protected[0])
+                app.polling.show_instrument(protected[0])
             text = screen_text(app)
             is_complete = "stop loss" in text and "resting" in text and re.search(r"\d stop", text)
             is_calm = len(app.shown().alerts) <= 1 and not warnings_on(app, FIRED)

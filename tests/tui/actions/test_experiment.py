@@ -50,7 +50,7 @@ def test_settling_asks_before_it_returns_to_the_plain_python_kernel():
 @pytest.mark.ci_cases("size0")
 def test_enter_asks_before_it_keeps_worse_fills(size):
     async def body(app, client, pilot):
-        ended(app._experiments.start(app._live, ("b",), 1).experiment, with_late_fills)
+        ended(app._experiments.start(app.live, ("b",), 1).experiment, with_late_fills)
         app._experiments.end(2)
         await pilot.press("2")
         text = " ".join((await settle(app, pilot)).replace("│", "").split())
@@ -73,7 +73,7 @@ def test_enter_asks_before_it_keeps_worse_fills(size):
 
 def test_enter_also_asks_while_the_experiment_runs():
     async def body(app, client, pilot):
-        experiment = app._experiments.start(app._live, ("b",), 1).experiment
+        experiment = app._experiments.start(app.live, ("b",), 1).experiment
         for cycle in range(200):
             experiment.observe(with_late_fills(cycle, experiment.wanted))
         await pilot.press("2", "enter")
@@ -136,7 +136,7 @@ def test_a_setting_that_was_accepted_early_can_be_undone():
         for cycle in range(200):
             experiment.observe(with_late_fills(cycle, experiment.wanted))
         await pilot.press("enter", "y", "1")
-        await app._experiment_work.wait()
+        await app._experimenting.work.wait()
         assert "undoes" in await settle(app, pilot)
         assert client.session.toggles == BATCHED
         await pilot.press("backspace")
@@ -173,7 +173,7 @@ def test_enter_offers_the_faster_of_two_values_while_a_third_is_in_use():
     async def body(app, client, pilot):
         raft = pressed(BASELINE, "m")
         design = chosen_design(BASELINE, ("m",), {"m": (raft, pressed(raft, "m"))})
-        started = app._experiments.start_design(app._live, design, ("m",), 1)
+        started = app._experiments.start_design(app.live, design, ("m",), 1)
         ended(started.experiment, lambda n, each: record(n, 3.0 if each == raft else 9.0, each))
         assert app._experiments.end(2).offers(BATCHED) is None, "that would also turn batching off"
         await pilot.press("2")

@@ -48,7 +48,7 @@ def test_an_export_that_cannot_be_written_goes_to_the_sessions_folder(tmp_path):
     (tmp_path / "file").touch()
 
     async def body(app, client, pilot):
-        app._export_directory = tmp_path / "file" / "profiles"
+        app.profiles.directory = tmp_path / "file" / "profiles"
         client.session.directory = tmp_path
         await pilot.press("e")
         await settle(app, pilot)

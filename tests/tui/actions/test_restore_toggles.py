@@ -10,7 +10,7 @@ from typing import NoReturn
 import pytest
 
 import core.analysis.experiment_run
-import tui.actions.experiment
+import tui.app
 from core.analysis.experiment_run import put_back
 from core.client.profile_snapshot import PairDiff
 from core.model.toggles import BASELINE, OPTIMISED, Toggles, pressed
@@ -128,7 +128,7 @@ def test_who_leaves_is_told_where_the_toggles_are_not_back(keys, impatient):
 
 @pytest.mark.slow
 def test_who_leaves_waits_no_longer_than_is_sensible(monkeypatch):
-    monkeypatch.setattr(tui.actions.experiment, "SETTLE_S", 0.05)
+    monkeypatch.setattr(tui.app, "SETTLE_S", 0.05)
 
     async def session():
         app, client = monitor()

@@ -133,7 +133,7 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
 @pytest.mark.slow
 def test_denied_decisions_name_who_refused_them_in_a_table(tmp_path):
     async def body(app, client, pilot):
-        app._table_directory = tmp_path
+        app.tables.directory = tmp_path
         await pilot.press("4", "tab")
         assert " D  orders that were not sent" in await settle(app, pilot)
         await pilot.press("D")

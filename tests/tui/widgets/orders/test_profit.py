@@ -134,7 +134,7 @@ def test_positions_and_prices_come_first_and_tab_reaches_the_rest(size):
 def test_the_screen_waits_for_the_polled_prices_but_not_for_ever():
     async def body(app, client, pilot):
         async def after_ticks() -> str:
-            app._chart.is_in_flight = app._book.is_in_flight = True  # no response arrives
+            app.polling._chart.is_in_flight = app.polling._book.is_in_flight = True  # no response arrives
             for _ in range(10):
                 app.tick(at_once=False)
             await pilot.pause()

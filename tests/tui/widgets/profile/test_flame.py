@@ -21,7 +21,6 @@ from tui.actions.profile import profile_shown
 from tui.dialogs.help import HelpScreen
 from tui.flame_graph import flame_graph
 from tui.keys import parse_keys, shown_keys
-from tui.messages import ProfileWritten
 from tui.view import ProfileShown, ViewBuilder
 from tui.widgets.profile.flame import FlamePanel
 
@@ -44,7 +43,7 @@ def explore(body, folded=FOLDED_B, before=(), shown=None, size=(80, 24)):
 
             await press()
             await press(*before)
-            app.post_message(ProfileWritten(FOLDER, shown or flame_graph(ProfileShown("x", flame(folded)), FOLDER)))
+            app.call_later(app.profiles.show, FOLDER, shown or flame_graph(ProfileShown("x", flame(folded)), FOLDER))
             await press()
             await body(app, press, pilot)
 
@@ -75,14 +74,14 @@ def test_an_open_dialog_stays_open():
 def test_the_cursor_moves_and_zooms_and_then_returns_the_arrows_to_the_history():
     async def body(app, press, pilot):
         assert "▶trader._judge" in await press("down", "down", "down", "right")
-        assert app._frozen is None
+        assert app.frozen is None
         text = await press("enter")
         assert "zoomed in" in text
         assert "_coordinate" not in text
         assert "zoomed in" not in await press("escape")
         assert "▶" not in await press("escape")
         await press("left")
-        assert app._frozen is not None
+        assert app.frozen is not None
 
     explore(body)
 
