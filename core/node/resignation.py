@@ -1,6 +1,6 @@
 """Why a leader resigns, and how. Every resignation goes through `Resigner.resign`, and has one of seven reasons.
 
-`core.node.leadership.resignation_policy` finds four of them:
+`core.node.leader.resignation_policy` finds four of them:
 
 1. The leader cannot reach the gateway, but f + 1 other voters can.
 2. Cycle after cycle, the other nodes veto all its orders for a reason that another leader may not share, such as its

@@ -6,10 +6,10 @@ from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 from core.model.records import VenueState
-from core.node.leader import LeaderLoop
-from core.node.leadership.trading_parts import TradingParts
-from core.node.leadership.unattended import Slowdown
+from core.node.leader.loop import LeaderLoop
+from core.node.leader.unattended import Slowdown
 from core.node.prices import Prices
+from core.node.trading_parts import TradingParts
 from core.node.wakeup import Wakeup
 from tests.support.node_context import node_context
 

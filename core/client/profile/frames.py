@@ -13,7 +13,7 @@ Stack = tuple[str, ...]
 GROUPS: Final = {
     "net/transport/": "QUIC transport",
     "net/consensus/": "voting",
-    "core/node/coordination.py": "proposing",
+    "core/node/leader/coordination.py": "proposing",
     "core/node/judge.py": "opinions",
     "core/node/execution.py": "sending orders",
     "core/runtime/push_schedule.py": "updating monitors",
@@ -31,10 +31,14 @@ _TIMERS: Final = ("core/tracing/", "core/probe/", "net/transport/traced_endpoint
 _NETWORK: Final = ("net/transport/", "net/wire/", "net/messages.py")
 _CALLERS: Final = (
     "core/gateway/process.py",
-    "core/node/cycle.py",
-    "core/node/leader.py",
+    "core/node/foresight.py",
+    "core/node/leader/cycle.py",
+    "core/node/leader/loop.py",
     "core/node/node.py",
-    "core/node/parts/",
+    "core/node/publisher.py",
+    "core/node/router.py",
+    "core/node/routines.py",
+    "core/node/strategy/",
     "core/protocols/websocket.py",
     "core/strategy/guarded.py",
     "core/strategy/model_process/",

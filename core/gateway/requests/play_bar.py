@@ -1,7 +1,8 @@
 """Advances a recording's venue to a bar that reaches a stop, before the swarm has decided that step.
 
 Otherwise only a committed order moves the venue. So that no single node can move it, f + 1 voters must report that this
-bar is the next one in their logs, and no stop may still be due. `core.node.lockstep.stops` has the leader's part.
+bar is the next one in their logs, and no stop may still be due. For the leader's part, see
+`core.node.leader.recorded_stops`.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The parts of `core.node.live_prices` that exchange no messages with other nodes."""
+"""A node's prices on a live market. Start reading at `prices`."""

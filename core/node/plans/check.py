@@ -17,7 +17,6 @@ from core.model.toggles import Consensus
 from core.model.verification import Verification, refusal_prefix
 from core.node.context import NodeContext
 from core.node.faults import Wire
-from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import bars_in, bars_of
 from core.node.optimistic.notices import Notices
 from core.node.plans.bases import RecentBases
@@ -27,6 +26,7 @@ from core.node.plans.own_plans import OwnPlan, OwnPlans
 from core.node.plans.poll import Outcome
 from core.node.plans.polling import Polling
 from core.node.plans.standing import Standing
+from core.node.trading_parts import TradingParts
 from core.state.plan_messages import Claim, Objection, Poll, Refusal, StepPlan
 from core.strategy.trader import Trader
 from net.messages import Application

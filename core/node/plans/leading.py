@@ -17,12 +17,12 @@ from core.node.agreement import RefusedError
 from core.node.context import NodeContext
 from core.node.execution import Fence
 from core.node.faults import Wire
-from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import OpinionKind, Opinions, OtherBarsError
 from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import history_checksum
 from core.node.plans.standing import Standing
 from core.node.resignation import Resigner
+from core.node.trading_parts import TradingParts
 from core.state.entries import DecisionBatch, Withdrawal, encode_withdrawal
 from core.state.plan_messages import Objection, PlanRefusedError, StepPlan
 from core.strategy.guarded import QUICK_S

@@ -12,10 +12,10 @@ import msgspec
 
 from core.node.context import NodeContext
 from core.node.faults import Wire
-from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import OpinionKind
 from core.node.plans.own_plans import OwnPlans
 from core.node.plans.poll import Outcome, outcome_of, stances_needed
+from core.node.trading_parts import TradingParts
 from core.runtime.endpoints import timer_scale
 from core.state.plan_messages import Poll, Stance
 from net.messages import Application, Channel

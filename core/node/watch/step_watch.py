@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from core.node.context import NodeContext
-from core.node.leadership.trading_parts import TradingParts
-from core.node.live_prices import LivePrices
+from core.node.live.prices import LivePrices
+from core.node.trading_parts import TradingParts
 from core.node.watch.obstacles import Obstacles
 from core.node.watch.steps import StepDebt, Workload
 

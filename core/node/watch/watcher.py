@@ -16,9 +16,9 @@ from core.model.toggles import Consensus, Toggles
 from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
-from core.node.leadership.trading_parts import TradingParts
 from core.node.opinions import Opinions
 from core.node.optimistic.veto_budget import VetoBudget
+from core.node.trading_parts import TradingParts
 from core.node.watch.debts import Lapse, LeaderDebts
 from core.node.watch.obstacles import ObstacleFinder, Obstacles
 from core.node.watch.step_watch import StepWatch

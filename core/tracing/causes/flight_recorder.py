@@ -47,8 +47,7 @@ STRATEGY_PREFIX: Final = "tradetui_strategy_"
 _OUR_PACKAGES: Final = ("core.", "net.", "kernels.")
 _CYCLE_MODULES: Final = (
     *("net.transport.", "net.consensus.", "core.gateway.", "core.venue.", "core.protocols."),
-    *("core.node.leader", "core.node.cycle", "core.node.coordination"),
-    *("core.node.judge", "core.node.opinions", "core.node.lockstep."),
+    *("core.node.leader.", "core.node.judge", "core.node.opinions", "core.node.log_progress"),
 )
 """A task or callback works for the cycle if it starts in one of these modules. Any other one only gets in its way."""
 _UNNAMED_MODULES: Final = (__name__, "core.probe.", "core.tracing.coordination", "net.transport.traced_endpoint")

@@ -26,7 +26,7 @@ def test_every_process_of_a_swarm_reports_its_calls() -> None:
     assert [cost.name.partition("-")[0] for cost in costs] == ["leader", "gateway", *["node"] * 3, "recorder", "venue"]
     assert all(cost.python_calls > 0 for cost in costs if cost.name != "recorder")
     assert orders > 0
-    assert costs[0].calls["core/node/cycle.py", "CycleRunner._finish"] == 6
+    assert costs[0].calls["core/node/leader/cycle.py", "CycleRunner._finish"] == 6
 
 
 @pytest.mark.parametrize("name", ["tradetui", "ccxt"])

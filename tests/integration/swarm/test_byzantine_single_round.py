@@ -14,7 +14,7 @@ import pytest
 from core.accounting.node_book import NodeBook, replay_node
 from core.accounting.verify import verify
 from core.model.records import CycleRecord
-from core.node.cycle import CycleRunner
+from core.node.leader.cycle import CycleRunner
 from core.node.optimistic.byzantine_round import QUICK_CYCLES
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.plans.check import PlanCheck

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from core.node.leadership.unattended import CAPTION
+from core.node.leader.unattended import CAPTION
 from core.runtime.session import Session, stop_session
 from core.runtime.session.attendance import Attendance
 from tests.support.paths import REPOSITORY

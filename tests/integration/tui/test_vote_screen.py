@@ -123,5 +123,5 @@ def test_with_the_built_in_agents_an_invented_trade_is_filled(tmp_path, monkeypa
             await until(lambda: invented & filled(), 10, "the fill of an invented order")
             assert await swarm.leader() == leader
 
-    monkeypatch.setattr("core.node.cycle.invented_trade", invent)
+    monkeypatch.setattr("core.node.leader.cycle.invented_trade", invent)
     asyncio.run(watch())

@@ -9,9 +9,9 @@ import pytest
 
 from core.gateway.adapters.binance.connector import BinanceConnector
 from core.model.orders import STOP_PREFIX
-from core.node.cycle import CycleRunner
 from core.node.gateways.stops import StopLink
-from core.node.live_prices import LivePrices
+from core.node.leader.cycle import CycleRunner
+from core.node.live.prices import LivePrices
 from tests.support.agreement.checks import PlanChecks
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, PATIENCE_S, RAFT, Rig, steady, trading
 from tests.support.waiting import until

@@ -12,7 +12,7 @@ import pytest
 from core.client.flatten import flatten
 from core.model.fit_events import Waiting
 from core.node.fits.coordinator import RESIGN_LAG_S
-from core.node.parts.strategy_start import STILL_STARTING
+from core.node.strategy.start import STILL_STARTING
 from core.state.signed_changes import TradingState
 from tests.support.agreement.fits import disagreements, until_traded
 from tests.support.agreement.rig import BYZANTINE, DEFAULT, RAFT, Rig, steady, trading

@@ -23,7 +23,7 @@ def frames(file: str, *names: str) -> list[str]:
 def installed_session() -> ProfileSession:
     loop = frames("<thread>", "MainThread")
     cycle = [
-        *frames("core/node/cycle.py", "cycle", "coordinate", "propose", "send"),
+        *frames("core/node/leader/cycle.py", "cycle", "coordinate", "propose", "send"),
         *frames(f"{SITE}/aioquic/connection.py", "transmit", "inner_a", "inner_b", "inner_c"),
     ]
     strategy = [
@@ -41,7 +41,7 @@ def installed_session() -> ProfileSession:
 def test_installed_own_code_is_shown_and_libraries_are_folded() -> None:
     files = render(installed_session())
     text = files["profile.txt"].decode()
-    assert all(name in text for name in ("coordinate  core/node/cycle.py:2", "propose", "signal_b", "transmit"))
+    assert all(name in text for name in ("coordinate  core/node/leader/cycle.py:2", "propose", "signal_b", "transmit"))
     assert "inner_b" not in text
     folded_files = [f"{SITE}/aioquic/connection.py", "/usr/lib/python3.11/threading.py"]
     assert f'"sys_prefixes": {json.dumps(sorted(folded_files))}' in files["profile.html"].decode()

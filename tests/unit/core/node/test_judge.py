@@ -12,7 +12,7 @@ import pytest
 
 from core.model.proposals import BAR_DTYPE
 from core.node.judge import Judge
-from core.node.lockstep.log_progress import LogProgress
+from core.node.log_progress import LogProgress
 from core.node.opinions import REQUESTS_IN_FLIGHT_MAX, OpinionKind
 from core.node.prices import STEPS_AHEAD_MAX, RecordedPrices
 from net.messages import Application, Channel

@@ -7,7 +7,7 @@ from core.client.profile.frames import relative_frame, work_of
 from tests.support.cycle_profile import LOOP, ROOT, frame
 from tests.support.paths import REPOSITORY
 
-DELIVERY = ["net/transport/endpoint.py:_readable", "net/transport/link.py:receive", "core/node/parts/router.py:route"]
+DELIVERY = ["net/transport/endpoint.py:_readable", "net/transport/link.py:receive", "core/node/router.py:route"]
 
 
 def work(*places: str) -> list[str]:

@@ -1,1 +1,0 @@
-"""The parts from which `core.node.node` assembles a node, and its background tasks."""
