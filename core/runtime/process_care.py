@@ -85,7 +85,8 @@ def tune_garbage_collection(thresholds: tuple[int, int, int] = SELDOM, *, collec
 COLLECT_INTERVAL_S: Final = 0.25
 """A longer interval makes each pause longer. With a shorter one, waking the process costs more than the collection."""
 GROWTH_CHECK_STEPS: Final = 40
-GROWTH_BLOCKS_MAX: Final = 500_000
+GROWTH_BLOCKS_MAX: Final = 50_000
+"""About 5 MB, which is the most that garbage in reference cycles can take."""
 LIVE_GROWTH_BLOCKS_MAX: Final = 20_000
 """The limit on a live market, where garbage would gather for hours, and a collection fits between two closes."""
 

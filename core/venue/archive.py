@@ -119,6 +119,7 @@ class OrderArchive:
             db.execute("PRAGMA journal_mode = WAL")
             # Stay consistent after a power cut, even without journal sync: a lost client id could be accepted twice.
             db.execute("PRAGMA synchronous = NORMAL")
+            db.execute("PRAGMA cache_size = -512")  # KiB. The system caches the file too.
             db.execute(SQLITE_FULL_SYNC)
             if db.execute("PRAGMA user_version").fetchone()[0] not in (0, FORMAT):
                 raise sqlite3.DatabaseError("another format")

@@ -120,6 +120,7 @@ class JournalArchive:
             # Order ids are random, so each one changes a different page: small pages mean fewer bytes to write.
             for pragma in ("page_size = 1024", "journal_mode = WAL", "synchronous = FULL", "journal_size_limit = 0"):
                 self._db.execute(f"PRAGMA {pragma}")
+            self._db.execute("PRAGMA cache_size = -256")  # KiB. The system caches the file too.
             self._db.execute(SQLITE_FULL_SYNC)
             self._db.executescript(_INDEX_SCHEMA)
         except sqlite3.Error:

@@ -69,6 +69,7 @@ class Archiver:
         # A power cut may undo the last commits. That is safe: the rows are then archived again.
         self._db.execute("PRAGMA synchronous = NORMAL")
         self._db.execute("PRAGMA wal_autocheckpoint = 0")
+        self._db.execute("PRAGMA cache_size = -256")  # KiB. Each commit of the gateway empties this cache anyway.
         self._db.execute(SQLITE_FULL_SYNC)  # each connection has its own setting, and this one makes checkpoints
 
     def close(self) -> None:
