@@ -6,18 +6,18 @@ the account holds beyond the books. Kept coins are stored (`core.gateway.kept_co
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from operator import sub
 from typing import Final
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
+from core.gateway.guarded_account import GuardedAccount
 from core.gateway.kept_coins import KeptCoins, KeptRecord
 from core.gateway.ledger import OrderLedger
 from core.gateway.settings import GatewaySettings
 from core.gateway.transfer_prices import TransferPrices
 from core.model.books import BooksCheck, BooksState
 from core.model.scale import MarketScale
-from core.state.portfolio import Portfolio
 
 NAMED_MAX: Final = 10
 _FLOAT_ERROR: Final = 1e-14
@@ -33,36 +33,39 @@ class SwarmBooks:
 
     def __init__(
         self,
-        portfolio: Callable[[], Portfolio],
+        guard: GuardedAccount,
         scale: MarketScale,
         settings: GatewaySettings,
-        has_prices: bool = True,
-        kept: KeptRecord | None = None,
+        *,
+        has_prices: bool,
+        kept: KeptRecord,
     ) -> None:
         """`has_prices` is False if the log has no price yet at which to book a change of a position."""
-        self._portfolio, self._scale, self._settings = portfolio, scale, settings
+        self._guard = guard
+        self.scale = scale
+        self._settings = settings
         self.has_prices = has_prices
-        self._kept = kept or KeptRecord()
+        self._kept = kept
         self.check = BooksCheck()
         self._since_s: dict[tuple[int, int], float] = {}
         """When each difference of the last comparison was first found, by column (0 is cash) and amount."""
         self._surplus: tuple[str, ...] = ()
 
     def balances(self) -> Balances:
-        portfolio = self._portfolio()
+        portfolio = self._guard.portfolio
         return Balances(portfolio.cash, tuple(portfolio.positions.tolist()))
 
-    def kept_coins(self, ledger: OrderLedger, by_hand: TransferPrices | None = None) -> KeptCoins | None:
+    def kept_coins(self, ledger: OrderLedger, by_hand: TransferPrices | None) -> KeptCoins | None:
         """Return a new tracker of the owner's coins; None if the session keeps none aside."""
         if not self._settings.keeps_holdings:
             return None
         return KeptCoins(
             self._kept,
             ledger,
-            portfolio=self._portfolio,
+            guard=self._guard,
             by_hand=by_hand,
-            clock_ms=self._settings.now_ms,
-            order_lots=self._scale.order_lots,
+            settings=self._settings,
+            order_lots=self.scale.order_lots,
         )
 
     def with_carried_lots(self, gap: Balances, account: Balances, kept: KeptCoins) -> Balances:
@@ -73,7 +76,7 @@ class SwarmBooks:
         """
         lots = list(gap.base_lots)
         for at, held in enumerate(self.balances().base_lots):
-            if self._scale.order_lots[at] > 1 and kept.is_known(at):
+            if self.scale.order_lots[at] > 1 and kept.is_known(at):
                 lots[at] += account.base_lots[at] - held - kept.lots(at) == 1
         return Balances(gap.cash_quanta, tuple(lots))
 
@@ -130,6 +133,6 @@ class SwarmBooks:
         return tuple(self._in_words(*each) for each in amounts[:NAMED_MAX]) + ("…",) * (len(amounts) > NAMED_MAX)
 
     def _in_words(self, column: int, amount: int) -> str:
-        scale = self._scale
+        scale = self.scale
         name, unit = (scale.instruments[column - 1], scale.lots[column - 1]) if column else ("cash", scale.quantum)
         return f"{(abs(amount) * unit.step).normalize():,f} {name} {'more' if amount > 0 else 'less'}"

@@ -15,11 +15,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
 from typing import Final, Protocol
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, PROCESSING_MS_MAX, Connector, ConnectorError, VenueClock
 from core.gateway.ledger import OrderLedger
+from core.gateway.listener import GatewayListener
 from core.gateway.open_stops import stop_reason
 from core.model.orders import OPEN, Order, OrderRequest
 from core.model.records import OrderState
@@ -47,10 +47,22 @@ def may_precede_sync(request: OrderRequest, *, venue_enforces_deadlines: bool) -
     return venue_enforces_deadlines and request.deadline_ms > 0 and not request.trigger_ticks
 
 
+class Link(Protocol):
+    """The part of the gateway that keeps the venue connected and reconciled (`VenueLink`)."""
+
+    @property
+    def is_connected(self) -> bool: ...
+
+    def reconcile_soon(self) -> None: ...
+
+    async def give_up(self, reason: str) -> None: ...
+
+
 class Sender(Protocol):
     """The part of the gateway that sends orders and looks them up (`Placement`)."""
 
-    def is_connected(self) -> bool: ...
+    def commit(self) -> None:
+        """Journal the staged changes, and publish their reports."""
 
     def awaits_response(self, name: str) -> bool:
         """Return whether this process has queued or sent the order, and has no response yet."""
@@ -65,14 +77,8 @@ class DoubtWatch:
     """Tracks the orders whose outcome is unknown, and runs a task for each that repeatedly queries the venue."""
 
     def __init__(
-        self,
-        connector: Connector,
-        ledger: OrderLedger,
-        sender: Sender,
-        on_end: Callable[[], None],
-        on_error: Callable[[str], None],
+        self, connector: Connector, ledger: OrderLedger, listener: GatewayListener, *, sender: Sender, link: Link
     ) -> None:
-        """`on_end` is called when the last order with an unknown outcome has been resolved."""
         self._clock = connector if isinstance(connector, VenueClock) else None
         self._connector = connector
         self._missed_ms: dict[str, int] = {}
@@ -80,8 +86,8 @@ class DoubtWatch:
         self._is_embedded = connector.replays
         self._ledger = ledger
         self._sender = sender
-        self._on_end = on_end
-        self._on_error = on_error
+        self._link = link
+        self._listener = listener
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._unknown_status: set[str] = set()
         """The watched orders that the venue has reported with an unknown status."""
@@ -152,7 +158,7 @@ class DoubtWatch:
             return
         self._unknown_status.add(name)
         self._start_watching(name)
-        self._on_error(
+        self._listener.error(
             f"order {name} is in doubt: {reason}; cancel it at the exchange if it is open, then run `tradetui resolve`"
         )
 
@@ -196,8 +202,10 @@ class DoubtWatch:
                     left_s = await self._check(name)
             except Exception as error:
                 text = str(error) if isinstance(error, ConnectorError) else repr(error)
-                if text != failure and self._sender.is_connected():
-                    self._on_error(f"order {name} stays in doubt, because looking it up at the venue failed: {text}")
+                if text != failure and self._link.is_connected:
+                    self._listener.error(
+                        f"order {name} stays in doubt, because looking it up at the venue failed: {text}"
+                    )
                 failure = text
             if self._in_doubt(name) is not None:
                 with contextlib.suppress(TimeoutError):
@@ -208,7 +216,7 @@ class DoubtWatch:
         self._missed_ms.pop(name, None)
         self._unknown_status.discard(name)
         if not self._tasks:
-            self._on_end()
+            self._link.reconcile_soon()  # Balances are not compared while an order is in doubt.
 
     async def _check(self, name: str) -> float:
         """Query the order once, and expire it if the venue does not know it and it can no longer arrive.
@@ -216,7 +224,7 @@ class DoubtWatch:
         Return the maximum number of seconds to wait before the next query.
         """
         order = self._in_doubt(name)
-        if order is None or not self._sender.is_connected():
+        if order is None or not self._link.is_connected:
             return PAUSE_S_MAX
         due_ms = self.gives_up_at_ms(order.request)
         if due_ms is None or self._clock is None:

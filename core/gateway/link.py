@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
 from typing import Final
 
 from core.gateway.connector import Connector, ConnectorError, VenueUpdate
-from core.gateway.placement import Placement
-from core.gateway.reconcile import Reconciler
+from core.gateway.ledger import OrderLedger
+from core.gateway.listener import GatewayListener
+from core.gateway.placement import Account, Placement
 from core.gateway.settings import GatewaySettings
 from core.market.live.quiet_period import QUIET
 from core.model.records import VenueState
@@ -30,30 +30,25 @@ RECONNECT_POLL_S: Final = 0.02
 
 
 class VenueLink:
-    """Keeps one connector connected, and receives its events as a `connector.LinkHandler`."""
+    """Keeps one connector connected, and passes its events (`connector.LinkHandler`) to `placement`."""
 
     def __init__(
         self,
         settings: GatewaySettings,
         connector: Connector,
-        placement: Placement,
-        reconciler: Reconciler,
-        on_state: Callable[[VenueState, str], None],
-        on_error: Callable[[str], None],
+        listener: GatewayListener,
+        *,
+        ledger: OrderLedger,
+        account: Account,
     ) -> None:
-        """`on_error` receives unexpected failures, such as an unreadable message or a full disk; the link then
-        reconnects.
-
-        Neither `on_error` nor `on_state` may raise.
-        """
         self.state = VenueState.UNKNOWN
         self.reason = "not connected yet"
         self._settings = settings
         self._connector = connector
-        self._placement = placement
-        self._reconciler = reconciler
-        self._on_state = on_state
-        self._on_error = on_error
+        self._listener = listener
+        self._rules = account.rules
+        self.placement = Placement(settings, connector, listener, ledger=ledger, account=account, link=self)
+        self._reconciler = self.placement.reconciler
         self._attempts = 0
         """How many connections have been begun."""
         self._is_lost = False
@@ -122,9 +117,9 @@ class VenueLink:
                 if self._is_lost:
                     raise ConnectorError(self.reason)
                 backoff_ms = settings.backoff_min_ms
-                self._placement.settle_known()
+                self.placement.settle_known()
                 self._set_state(VenueState.CONNECTED, "")
-                self._placement.commit()  # after a halt while disconnected, this cancels the open orders
+                self.placement.commit()  # after a halt while disconnected, this cancels the open orders
                 await self._reconcile_until_lost()
             except Exception as error:
                 await self._end_link(error)
@@ -137,7 +132,7 @@ class VenueLink:
         """Close the connection after `error` and mark the venue as DOWN. Unexpected errors are also reported."""
         is_usual = isinstance(error, ConnectorError | OSError)
         if not is_usual:
-            self._on_error(f"the connection to the venue failed; reconnecting: {error!r}")
+            self._listener.error(f"the connection to the venue failed; reconnecting: {error!r}")
         await self._close()
         if not self._is_lost:
             self.lost(str(error) if is_usual else repr(error))
@@ -146,7 +141,7 @@ class VenueLink:
         try:
             await self._connector.close()
         except Exception as error:
-            self._on_error(f"the link to the venue did not close: {error!r}")
+            self._listener.error(f"the link to the venue did not close: {error!r}")
 
     async def _reconcile_until_lost(self) -> None:
         """Reconcile periodically and on request, while trading. Raises ConnectorError if the venue does not respond."""
@@ -168,19 +163,19 @@ class VenueLink:
                 await self._close_as_planned(self._reconnect_reason)
                 return
             if not self._is_lost:
-                await self._reconciler.run(self._placement.under_way)
+                await self._reconciler.run(self.placement.under_way)
 
     async def _close_as_planned(self, reason: str) -> None:
         """Stop sending, and close the connection. The venue is not marked as DOWN, which would cause a failover."""
         self._set_state(VenueState.RECONCILING, reason)
-        self._placement.expire_queued(reason)
-        self._placement.commit()
+        self.placement.expire_queued(reason)
+        self.placement.commit()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RECONNECT_WAIT_S):
-                while self._placement.under_way() and not self._is_lost:
+                while self.placement.under_way() and not self._is_lost:
                     await asyncio.sleep(RECONNECT_POLL_S)
         await self._close()
-        self._placement.link_lost(reason)
+        self.placement.link_lost(reason)
         # A FIX venue refuses a logon until it has noticed the end of the previous session.
         await asyncio.sleep(self._settings.backoff_min_ms / 1e3)
 
@@ -190,21 +185,23 @@ class VenueLink:
             self._connected.set()
         else:
             self._connected.clear()
-        self._on_state(state, reason)
+        if state is VenueState.RECONCILING and self._rules is not None:
+            self._rules.refresh()  # A connector reads the rules as it connects; the nodes need them before they trade.
+        self._listener.venue_changed(state, reason)
 
     # LinkHandler
 
     def updated(self, update: VenueUpdate) -> None:
-        self._placement.updated(update)
+        self.placement.updated(update)
 
     def drained(self) -> None:
         """Write the staged order updates to the journal; if that fails, they stay staged.
 
         While orders are waiting to be sent, or have only just left the queue, the write is delayed.
         """
-        if self._placement.has_queued:
+        if self.placement.has_queued:
             self._commit_within(COMMIT_DELAY_S)
-        elif self._placement.awaits_last_queued:
+        elif self.placement.awaits_last_queued:
             self._commit_within(LAST_ORDERS_WAIT_S)
         else:
             self._commit()
@@ -225,9 +222,9 @@ class VenueLink:
     def _commit(self) -> None:
         self._cancel_commit()
         try:
-            self._placement.commit()
+            self.placement.commit()
         except Exception as error:
-            self._on_error(f"an update from the venue could not be journalled: {error!r}")
+            self._listener.error(f"an update from the venue could not be journalled: {error!r}")
 
     def lost(self, reason: str) -> None:
         """Mark the venue as DOWN. Queued orders expire, and orders in flight become unknown."""
@@ -235,6 +232,6 @@ class VenueLink:
         self._wake.set()
         self._set_state(VenueState.DOWN, reason)
         try:
-            self._placement.link_lost(reason)
+            self.placement.link_lost(reason)
         except Exception as error:
-            self._on_error(f"the loss of the link could not be journalled: {error!r}")
+            self._listener.error(f"the loss of the link could not be journalled: {error!r}")

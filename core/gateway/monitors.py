@@ -6,12 +6,13 @@ import asyncio
 import os
 import time
 from collections import Counter, OrderedDict, deque
-from collections.abc import Callable, Iterable, Reversible, Sequence
+from collections.abc import Callable, Iterable, Reversible
 from functools import lru_cache
 from itertools import takewhile
 from typing import Protocol, TypeVar
 
 from core.gateway.connector import BookSource, ConnectorError
+from core.gateway.ledger import OrderLedger
 from core.market.live.quiet_period import QUIET
 from core.market.spec import MarketSpec
 from core.model.book_ladder import LEVELS_MAX, ladder
@@ -65,11 +66,11 @@ class MonitorFeed:
         self,
         wire: Wire,
         spec: MarketSpec,
-        market_ns: Callable[[int], int] = lambda step: 0,
-        name: str = "gateway",
+        market_ns: Callable[[int], int],
+        name: str,
         *,
-        quotes: Callable[[], dict[str, float]] = dict,
-        now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
+        quotes: Callable[[], dict[str, float]],
+        now_ms: Callable[[], int],
     ) -> None:
         """`market_ns` returns the Unix time of a market step. `name` is the source of this gateway's events."""
         self._name = name
@@ -310,13 +311,11 @@ class Ladders(MonitorAnswers):
 
     refusal = "no book"
 
-    def __init__(
-        self, wire: Wire, connector: object, scale: MarketScale, open_orders: Callable[[], Sequence[Order]]
-    ) -> None:
+    def __init__(self, wire: Wire, connector: object, scale: MarketScale, ledger: OrderLedger) -> None:
         super().__init__(wire)
         self._connector = connector
         self._scale = scale
-        self._open_orders = open_orders
+        self._ledger = ledger
 
     async def _reply(self, message: Application) -> dict[str, object]:
         values = unpack(message.body)
@@ -331,4 +330,4 @@ class Ladders(MonitorAnswers):
             )
         instrument = self._scale.instruments.index(symbol)
         bids, asks = await self._connector.depth(instrument, levels)
-        return ladder(self._scale, instrument, bids, asks, self._open_orders()).to_dict()
+        return ladder(self._scale, instrument, bids, asks, self._ledger.unfinished()).to_dict()

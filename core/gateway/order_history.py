@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Callable
 from pathlib import Path
 
 from core.gateway.journal import read_reports
+from core.gateway.ledger import OrderLedger
 from core.gateway.monitors import MonitorAnswers
 from core.gateway.order_trace import OrderTrace
 from core.market.spec import MarketSpec
 from core.model.messages import unpack
-from core.model.orders import ExecutionReport, Order, is_client_order_id
+from core.model.orders import ExecutionReport, is_client_order_id
 from core.model.orders.history import OrderChange, OrderHistory
 from core.state.order_messages import Wire
 from core.tracing.cycle_trace import Stage, clock_now
@@ -28,19 +28,19 @@ class OrderHistories(MonitorAnswers):
         self,
         wire: Wire,
         spec: MarketSpec,
-        order: Callable[[str], Order | None],
+        ledger: OrderLedger,
         trace: OrderTrace,
         journal_file: Path,
     ) -> None:
         super().__init__(wire)
         self._spec = spec
-        self._order = order
+        self._ledger = ledger
         self._trace = trace
         self._journal_file = journal_file
 
     async def _reply(self, message: Application) -> dict[str, object]:
         name = unpack(message.body)["order"]
-        order = self._order(name) if is_client_order_id(name) else None
+        order = self._ledger.get(name) if is_client_order_id(name) else None
         if order is None:
             raise ValueError("the gateway does not know this order")
         try:

@@ -6,7 +6,7 @@ The order is always looked up at the venue first, and the venue's report overrid
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import asdict
 from decimal import Decimal
 from typing import Any
@@ -15,7 +15,7 @@ import msgspec
 
 from core.gateway.connector import ConnectorError
 from core.gateway.gateway import OrderGateway
-from core.gateway.monitors import MonitorAnswers
+from core.gateway.monitors import MonitorAnswers, MonitorFeed
 from core.market.live.responses import decimal_of
 from core.model.messages import unpack
 from core.model.orders import NUMBER_MAX, Order
@@ -39,14 +39,14 @@ class Resolutions(MonitorAnswers):
         gateway: OrderGateway[Any],
         scale: MarketScale,
         operators: Mapping[int, bytes],
-        event: Callable[[Severity, str], None],
+        feed: MonitorFeed,
     ) -> None:
         """`operators` maps roster ids to public keys."""
         super().__init__(wire)
         self._gateway = gateway
         self._scale = scale
         self._operators = operators
-        self._event = event
+        self._feed = feed
 
     async def _reply(self, message: Application) -> dict[str, object]:
         values = unpack(message.body)
@@ -57,7 +57,7 @@ class Resolutions(MonitorAnswers):
             text = f"order {resolution.order}: {await self.resolve(resolution)}"
         except (msgspec.ValidationError, sqlite3.Error) as error:
             raise ValueError(str(error)) from error
-        self._event(Severity.WARNING, f"operator {resolution.signer} resolved {text}")
+        self._feed.event(Severity.WARNING, f"operator {resolution.signer} resolved {text}")
         return {"text": text}
 
     def _listed(self, order: Order) -> OrderInDoubt:

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container
+from collections.abc import Container
 
 from core.gateway.connector import AccountTrade
-from core.market.live.source import Book
+from core.gateway.guarded_account import GuardedAccount
+from core.market.live.books import LiveBooks
+from core.state.limits import band_ticks
 
 
 class TransferPrices:
     """Prices a change of a position by the owner's trades, and whatever they do not explain by the current quote."""
 
-    def __init__(self, book: Callable[[int], Book], band_ticks: Callable[[int], int]) -> None:
-        """`book` takes an instrument, and `band_ticks` returns the width of the price band around a price."""
-        self._book = book
-        self._band_ticks = band_ticks
+    def __init__(self, books: LiveBooks, guard: GuardedAccount) -> None:
+        self._books = books
+        self._guard = guard
         self._last_trade_ids: dict[int, int] = {}
         self._lots: Counter[tuple[int, int]] = Counter()
         """What the owner has traded since the last correction of the books, by instrument and side."""
@@ -80,8 +81,8 @@ class TransferPrices:
 
     def _middle_ticks(self, instrument: int) -> int:
         """Return 0 without a quote, or if its spread exceeds the price band, as that of an emptied book does."""
-        bids, asks = self._book(instrument)
+        bids, asks = self._books.book(instrument)
         if not bids or not asks:
             return 0
         middle = (bids[0][0] + asks[0][0]) // 2
-        return middle if asks[0][0] - middle <= self._band_ticks(middle) else 0
+        return middle if asks[0][0] - middle <= band_ticks(middle, self._guard.limits.price_band_bps) else 0

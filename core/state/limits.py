@@ -204,6 +204,11 @@ def price_band(marks: NDArray[np.int64], limits: Limits) -> NDArray[np.int64]:
     return band
 
 
+def band_ticks(middle_ticks: int, band_bps: int, price_ticks: int = 1) -> int:
+    """Return the price band. It always reaches across the narrowest possible spread, however coarse the tick."""
+    return max(middle_ticks * band_bps // 10_000, 2, price_ticks)
+
+
 def check(proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits) -> NDArray[np.uint8]:
     """Check PROPOSAL_DTYPE rows against the limits. Return their `Veto` codes, uint8[rows]; 0 means the row passes.
 

@@ -1,6 +1,7 @@
 """At unchanged prices, the limits and the gateway accept every order that the planner makes, at any tick size."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -32,7 +33,13 @@ def denial(price, side, *, quote, limits):
     books = LiveBooks(Exchange(MARKET), 2, 1, STEP_MS, lambda text: None)
     books._heard()
     books._told(0, [(bid, 5)], [(ask, 5)])
-    quotes = LiveQuotes(MARKET, books, lambda: limits, lambda: MARKET.closing_ms(STEP))
+    quotes = LiveQuotes(
+        MARKET,
+        books,
+        gate=SimpleNamespace(limits=limits),
+        clock=SimpleNamespace(now_ms=lambda: MARKET.closing_ms(STEP)),
+        has_heartbeat=False,
+    )
     return quotes.denials([OrderRequest("tt-1", 0, side, 5, price, TimeInForce.IOC, STEP, 1, 1, 0)]).get("tt-1")
 
 

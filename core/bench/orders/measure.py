@@ -30,7 +30,9 @@ from core.gateway.books import SwarmBooks
 from core.gateway.gateway import OrderGateway
 from core.gateway.guard import OrderGuard
 from core.gateway.journal import OrderJournal
-from core.gateway.ledger import LogBooking
+from core.gateway.kept_coins import KeptRecord
+from core.gateway.ledger import LogBooking, OrderLedger
+from core.gateway.placement import Account
 from core.gateway.release import Authority
 from core.gateway.sending.funds import Funds
 from core.gateway.settings import GatewaySettings
@@ -75,7 +77,7 @@ MODES: Final = {
 }
 
 
-def _ignore(*arguments: object) -> None:
+def _ignore(*arguments: object, **keywords: object) -> None:
     pass
 
 
@@ -101,30 +103,28 @@ class OrderPath:
         connector = BinanceConnector(
             lambda: (loopback(), port), lambda: load_credentials(keys_file(directory)), SCALE, settings
         )
-        self.gateway: OrderGateway[None] = OrderGateway(
-            settings,
-            SCALE,
-            connector,
-            verify=_ignore,
-            on_report=self._reported,
-            on_venue_state=_ignore,
-            on_difference=_ignore,
-            on_error=partial(print, file=sys.stderr),
-            on_answer=_ignore,
-            on_unbooked_fill=_ignore,
-            on_unpriced_fee=_ignore,
-            journal=OrderJournal(settings.directory, settings.synchronous),
+        ledger = OrderLedger(OrderJournal(settings.directory, settings.synchronous), LogBooking({}, {}), self)
+        account = Account(
+            books=SwarmBooks(guard, SCALE, settings, has_prices=True, kept=KeptRecord()),
+            funds=Funds(guard=guard, spec=SPEC, settings=settings, rules=None, fee_ppm=0, listener=self),
             rules=None,
-            log_booking=LogBooking(counted={}, counted_until={}, on_late_fill=_ignore),
-            books=SwarmBooks(lambda: guard.portfolio, SCALE, settings),
-            live_account=None,
-            funds=Funds(guard=guard, spec=SPEC, settings=settings, rules=None, fee_ppm=0, warn=_ignore),
+            live=None,
+        )
+        self.gateway: OrderGateway[None] = OrderGateway(
+            settings, connector, self, ledger=ledger, account=account, verify=_ignore
         )
         self._index = 0
         self._unconfirmed = 0
         self._confirmed = asyncio.Event()
 
-    def _reported(self, report: ExecutionReport) -> None:
+    # `GatewayListener`
+
+    answered = venue_changed = rules_changed = found_difference = fill_not_booked = warning = staticmethod(_ignore)
+
+    def error(self, text: str) -> None:
+        print(text, file=sys.stderr)
+
+    def reported(self, report: ExecutionReport) -> None:
         self._guard.reported(report, 0)
         if report.state is OrderState.FILLED:
             self._unconfirmed -= 1

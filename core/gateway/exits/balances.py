@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from core.gateway.connector import ConnectorError
-from core.gateway.reconcile import Reconciler
+from core.gateway.reconciliation.reconciler import Reconciler
 
 BALANCES_TIMEOUT_S: Final = 2.0
 READING_PAUSE_S: Final = 0.5

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from core.gateway.context import GatewayContext
 from core.gateway.gateway import OrderGateway
-from core.gateway.parts import GatewayParts
 from core.gateway.rules.grids import OrderGrids
 from core.model.records import ExitCheck, OrderState
 from net.messages import Committed
@@ -12,19 +12,19 @@ from net.messages import Committed
 class ExitChecks:
     """Checks the positions against what the gateway already knows. It sends no request to the venue."""
 
-    def __init__(self, parts: GatewayParts, gateway: OrderGateway[Committed], *, can_request_books: bool) -> None:
-        self._parts = parts
+    def __init__(self, context: GatewayContext, gateway: OrderGateway[Committed], *, can_request_books: bool) -> None:
+        self._context = context
         self._gateway = gateway
         self._can_request_books = can_request_books
-        self._grids = OrderGrids(parts.spec, gateway.rules)
+        self._grids = OrderGrids(context.spec, gateway.rules)
 
     def by_symbol(self) -> dict[str, ExitCheck]:
         """Return the findings for the positions that have any."""
-        spec = self._parts.spec
-        positions = self._parts.guard.portfolio.positions
+        spec = self._context.spec
+        positions = self._context.guard.portfolio.positions
         in_doubt = {each.request.instrument for each in self._gateway.open_orders() if each.state is OrderState.UNKNOWN}
         found = {spec.symbols[at]: ExitCheck("an order is in doubt") for at in in_doubt if positions[at]}
-        if self._gateway.rules is None and self._parts.quotes is None:
+        if self._gateway.rules is None and self._context.quotes is None:
             return found
         for at in positions.nonzero()[0].tolist():
             if at not in in_doubt and (check := self._check(at, positions.item(at))) != ExitCheck():
@@ -42,10 +42,10 @@ class ExitChecks:
             return ExitCheck("another order locks coins")
         if not self._can_be_priced(at):
             return ExitCheck("no fresh quote")
-        return ExitCheck(price_min=grid.value_min_quanta / lots * self._parts.spec.tick_sizes[at])
+        return ExitCheck(price_min=grid.value_min_quanta / lots * self._context.spec.tick_sizes[at])
 
     def _can_be_priced(self, at: int) -> bool:
-        quotes = self._parts.quotes
+        quotes = self._context.quotes
         if quotes is None or quotes.books.middle(at) is not None:
             return True
         return self._can_request_books and quotes.books.is_quiet(at)

@@ -9,6 +9,7 @@ from core.model.node_status import ExitObstacle
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import Reason
 from core.state.exits import DueExit
+from core.state.limits import band_ticks
 
 OFFSET_BPS: Final = 60
 """How far beyond the best price an exit may fill, if the price band allows that much."""
@@ -20,11 +21,6 @@ class PricedExit(NamedTuple):
     lots: int
     limit_ticks: int
     middle_ticks: int
-
-
-def band_ticks(middle_ticks: int, band_bps: int, price_ticks: int = 1) -> int:
-    """Return the price band. It always reaches across the narrowest possible spread, however coarse the tick."""
-    return max(middle_ticks * band_bps // 10_000, 2, price_ticks)
 
 
 def price_exit(

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Final
 
 from core.gateway.connector import BookSource, ConnectorError
+from core.gateway.monitors import MonitorFeed
 from core.market.live.books import LiveBooks
 from core.market.live.source import Book, Level
+from core.model.records import Severity
 
 LEVELS: Final = 5
 TIMEOUT_S: Final = 2.0
@@ -24,9 +26,9 @@ REQUESTS_MAX: Final = 4
 class ExitQuotes:
     """Requests the books whose stream may have stalled."""
 
-    def __init__(self, books: LiveBooks, warn: Callable[[str], None]) -> None:
+    def __init__(self, books: LiveBooks, feed: MonitorFeed) -> None:
         self._books = books
-        self._warn = warn
+        self._feed = feed
         self._streamed: dict[int, tuple[Level, Level]] = {}
         """By instrument, the stream's best bid and ask at the previous attempt."""
         self._requested_s: dict[int, float] = {}
@@ -57,7 +59,8 @@ class ExitQuotes:
         except (ConnectorError, TimeoutError) as error:
             if not self._failing:
                 reason = str(error) or "no response"
-                self._warn(f"cannot read the venue's order book ({reason}); exits use the last streamed quote")
+                text = f"cannot read the venue's order book ({reason}); exits use the last streamed quote"
+                self._feed.event(Severity.WARNING, text)
             self._failing.add(instrument)
             return self._books.book(instrument)
         self._failing.discard(instrument)

@@ -7,19 +7,19 @@ from dataclasses import replace
 
 import numpy as np
 
-from core.gateway.parts import GatewayParts
+from core.gateway.context import GatewayContext
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow
 from core.state.entries import ExitBatch, encode_exits, exit_bytes
 
 
-def last_closed_step(parts: GatewayParts, ago_ms: int = 0) -> int:
+def last_closed_step(context: GatewayContext, ago_ms: int = 0) -> int:
     """Return the step of the live bar that had closed last `ago_ms` ago, or the first step if none had."""
-    assert parts.quotes is not None
-    return max(0, (parts.quotes.since_close_ms(0) - ago_ms) // parts.spec.step_ms)
+    assert context.quotes is not None
+    return max(0, (context.quotes.since_close_ms(0) - ago_ms) // context.spec.step_ms)
 
 
 def sign_orders(
-    parts: GatewayParts,
+    context: GatewayContext,
     rows: Sequence[ProposalRow],
     *,
     node: int,
@@ -35,10 +35,10 @@ def sign_orders(
         proposals=proposals,
         opinions=(),
         judged_index=applied_index,
-        generation=parts.guard.generation,
-        deadline_ms=parts.deadlines.at(parts.settings.now_ms()),
-        gateway=parts.swarm.gateway_id,
+        generation=context.guard.generation,
+        deadline_ms=context.deadlines.at(context.settings.now_ms()),
+        gateway=context.swarm.gateway_id,
         middles=middles,
         are_stops=are_stops,
     )
-    return encode_exits(replace(batch, signature=parts.swarm.sign(exit_bytes(batch))))
+    return encode_exits(replace(batch, signature=context.swarm.sign(exit_bytes(batch))))

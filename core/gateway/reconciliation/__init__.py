@@ -1,1 +1,1 @@
-"""The parts of `core.gateway.reconcile` that compare orders, and find the owner's trades by hand."""
+"""Compares the journal with the venue. `reconciler` runs a comparison of orders, trades by hand and balances."""

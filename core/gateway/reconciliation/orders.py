@@ -28,10 +28,10 @@ from core.gateway.connector import (
     VenueUpdate,
     remember_stop_at,
 )
-from core.gateway.doubts import DoubtWatch
-from core.gateway.journal import OrderJournal
+from core.gateway.doubts import DoubtWatch, Sender
 from core.gateway.ledger import OrderLedger
-from core.gateway.reconciliation.differences import Difference
+from core.gateway.listener import Difference, GatewayListener
+from core.gateway.settings import GatewaySettings
 from core.model.orders import FINAL, OPEN, PREFIX, STOP_PREFIX, Order, OrderRequest, RefusedTransition, TimeInForce
 from core.model.orders.ends import FORGOTTEN, NEVER_REACHED, RESTED_BEFORE, Cause, cause_of
 from core.model.records import OrderState as S
@@ -48,24 +48,22 @@ class OrderReconciler:
 
     def __init__(
         self,
+        settings: GatewaySettings,
         connector: Connector,
-        ledger: OrderLedger,
-        journal: OrderJournal,
+        listener: GatewayListener,
         *,
-        instruments: Sequence[str],
-        tell: Callable[[Difference], None],
-        commit: Callable[[], None],
-        clock_ms: Callable[[], int],
+        ledger: OrderLedger,
+        sender: Sender,
         doubts: DoubtWatch,
+        instruments: Sequence[str],
     ) -> None:
-        """`tell` receives each difference. `commit` journals and publishes the staged reports."""
+        self._settings = settings
         self._connector = connector
+        self._listener = listener
         self._ledger = ledger
-        self._journal = journal
+        self._journal = ledger.journal
+        self._sender = sender
         self._instruments = instruments
-        self._tell = tell
-        self._commit = commit
-        self._clock_ms = clock_ms
         self._doubts = doubts
         self._last_open: set[tuple[str, int, str]] = set()
         """The id, instrument and state of the owner's open orders at the last run, which have been reported."""
@@ -77,7 +75,7 @@ class OrderReconciler:
 
         `under_way` returns the ids of the orders that await a response. It is None for a new connection.
         """
-        signed_until_ms = self._clock_ms()
+        signed_until_ms = self._settings.now_ms()
         # Orders sent from here on are signed after `signed_until_ms`, so this run leaves them out.
         waiting = frozenset() if under_way is None else under_way()
         journalled = [order for order in self._ledger.unfinished() if order.state is not S.INITIALISED]
@@ -94,7 +92,7 @@ class OrderReconciler:
             part = doubtful[first : first + _AT_ONCE]
             await asyncio.gather(*(self.resolve(order, signed_until_ms) for order in part))
         await self._foreign_orders(list(at_venue.values()))
-        self._commit()
+        self._sender.commit()
 
     async def check_stops(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         """Look up each stop order that no longer rests at the venue as the ledger has it. Raises ConnectorError."""
@@ -105,8 +103,8 @@ class OrderReconciler:
         waiting = frozenset() if under_way is None else under_way()
         settled = (self._current(each) for each in stops if each.request.client_order_id not in waiting)
         changed = [each for each in settled if not self._stands(each, at_venue)]
-        await asyncio.gather(*(self.resolve(each, self._clock_ms()) for each in changed))
-        self._commit()
+        await asyncio.gather(*(self.resolve(each, self._settings.now_ms()) for each in changed))
+        self._sender.commit()
 
     async def _read_open_orders(self) -> dict[str, VenueUpdate]:
         """Return the account's open orders by client order id, and end the doubt about each stop that rests there."""
@@ -144,7 +142,7 @@ class OrderReconciler:
         """
         if not self._doubts.adopt(self._current(order)):
             return False
-        self._commit()
+        self._sender.commit()
         return True
 
     def _current(self, order: Order) -> Order:
@@ -165,7 +163,7 @@ class OrderReconciler:
             raise
         if order.request.trigger_ticks:
             self._doubts.adopt_missing_stop(self._current(order))
-            self._commit()
+            self._sender.commit()
             return
         await self._connector.cannot_arrive(signed_until_ms)
         if not await self.look_up(order):
@@ -180,7 +178,7 @@ class OrderReconciler:
             if update is None:
                 return False
             missing = self._take(self._current(order), update)
-            self._commit()
+            self._sender.commit()
             if missing is None:
                 break
             if lag_s is None:
@@ -199,9 +197,9 @@ class OrderReconciler:
             return
         was_there = order.venue_order_id or order.cumulative_quantity or order.state in _ACKNOWLEDGED
         reason = FORGOTTEN if was_there or order.reason == RESTED_BEFORE else NEVER_REACHED
-        self._tell(_difference(order, "does not know it", f"expired: {reason}"))
+        self._listener.found_difference(_difference(order, "does not know it", f"expired: {reason}"))
         self._ledger.mark(order, S.EXPIRED, reason)
-        self._commit()
+        self._sender.commit()
 
     def close_by_hand(self, order: Order, reason: str, lots: int = 0, cash_quanta: int = 0) -> None:
         """End an order whose outcome is unknown, on an operator's instruction.
@@ -212,7 +210,7 @@ class OrderReconciler:
         if lots or cash_quanta:
             self._ledger.stage_change(order.request.instrument, lots, cash_quanta)
         self._ledger.mark(order, S.EXPIRED, reason)
-        self._commit()
+        self._sender.commit()
 
     def _take(self, order: Order, update: VenueUpdate) -> Order | None:
         """Apply the result of a lookup. Return the order if the venue has not reported all its trades yet."""
@@ -220,7 +218,9 @@ class OrderReconciler:
         try:
             missing = self._ledger.absorb(update, asked=True)
         except RefusedTransition as error:
-            self._tell(Difference("life cycle", order.request.client_order_id, order.state, update.state, str(error)))
+            self._listener.found_difference(
+                Difference("life cycle", order.request.client_order_id, order.state, update.state, str(error))
+            )
             return None
         after = self._ledger.get(order.request.client_order_id)
         if (
@@ -229,7 +229,9 @@ class OrderReconciler:
             and (after.state, after.cumulative_quantity) != (before.state, before.cumulative_quantity)
         ):
             fills = len(after.trade_ids) - len(before.trade_ids)
-            self._tell(_difference(before, f"{update.state}", f"venue's state applied, {fills} fills reported"))
+            self._listener.found_difference(
+                _difference(before, f"{update.state}", f"venue's state applied, {fills} fills reported")
+            )
         return missing
 
     async def _foreign_orders(self, updates: Sequence[VenueUpdate]) -> None:
@@ -244,11 +246,15 @@ class OrderReconciler:
                 self._last_open.add(key)
                 if key not in reported:
                     what = f"left alone in {self._instruments[update.instrument]}"
-                    self._tell(Difference("foreign order", update.client_order_id, "absent", update.state, what))
+                    self._listener.found_difference(
+                        Difference("foreign order", update.client_order_id, "absent", update.state, what)
+                    )
                 continue
             answer = await self._cancel(update)
             what = "cancelled" if isinstance(answer, VenueUpdate) else f"cancel was not accepted: {answer}"
-            self._tell(Difference("foreign order", update.client_order_id, "absent", update.state, what))
+            self._listener.found_difference(
+                Difference("foreign order", update.client_order_id, "absent", update.state, what)
+            )
 
     async def _cancel(self, update: VenueUpdate) -> Answer:
         request = OrderRequest(
@@ -265,7 +271,7 @@ class OrderReconciler:
             return
         current = self._ledger.get(order.request.client_order_id)
         if current is not None and found.trade.trade_id not in current.trade_ids:
-            await self.resolve(current, self._clock_ms())
+            await self.resolve(current, self._settings.now_ms())
             self._take_trade(current.request.client_order_id, found)
 
     def _take_trade(self, name: str, found: AccountTrade) -> None:
@@ -282,7 +288,7 @@ class OrderReconciler:
             name, found.venue_order_id, found.instrument, order.state, cumulative, (trade,), order.reason, trade.ts_ns
         )
         self._take(order, told)
-        self._commit()
+        self._sender.commit()
 
 
 def _difference(order: Order, venue: str, resolution: str) -> Difference:

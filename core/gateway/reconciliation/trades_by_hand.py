@@ -15,9 +15,9 @@ from typing import Final
 
 from core.gateway.books import SwarmBooks
 from core.gateway.connector import LATEST_TRADES, AccountHistory, AccountTrade, Connector
-from core.gateway.journal import OrderJournal
+from core.gateway.doubts import Sender
 from core.gateway.ledger import OrderLedger
-from core.gateway.reconciliation.differences import Difference
+from core.gateway.listener import Difference, GatewayListener
 from core.gateway.reconciliation.inherited_trades import InheritedTrades
 from core.gateway.sending.entry_pause import EntryPause
 from core.gateway.storage.rows import BALANCED_AT
@@ -43,22 +43,21 @@ class TradesByHand:
     def __init__(
         self,
         connector: Connector,
-        ledger: OrderLedger,
-        journal: OrderJournal,
+        listener: GatewayListener,
         *,
+        ledger: OrderLedger,
+        sender: Sender,
         instruments: Sequence[str],
-        tell: Callable[[Difference], None],
-        commit: Callable[[], None],
         lags: bool,
         live_account: LiveAccount | None,
     ) -> None:
         """`lags` is True for an outside exchange, whose account may have earlier trades."""
         self._connector = connector
+        self._listener = listener
         self._ledger = ledger
-        self._journal = journal
+        self._journal = ledger.journal
+        self._sender = sender
         self._instruments = instruments
-        self._tell = tell
-        self._commit = commit
         self._lags = lags
         self.prices = None if live_account is None else live_account.prices
         self.entry_pause = None if live_account is None else live_account.entry_pause
@@ -133,7 +132,7 @@ class TradesByHand:
     async def list_after(self, known: Sequence[int]) -> list[AccountTrade]:
         """Return the account's trades after the `known` one of each instrument, ours included."""
         found = await asyncio.gather(*(self._connector.trades_after(i, trade_id) for i, trade_id in enumerate(known)))
-        self._commit()  # write the venue ids of orders acknowledged meanwhile to the journal
+        self._sender.commit()  # write the venue ids of orders acknowledged meanwhile to the journal
         return [trade for trades in found for trade in trades]
 
     async def unlisted_sales(self, at: int) -> int:
@@ -173,7 +172,7 @@ class TradesByHand:
         name = self._instruments[found.instrument]
         text = f"{trade.quantity_lots} lots at {trade.price_ticks} ticks, order {found.venue_order_id}"
         what = "counted in the balances only"
-        self._tell(Difference("foreign trade", f"{name} {trade.trade_id}", "absent", text, what))
+        self._listener.found_difference(Difference("foreign trade", f"{name} {trade.trade_id}", "absent", text, what))
         if self.prices is not None:
             self.prices.traded_by_hand(found)
         if self.entry_pause is not None:
@@ -205,7 +204,9 @@ class TradesByHand:
         price = self.prices.price_ticks(at, lots)
         if not price:
             subject = f"{self._instruments[at]} (price of {lots:+} lots)"
-            self._tell(Difference("balance", subject, "absent", "has no usable quote", "booked at the last close"))
+            self._listener.found_difference(
+                Difference("balance", subject, "absent", "has no usable quote", "booked at the last close")
+            )
         return price
 
     def stage_results(self, books: SwarmBooks, cash_quanta: int) -> int:

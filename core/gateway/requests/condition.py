@@ -6,8 +6,8 @@ import asyncio
 from http import HTTPStatus
 
 from core.gateway.adapters.own_venue import request_own_venue
+from core.gateway.context import SwarmLink
 from core.gateway.order_trace import UNREADABLE
-from core.gateway.parts import SwarmLink
 from core.model.conditions import Condition
 from core.protocols.credentials import load_credentials
 from core.runtime.session import Session

@@ -8,10 +8,9 @@ bar is the next one in their logs, and no stop may still be due. For the leader'
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 
-from core.gateway.generations.active import ActiveGateway
-from core.gateway.parts import GatewayParts
+from core.gateway.context import GatewayContext
+from core.gateway.generations.failover import Failover
 from core.model.records import Severity
 from core.state.order_messages import PlayBar, StopsSigned
 from net.consensus.membership import includes_honest_voter
@@ -21,9 +20,9 @@ from net.tasks import cancel_all
 class BarPlayer:
     """Responds to `PlayBar` once the bar's fills are journalled. A leader that gets no response asks again."""
 
-    def __init__(self, parts: GatewayParts, active: Callable[[], ActiveGateway | None]) -> None:
-        self._parts = parts
-        self._active = active
+    def __init__(self, context: GatewayContext, failover: Failover) -> None:
+        self._context = context
+        self._failover = failover
         self._requests: dict[int, PlayBar] = {}
         """The latest unanswered request of each node."""
         self._task: asyncio.Task[None] | None = None
@@ -41,8 +40,8 @@ class BarPlayer:
         await cancel_all(self._task)
 
     def _is_confirmed(self, step: int) -> bool:
-        agreeing = [node for node, report in self._parts.stops_wanted.items() if report.due_bar == step]
-        return includes_honest_voter(agreeing, self._parts.swarm.members.membership.voters)
+        agreeing = [node for node, report in self._context.stops_wanted.items() if report.due_bar == step]
+        return includes_honest_voter(agreeing, self._context.swarm.members.membership.voters)
 
     async def _serve(self) -> None:
         while nodes := [node for node, request in self._requests.items() if self._is_confirmed(request.step)]:
@@ -50,11 +49,13 @@ class BarPlayer:
             try:
                 await self._respond(nodes[0], request)
             except Exception as error:
-                self._parts.feed.event(Severity.WARNING, f"cannot advance the venue to step {request.step}: {error!r}")
+                self._context.feed.event(
+                    Severity.WARNING, f"cannot advance the venue to step {request.step}: {error!r}"
+                )
 
     async def _respond(self, node: int, request: PlayBar) -> None:
         await asyncio.sleep(0)  # Let the desk review the latest `StopsWanted` first.
-        active = self._active()
+        active = self._failover.active
         if active is None:
             return
         gateway = active.gateway
@@ -68,4 +69,4 @@ class BarPlayer:
             gateway.commit()
         last_report = active.journal.last_sequence()
         response = StopsSigned(request.number, payload=b"", is_settled=may_advance, last_report=last_report)
-        self._parts.swarm.wire.send(node, response.message())
+        self._context.swarm.wire.send(node, response.message())

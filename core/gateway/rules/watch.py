@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from core.gateway.connector import Connector, ConnectorError, RulesSource
+from core.gateway.listener import GatewayListener
 from core.market.live.quiet_period import QUIET
 from core.market.symbol_rules import TRADING, SymbolRules
 from core.model.orders import ExecutionReport
@@ -31,20 +32,12 @@ def rules_source_of(connector: Connector) -> RulesSource | None:
 
 
 class RulesWatch:
-    """Fetches a venue's order rules periodically and on request, and calls `on_change` when they change."""
+    """Fetches a venue's order rules periodically and on request, and reports each change to the listener."""
 
-    def __init__(
-        self,
-        source: RulesSource,
-        interval_s: float,
-        on_error: Callable[[str], None],
-        on_change: Callable[[tuple[InstrumentRules, ...]], None],
-    ) -> None:
-        """`on_change` receives the previous rules when `current` has changed."""
+    def __init__(self, source: RulesSource, interval_s: float, listener: GatewayListener) -> None:
         self.source = source
         self._interval_s = interval_s * source.rules_interval_factor
-        self._on_error = on_error
-        self._on_change = on_change
+        self._listener = listener
         self._wanted = asyncio.Event()
         self._has_failed = False
         self._unchanged_s = 0.0
@@ -79,12 +72,12 @@ class RulesWatch:
 
     def refresh(self) -> bool:
         """Adopt the rules that the source read last, and return whether they changed."""
-        found, before = tuple(map(_instrument_rules, self.source.rules)), self.current
-        if not found or found == before:
+        found = tuple(map(_instrument_rules, self.source.rules))
+        if not found or found == self.current:
             return False
         self.current = found
         self._unchanged_s = 0.0
-        self._on_change(before)
+        self._listener.rules_changed()
         return True
 
     async def run(self, is_connected: Callable[[], bool]) -> None:
@@ -126,7 +119,9 @@ class RulesWatch:
             has_changed = self.refresh()
         except (ConnectorError, ValueError) as error:
             if is_connected() and not self._has_failed:
-                self._on_error(f"cannot read the venue's order rules, so the last ones still apply; retrying: {error}")
+                self._listener.error(
+                    f"cannot read the venue's order rules, so the last ones still apply; retrying: {error}"
+                )
             self._has_failed = True
             return False
         self._has_failed = False

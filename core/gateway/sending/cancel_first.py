@@ -25,6 +25,7 @@ from typing import Final, Protocol
 from core.gateway.connector import DEADLINE_PASSED, StopTerms
 from core.gateway.open_stops import OpenStops
 from core.gateway.rules.watch import RulesWatch
+from core.gateway.settings import GatewaySettings
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.source import Book
 from core.model.orders import Order, OrderRequest
@@ -99,10 +100,10 @@ class _Queued:
 class CancelFirst:
     """Decides whether a queued order waits for a stop, is sent, or expires."""
 
-    def __init__(self, stops: OpenStops, canceller: Canceller, clock_ms: Callable[[], int]) -> None:
+    def __init__(self, stops: OpenStops, canceller: Canceller, settings: GatewaySettings) -> None:
         self._stops = stops
         self._canceller = canceller
-        self._clock_ms = clock_ms
+        self._settings = settings
         self._queued: dict[str, _Queued] = {}
         """The orders in the queue, by client order id. It stays empty in a session without stops within the bar."""
 
@@ -134,7 +135,7 @@ class CancelFirst:
         stops = self._in_the_way(request)
         if not stops or self._objection(queued) or self._reason_to_spare(queued, stops):
             return False
-        left_ms = queued.request.deadline_ms - self._clock_ms()
+        left_ms = queued.request.deadline_ms - self._settings.now_ms()
         if left_ms >= CANCELLING_MS and not self._canceller.obstacle(queued.request):
             queued.has_waited = True
             for stop in stops:

@@ -7,31 +7,20 @@ cash is that of the swarm's books, so whatever the user keeps aside is safe too.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
+from core.gateway.guarded_account import GuardedAccount
+from core.gateway.listener import GatewayListener
 from core.gateway.rules.watch import RulesWatch
 from core.gateway.settings import GatewaySettings
 from core.market.spec import MarketSpec
 from core.model.orders import FINAL, ExecutionReport, OrderRequest
 from core.model.orders.rules import OrderGrid, grid_of
 from core.state.cash import affordable_lots, cost_quanta
-from core.state.limits import Limits
-from core.state.portfolio import Portfolio
 
 SENDING_MS: Final = 1_000
 """A purchase stops waiting this long before its deadline, so that the affordable part still reaches the venue."""
 WARNING_INTERVAL_MS: Final = 60_000
-
-
-class GuardedAccount(Protocol):
-    """The current limits and books of `core.gateway.guard.OrderGuard`."""
-
-    @property
-    def limits(self) -> Limits: ...
-
-    @property
-    def portfolio(self) -> Portfolio: ...
 
 
 class Funds:
@@ -45,14 +34,14 @@ class Funds:
         settings: GatewaySettings,
         rules: RulesWatch | None,
         fee_ppm: int,
-        warn: Callable[[str], None],
+        listener: GatewayListener,
     ) -> None:
         self._guard = guard
         self._spec = spec
         self._settings = settings
         self._rules = rules
         self._fee_ppm = fee_ppm
-        self._warn = warn
+        self._listener = listener
         self._at_venue: dict[str, OrderRequest] = {}
         """The orders that may have been sent and have not ended, by client order id."""
         self._reserved_quanta = 0
@@ -117,7 +106,7 @@ class Funds:
         lot_size = self._spec.lot_sizes[request.instrument]
         wanted = f"{request.quantity_lots * lot_size:,.12g} {self._spec.symbols[request.instrument]}"
         outcome = f"cut to {lots * lot_size:,.12g}" if lots else "not sent"
-        self._warn(
+        self._listener.warning(
             f"the purchase of {wanted} at step {request.step} was {outcome}: there was less cash than planned, usually "
             "because a sale did not fill; the strategy decides again at the next step"
         )

@@ -18,6 +18,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Connector, ConnectorError
+from core.gateway.doubts import Link
 from core.gateway.kept_coins import KeptCoins
 from core.model.orders import OrderRequest
 from core.model.orders.ends import KEPT_COINS
@@ -48,13 +49,11 @@ class SaleQueue(Protocol):
 class KeptFirst:
     """Decides whether a queued sale waits for the balances, is sent, or expires."""
 
-    def __init__(
-        self, kept: KeptCoins, connector: Connector, queue: SaleQueue, reconcile_soon: Callable[[], None]
-    ) -> None:
+    def __init__(self, kept: KeptCoins, connector: Connector, *, queue: SaleQueue, link: Link) -> None:
         self._kept = kept
         self._connector = connector
         self._queue = queue
-        self._reconcile_soon = reconcile_soon
+        self._link = link
         self._next_reconcile_s = -math.inf
         self._waiting: set[int] = set()
         """The instruments with a sale that needs the next reading."""
@@ -124,7 +123,7 @@ class KeptFirst:
                 return False
             if time.monotonic() >= self._next_reconcile_s:
                 self._next_reconcile_s = time.monotonic() + RECONCILE_PAUSE_S
-                self._reconcile_soon()
+                self._link.reconcile_soon()
             return True
 
         self._queue.withdraw(must_expire, reason)

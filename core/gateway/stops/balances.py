@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from core.gateway.exits.balances import READING_PAUSE_S, read_free_lots
-from core.gateway.reconcile import Reconciler
+from core.gateway.reconciliation.reconciler import Reconciler
+from core.gateway.stops.findings import Keeper
 from core.gateway.stops.policy import Verdict
 from core.runtime.process_care import essential
 from net.tasks import cancel_all
@@ -27,9 +27,9 @@ class _Reading(NamedTuple):
 class FreeCoins:
     """The free lots of each instrument, if they were read since its position last changed."""
 
-    def __init__(self, reconciler: Reconciler, on_read: Callable[[], None]) -> None:
+    def __init__(self, reconciler: Reconciler, keeper: Keeper) -> None:
         self._reconciler = reconciler
-        self._on_read = on_read
+        self._keeper = keeper
         self._readings: dict[int, _Reading] = {}
         self._suspected: set[int] = set()
         self._waiting: set[int] = set()
@@ -90,5 +90,5 @@ class FreeCoins:
                 self._readings[at] = _Reading(free_lots.get(at), time.monotonic(), lifetime_s)
             self._suspected -= self._being_read
             self._being_read = set()
-            self._on_read()
+            self._keeper.review_soon()
             await asyncio.sleep(READING_PAUSE_S)

@@ -12,9 +12,9 @@ import time
 from typing import Final
 
 from core.gateway.connector import Connector
+from core.gateway.context import GatewayContext
 from core.gateway.exits.signing import last_closed_step, sign_orders
 from core.gateway.gateway import OrderGateway
-from core.gateway.parts import GatewayParts
 from core.gateway.stops.keeper import StopKeeper
 from core.gateway.stops.wanted import WantedStops
 from core.market.live.quiet_period import QUIET
@@ -33,13 +33,13 @@ class StopDesk:
     """Asks the leader to place the due stops and to commit their reports, and signs the orders."""
 
     def __init__(
-        self, parts: GatewayParts, gateway: OrderGateway[Committed], connector: Connector, *, last_report: int
+        self, context: GatewayContext, gateway: OrderGateway[Committed], connector: Connector, *, last_report: int
     ) -> None:
         """`last_report` is the last execution report that was in the log when this gateway became active."""
-        self._parts = parts
+        self._context = context
         self._gateway = gateway
         self._wanted = WantedStops(last_report)
-        self._keeper = StopKeeper(parts, gateway, connector, wanted=self._wanted, review_soon=self.review_soon)
+        self._keeper = StopKeeper(context, gateway, connector, wanted=self._wanted, review_soon=self.review_soon)
         self.watch = self._keeper.watch
         self._last_report = last_report
         self._owed_report = 0
@@ -73,14 +73,14 @@ class StopDesk:
     def review_soon(self) -> None:
         """Review the stops once the current callback has ended. Without any stop, this does nothing."""
         has_levels = self._wanted.stops or self._wanted.targets
-        has_work = self._parts.stops_wanted or has_levels or self._owed_report or self._requests
+        has_work = self._context.stops_wanted or has_levels or self._owed_report or self._requests
         if has_work and self._soon is None and not self._is_closed:
             self._soon = asyncio.get_running_loop().call_soon(self._review)
 
     def remind(self, node: int) -> None:
         """Send what is due to a node that has just connected."""
         if self._announced is not None:
-            self._parts.swarm.wire.send(node, self._announced.message())
+            self._context.swarm.wire.send(node, self._announced.message())
 
     def due_instruments(self) -> list[int]:
         return [] if self._has_failed else sorted(each.instrument for each in self._keeper.due)
@@ -105,12 +105,12 @@ class StopDesk:
         """Have the monitors show a stop order at the step of its fill. On a recording, only a new fill's is known."""
         if not (report.last_quantity and report.client_order_id.startswith(STOP_PREFIX)):
             return
-        parts = self._parts
-        if parts.quotes is not None:
-            ago_ms = parts.settings.now_ms() - report.ts_ns // 1_000_000
-            parts.feed.stop_filled(report.client_order_id, last_closed_step(parts, ago_ms))
+        context = self._context
+        if context.quotes is not None:
+            ago_ms = context.settings.now_ms() - report.ts_ns // 1_000_000
+            context.feed.stop_filled(report.client_order_id, last_closed_step(context, ago_ms))
         elif is_new:
-            parts.feed.stop_filled(report.client_order_id, self._wanted.step + 1)
+            context.feed.stop_filled(report.client_order_id, self._wanted.step + 1)
 
     def stand_down(self) -> None:
         """Place, cancel and report nothing more. Orders that rest stay at the venue."""
@@ -129,14 +129,14 @@ class StopDesk:
         try:
             # The orders already show staged changes, but the position and the pauses follow only journalled reports.
             self._gateway.commit()
-            self._wanted.tally(self._parts.stops_wanted, self._parts.swarm.members.membership.voters)
+            self._wanted.tally(self._context.stops_wanted, self._context.swarm.members.membership.voters)
             if self._gateway.rules is not None:
                 self._gateway.rules.follow_halts(self._wanted.untraded)
             self._keeper.review()
             self._has_failed = False
         except sqlite3.Error as error:
             if not self._has_failed:
-                self._parts.feed.event(Severity.ERROR, f"cannot journal a change of a stop; retrying: {error}")
+                self._context.feed.event(Severity.ERROR, f"cannot journal a change of a stop; retrying: {error}")
             self._has_failed = True
         self._announce()
         for node in list(self._requests):
@@ -156,11 +156,11 @@ class StopDesk:
         elif due != self._announced:
             self._announced = due
             QUIET.rouse()
-            self._parts.swarm.send_to_nodes(due.message())
+            self._context.swarm.send_to_nodes(due.message())
 
     def _respond(self, node: int) -> None:
         """Respond to a node's request. On a recording, keep it until the node has something to do or may go on."""
-        own = self._parts.stops_wanted.get(node)
+        own = self._context.stops_wanted.get(node)
         is_agreed = not self._wanted.stops if own is None else self._wanted.matches(own)
         is_settled = is_agreed and self._keeper.is_settled and not self._has_failed
         # On a recording, the orders must not depend on which nodes happen to have reported.
@@ -171,16 +171,16 @@ class StopDesk:
         request = self._requests.pop(node)
         payload = self._offer(node, request.applied_index) if signs else b""
         response = StopsSigned(request.number, payload, is_settled=is_settled, last_report=self._last_report)
-        self._parts.swarm.wire.send(node, response.message())
+        self._context.swarm.wire.send(node, response.message())
 
     def _offer(self, node: int, applied_index: int) -> bytes:
         """Sign the due orders, allow them to be sent once, and return them as a payload for the log."""
-        parts = self._parts
-        step = self._wanted.step if parts.quotes is None else last_closed_step(parts)
+        context = self._context
+        step = self._wanted.step if context.quotes is None else last_closed_step(context)
         rows = [
             (step, each.lots, each.trigger_ticks, 0, 1.0, each.instrument, each.side, each.reason)
             for each in self._keeper.due
         ]
-        payload = sign_orders(parts, rows, node=node, applied_index=applied_index, are_stops=True)
-        parts.guard.stop_offers.add(node, payload)
+        payload = sign_orders(context, rows, node=node, applied_index=applied_index, are_stops=True)
+        context.guard.stop_offers.add(node, payload)
         return payload

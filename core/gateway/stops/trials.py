@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
 from typing import Final
 
 from core.gateway.connector import ConnectorError, KeepsStops
+from core.gateway.stops.findings import Keeper
 from core.gateway.stops.policy import Verdict
 from core.model.orders import STOP_PREFIX, OrderRequest, TimeInForce
 from core.model.orders.ends import may_refuse_successor
@@ -29,12 +29,9 @@ _NAME: Final = f"{STOP_PREFIX}trial"
 class StopTrials:
     """Tries one order at a time, and remembers those that passed."""
 
-    def __init__(
-        self, connector: object, *, on_refusal: Callable[[OrderRequest, str], None], on_end: Callable[[], None]
-    ) -> None:
+    def __init__(self, connector: object, keeper: Keeper) -> None:
         self._venue = connector if isinstance(connector, KeepsStops) else None
-        self._on_refusal = on_refusal
-        self._on_end = on_end
+        self._keeper = keeper
         self._passed: dict[int, tuple[WantedStop, float]] = {}
         """By instrument, the order that passed last, and the monotonic time of that."""
         self._waiting: dict[int, Verdict] = {}
@@ -68,10 +65,10 @@ class StopTrials:
             reason = await _objection(venue, request, replaces=verdict.situation.resting is not None)
             del self._waiting[at]
             if reason:
-                self._on_refusal(request, reason)
+                self._keeper.trial_refused(request, reason)
             else:
                 self._passed[at] = (verdict.order, time.monotonic())
-            self._on_end()
+            self._keeper.review_soon()
             if reason:
                 await asyncio.sleep(REFUSAL_PAUSE_S)
 

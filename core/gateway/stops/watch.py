@@ -9,16 +9,16 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from core.gateway.connector import BookSource
+from core.gateway.context import GatewayContext
 from core.gateway.display_quotes import UNCHANGED_S_MAX
-from core.gateway.exits.pricing import band_ticks
 from core.gateway.exits.quotes import ExitQuotes
-from core.gateway.parts import GatewayParts
+from core.gateway.stops.findings import Keeper
 from core.market.live.source import Level
-from core.model.records import Severity
+from core.state.limits import band_ticks
 from core.state.stops import WantedStop
 from net.tasks import cancel_all
 
@@ -42,16 +42,16 @@ def is_touched(stop: WantedStop, bid: int, ask: int, band_bps: int) -> bool:
 
 
 class LevelWatch:
-    """Calls `touched` for each usable quote that reaches a watched level."""
+    """Reports each usable quote that reaches a watched level to the keeper."""
 
-    def __init__(self, parts: GatewayParts, source: BookSource | None, touched: Callable[[WantedStop], None]) -> None:
-        assert parts.quotes is not None
-        self._books = parts.quotes.books
-        self._has_heartbeat = parts.quotes.has_heartbeat
-        self._guard = parts.guard
+    def __init__(self, context: GatewayContext, source: BookSource | None, keeper: Keeper) -> None:
+        assert context.quotes is not None
+        self._books = context.quotes.books
+        self._has_heartbeat = context.quotes.has_heartbeat
+        self._guard = context.guard
         self._source = source
-        self._touched = touched
-        self._requests = ExitQuotes(self._books, lambda text: parts.feed.event(Severity.WARNING, text))
+        self._keeper = keeper
+        self._requests = ExitQuotes(self._books, context.feed)
         self._stops: dict[int, list[WantedStop]] = {}
         self._quoted_s: dict[int, float] = {}
         """By watched instrument, the monotonic time of its latest quote, or else of the start of its watch."""
@@ -80,7 +80,7 @@ class LevelWatch:
         band_bps = self._guard.limits.price_band_bps
         for stop in stops:
             if is_touched(stop, bids[0][0], asks[0][0], band_bps) and self._is_open(instrument):
-                self._touched(stop)
+                self._keeper.touched(stop)
 
     def has_quotes(self, instrument: int) -> bool:
         """Return whether a touch of a watched instrument's level would be seen."""

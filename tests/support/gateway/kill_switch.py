@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from unittest.mock import Mock
 
+from core.gateway.context import SwarmLink
 from core.gateway.in_force import LimitsGate, TradingGate
 from core.gateway.kill_switch import KillSwitch
 from core.model.messages import Control, application, unpack
@@ -69,16 +70,18 @@ class Bench:
     def __init__(self, folder: Path, link_loss_s: float = 0.0, mode: Mode = Mode.BFT) -> None:
         self.gateway, self.feed, self.wire, self.guard = FakeGateway(), FakeFeed(), FakeWire(), make_guard(mode)
         self.limits = LimitsGate({OPERATOR_ID: OPERATOR.verify_key.encode()}, make_state().limits, folder / "limits")
-        parts: tuple[Any, ...] = (self.gateway, self.guard, self.feed, self.wire)
-        self.switch = KillSwitch(
-            TradingGate(TRADING_KEYS, GATEWAY_ID, folder / "trading"),
-            self.limits,
-            *parts,
+        swarm = SwarmLink(
+            GATEWAY_ID,
             sign=lambda data: KEYS[GATEWAY_ID].sign(data).signature,
-            nodes=lambda: (0, 1),
-            voters=lambda: (0, 1, 2, 3),
-            link_loss_s=link_loss_s,
+            wire=self.wire,
+            members=Mock(membership=Mock(nodes=(0, 1), voters=(0, 1, 2, 3))),
+            signers=Mock(),
         )
+        gate = TradingGate(TRADING_KEYS, GATEWAY_ID, folder / "trading")
+        self.switch = KillSwitch(
+            gate, self.limits, guard=self.guard, feed=self.feed, swarm=swarm, link_loss_s=link_loss_s
+        )
+        self.switch._gateway = self.gateway
 
     def press(self, change: TradingChange) -> str:
         body = {"change": encode_change(change)}

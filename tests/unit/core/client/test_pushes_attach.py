@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 import core.runtime.push_schedule
-from core.gateway.monitors import ROWS_KEPT, MonitorFeed
+from core.gateway.monitors import ROWS_KEPT
 from core.market.load import load_market
 from core.model.messages import NodeReport, Telemetry, gateway_report, node_report, unpack
 from core.model.orders import Order, OrderRequest, TimeInForce
@@ -20,6 +20,7 @@ from core.node.events import EventLog
 from core.node.telemetry import RECORDS_PER_MESSAGE, NodeTelemetry
 from core.runtime.push_schedule import BESIDE_INTERVAL_S, PUSH_INTERVAL_S, PushSchedule
 from net.messages import Application
+from tests.support.gateway.context import make_feed
 from tests.support.tui.fixtures import FakeSession
 
 OPERATOR = 2_000
@@ -231,7 +232,7 @@ def test_late_timers_and_a_clock_that_is_set_back_leave_out_nobody(monkeypatch: 
 
 def test_the_gateway_tells_no_event_twice_to_who_was_away() -> None:
     wire = Wire()
-    feed = MonitorFeed(wire, load_market("us-stocks").spec)
+    feed = make_feed(wire, load_market("us-stocks").spec)
     feed.event(Severity.INFO, "one")
     feed.subscribe(OPERATOR)
     feed._push(OPERATOR)
@@ -248,7 +249,7 @@ def test_events_after_a_clock_was_set_back_are_told(monkeypatch: pytest.MonkeyPa
     now_ns = 10**18
     monkeypatch.setattr("core.gateway.monitors.time.time_ns", lambda: now_ns)
     wire = Wire()
-    feed = MonitorFeed(wire, load_market("us-stocks").spec)
+    feed = make_feed(wire, load_market("us-stocks").spec)
     log = EventLog("node 0")
     telemetry = NodeTelemetry(log, wire, status, leads=lambda: False)
     for tell in (feed.event, log.add):
@@ -268,7 +269,7 @@ def test_events_after_a_clock_was_set_back_are_told(monkeypatch: pytest.MonkeyPa
 
 def test_orders_that_nobody_could_be_told_of_are_counted() -> None:
     wire = Wire()
-    feed = MonitorFeed(wire, load_market("us-stocks").spec)
+    feed = make_feed(wire, load_market("us-stocks").spec)
     feed.subscribe(OPERATOR)
     for number in range(ROWS_KEPT + 50):
         feed.reported(order(f"o-{number}"))

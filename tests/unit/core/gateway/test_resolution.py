@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -42,7 +42,7 @@ def in_doubt(folder: Path, work: Callable[[FakeTrader, Resolve], Awaitable[None]
         (outcome,) = await sending.answered()
         assert (outcome.state, trader.gateway.doubts.counts()) == (S.UNKNOWN, (1, 1))
         operators = {OPERATOR_ID: KEYS[OPERATOR_ID].verify_key.encode()}
-        desk = Resolutions(cast(Any, None), trader.gateway, SCALE, operators, lambda severity, text: None)
+        desk = Resolutions(cast(Any, None), trader.gateway, SCALE, operators, Mock())
 
         async def resolve(order: str = "tt-a", key: int = OPERATOR_ID, **typed: str) -> str:
             unsigned = Resolution(order, OPERATOR_ID, **typed)

@@ -1,5 +1,7 @@
 """The price of transferred coins, from the owner's trades and the quote."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from core.gateway.connector import AccountTrade, VenueTrade
@@ -24,7 +26,7 @@ NO_QUOTE = ([], [])
     ],
 )
 def test_trades_by_hand_come_before_the_quote(book, lots, price):
-    prices = TransferPrices(lambda at: book, band_ticks=lambda price: price // 100)
+    prices = TransferPrices(Mock(book=lambda at: book), Mock(limits=Mock(price_band_bps=100)))
     prices.traded_by_hand(AccountTrade(1, 0, -1, VenueTrade(1, 50, 500, 0, 0)))
     prices.forget_trades()
     for _ in range(2):  # A reconciliation that meets an order reads the same trades again.
@@ -43,7 +45,7 @@ def test_trades_by_hand_come_before_the_quote(book, lots, price):
     ],
 )
 def test_the_result_is_that_of_the_matched_lots_less_all_commissions(trades, result):
-    prices = TransferPrices(lambda at: QUOTE, band_ticks=lambda price: price // 100)
+    prices = TransferPrices(Mock(book=lambda at: QUOTE), Mock(limits=Mock(price_band_bps=100)))
     for trade_id, (lots, price) in enumerate(trades):
         prices.traded_by_hand(AccountTrade(1, 0, 1 if lots > 0 else -1, VenueTrade(trade_id, abs(lots), price, 7, 0)))
     assert (prices.result_quanta(0), prices.result_quanta(1)) == (result - 7 * len(trades), 0)

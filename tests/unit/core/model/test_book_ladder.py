@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -76,7 +77,7 @@ def question(number: int, instrument: str = "MSFT", levels: int = 5) -> Applicat
 def test_one_question_at_a_time_of_each_monitor_and_bad_ones_are_told_why() -> None:
     async def session() -> None:
         wire, venue = Wire(), Venue()
-        ladders = Ladders(wire, venue, SCALE, list)
+        ladders = Ladders(wire, venue, SCALE, Mock(unfinished=list))
         ladders.answer(300, question(1))
         ladders.answer(300, question(2))
         ladders.answer(301, question(3, instrument="NONE"))
@@ -91,7 +92,7 @@ def test_one_question_at_a_time_of_each_monitor_and_bad_ones_are_told_why() -> N
         ladders.answer(300, question(5))
         await until(lambda: wire.sent[-1][1] == 5)
         assert wire.sent[-1][:2] == (300, 5)
-        without = Ladders(wire, object(), SCALE, list)
+        without = Ladders(wire, object(), SCALE, Mock(unfinished=list))
         without.answer(300, question(6))
         await until(lambda: wire.sent[-1][1] == 6)
         assert "gateway_protocol does not provide order books" in str(wire.sent[-1][2]["text"])

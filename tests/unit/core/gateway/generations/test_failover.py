@@ -5,11 +5,10 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from core.gateway.connector import VenueTrade, VenueUpdate
+from core.gateway.context import SwarmLink
 from core.gateway.generations.failover import Failover
 from core.gateway.in_force import GatewayMembers
-from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
-from core.gateway.parts import GatewayParts, SwarmLink
 from core.gateway.settings import GatewaySettings
 from core.model.orders import initialise, move
 from core.model.records import OrderState
@@ -17,6 +16,7 @@ from core.model.rules import NEWEST_RULES
 from core.runtime.session import GATEWAY_ID
 from core.state.deadlines import Deadlines
 from net.messages import Mode
+from tests.support.gateway.context import make_context, make_feed
 from tests.support.gateway.fake_connector import FakeConnector, request
 from tests.support.gateway.guard import make_guard
 from tests.support.gateway.kill_switch import FakeWire
@@ -27,11 +27,11 @@ from tests.support.state.machine import SPEC, make_state
 def first_gateway(folder, switch):
     """Return a `Failover` and its feed, active as the first generation."""
     wire = FakeWire()
-    feed = MonitorFeed(wire, SPEC)
+    feed = make_feed(wire, SPEC)
     members = GatewayMembers(make_state().membership, Mode.BFT, folder / "members", NEWEST_RULES)
     swarm = SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), wire, members, SimpleNamespace(operators={}))
     settings = GatewaySettings(folder, synchronous="NORMAL")
-    parts = GatewayParts(settings, SPEC, swarm, make_guard(), feed, OrderTrace(), Deadlines(8_000, 1_000))
+    parts = make_context(settings, SPEC, swarm, make_guard(), feed, OrderTrace(), Deadlines(8_000, 1_000))
     failover = Failover(parts, switch, FakeConnector)
     failover._begin(Log().appoint())
     return failover, feed

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.books import SwarmBooks
 from core.gateway.connector import Balances, VenueTrade, VenueUpdate
 from core.gateway.journal import OrderJournal
 from core.gateway.settings import GatewaySettings
@@ -14,7 +13,7 @@ from core.model.orders import TRANSFER, OrderRequest, TimeInForce, initialise, m
 from core.model.records import OrderState
 from core.model.scale import MarketScale
 from core.state.portfolio import Portfolio
-from tests.support.gateway.sending import make_ledger, make_reconciler
+from tests.support.gateway.sending import make_books, make_ledger, make_reconciler
 
 SCALE = MarketScale.of(["KO"], "0.01", "1")
 CASH = 100_000
@@ -56,8 +55,8 @@ class Gateway:
         self._orders = 0
         self._ledger = make_ledger(journal)
         settings = GatewaySettings(Path(), starts_with_account=True, keeps_holdings=True)
-        books = SwarmBooks(lambda: self.log, SCALE, settings)
-        self._reconciler = make_reconciler(self.exchange, self._ledger, journal, books, commit=self._commit)
+        books = make_books(self.log, SCALE, settings)
+        self._reconciler = make_reconciler(self.exchange, self._ledger, books, commit=self._commit)
         self.kept = self._reconciler.kept
 
     def _commit(self):
@@ -92,7 +91,7 @@ class Gateway:
 def gateway(tmp_path, monkeypatch):
     with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
         gateway = Gateway(journal)
-        monkeypatch.setattr("core.gateway.reconcile.time.monotonic", lambda: gateway.now_s)
+        monkeypatch.setattr("core.gateway.reconciliation.reconciler.time.monotonic", lambda: gateway.now_s)
         yield gateway
 
 

@@ -17,7 +17,7 @@ from core.market.symbol_rules import UNLISTED
 from core.model.records import OrderState, VenueState
 from tests.support.gateway.fake_connector import FakeTrader, authority, request
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
-from tests.support.gateway.sending import send
+from tests.support.gateway.sending import Listener, send
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.waiting import until
 
@@ -154,7 +154,11 @@ def test_readings_repeat_and_a_run_of_failures_is_reported_once(monkeypatch: pyt
 
     async def work() -> None:
         source: Any = Source()
-        rules = RulesWatch(source, 0.001, errors.append, lambda before: changes.append(rules.current[0].lot_size))
+        rules = RulesWatch(
+            source,
+            0.001,
+            Listener(error=errors.append, rules_changed=lambda: changes.append(rules.current[0].lot_size)),
+        )
         running = asyncio.create_task(rules.run(lambda: True))
         await until(lambda: len(changes) == 2)
         running.cancel()
@@ -176,7 +180,7 @@ def test_a_halt_that_the_connection_brings_is_read_again_sooner(monkeypatch: pyt
 
     async def work() -> None:
         source: Any = Source()
-        rules = RulesWatch(source, 3_600, pytest.fail, lambda before: None)
+        rules = RulesWatch(source, 3_600, Listener(error=pytest.fail))
         running = asyncio.create_task(rules.run(lambda: True))
         await asyncio.sleep(0)
         assert rules.refresh()
@@ -201,7 +205,7 @@ def test_the_end_of_a_short_halt_is_noticed_soon_even_where_the_rules_are_costly
             self.rules = (watch.SymbolRules("S0", status, "S0", "USD"),)
 
     async def work():
-        rules = RulesWatch(Source(), 60, pytest.fail, lambda before: None)
+        rules = RulesWatch(Source(), 60, Listener(error=pytest.fail))
         rules.read_soon()
         running = asyncio.create_task(rules.run(lambda: True))
         while len(readings_s) < 2 or rules.is_halted(0):

@@ -12,8 +12,7 @@ from unittest import mock
 import pytest
 
 from core.gateway.connector import Answer, Refusal, VenueTrade, VenueUpdate
-from core.gateway.sending.funds import SENDING_MS, Funds
-from core.gateway.settings import GatewaySettings
+from core.gateway.sending.funds import SENDING_MS
 from core.model.orders import OrderRequest, initialise
 from core.model.orders.ends import why_not_filled
 from core.model.records import OrderState
@@ -37,15 +36,7 @@ class SpotDesk(Desk):
         guard.set_limits(replace(guard.limits, short_max_bps=0))
         guard.portfolio.cash = 1_010
         self.warnings: list[str] = []
-        funds = Funds(
-            guard=guard,
-            spec=spec_of(SCALE),
-            settings=GatewaySettings(directory),
-            rules=None,
-            fee_ppm=10_000,
-            warn=self.warnings.append,
-        )
-        super().__init__(directory, guard=guard, funds=funds)
+        super().__init__(directory, guard=guard, fee_ppm=10_000, warning=self.warnings.append)
 
     def send(self, *requests: OrderRequest) -> None:
         deadline_ms = self.gateway.settings.now_ms() + LIFETIME_MS

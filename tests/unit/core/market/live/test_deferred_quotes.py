@@ -2,10 +2,11 @@
 
 import asyncio
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
-from core.gateway.live_quotes import JumpWatch
+from core.gateway.jump_watch import JumpWatch
 from core.market.live.binance import BinanceMarket
 from core.market.live.books import LiveBooks
 from core.market.live.deferred_quotes import WAITING_MAX, DeferredQuotes
@@ -18,7 +19,7 @@ from tests.support.market.live_exchange import TRADED, market_now
 class Gateway:
     def __init__(self):
         self.seen, self.jumps = ([], []), []
-        self._watch = JumpWatch(market_now(0), None, self.jumps.append, lambda: True)
+        self._watch = JumpWatch(market_now(0), None, Mock(stop_entries=self.jumps.append, is_attached=True))
         self.quotes = DeferredQuotes(UnitScale(TRADED), self._told)
 
     def _told(self, at, bids, asks):

@@ -14,7 +14,6 @@ from core.gateway.reconciliation.inherited_trades import BooksStart
 from core.gateway.rules.paper import PaperRules
 from core.gateway.settings import GatewaySettings
 from core.market.spec import MarketSpec
-from core.state.cash import USUAL_FEE_PPM
 from core.state.deadlines import Deadlines
 from core.state.order_messages import StopsWanted
 from net.messages import Application
@@ -73,7 +72,7 @@ class SwarmLink:
 
 
 @dataclass(frozen=True, slots=True)
-class GatewayParts:
+class GatewayContext:
     """The parts of a gateway process that survive a switch between active and standby."""
 
     settings: GatewaySettings
@@ -83,12 +82,12 @@ class GatewayParts:
     feed: MonitorFeed
     trace: OrderTrace
     deadlines: Deadlines
-    quotes: LiveQuotes | None = None
-    paper_rules: PaperRules | None = None
+    quotes: LiveQuotes | None
+    paper_rules: PaperRules | None
     """The exchange's rules, if the session's own venue fills paper orders on a live market."""
-    fee_ppm: int = USUAL_FEE_PPM
+    fee_ppm: int
     """The fee for which a purchase on a spot account must leave cash, in millionths of its value."""
+    books_start: BooksStart | None
+    """None unless the log has recorded, from the session's start, which trades by hand it has booked."""
     stops_wanted: dict[int, StopsWanted] = field(default_factory=dict)
     """The latest report of each connected node. It may arrive before this gateway becomes active."""
-    books_start: BooksStart | None = None
-    """None unless the log has recorded, from the session's start, which trades by hand it has booked."""

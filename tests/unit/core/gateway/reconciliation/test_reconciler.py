@@ -12,7 +12,7 @@ import pytest
 
 from core.gateway.connector import AccountTrade, VenueTrade, VenueUpdate
 from core.gateway.journal import OrderJournal
-from core.gateway.reconciliation.differences import Difference
+from core.gateway.listener import Difference
 from core.model.orders import Order, OrderRequest, TimeInForce, fill, initialise, move
 from core.model.orders.ends import FORGOTTEN, NEVER_REACHED
 from core.model.records import OrderState as S

@@ -1,7 +1,7 @@
 """Compares the journal with the venue: orders, trades and balances. Runs after every connect, when the leader changes,
 and on a timer.
 
-Orders and trades by hand are left to `core.gateway.reconciliation`. Balances follow these rules:
+Orders and trades by hand are left to `orders` and `trades_by_hand`. Balances follow these rules:
 
 - A stop order can fill at any time, so the stops are checked again after each reading of balances that may be adopted.
   The list of open orders confirms all resting stops with one request.
@@ -26,14 +26,14 @@ from typing import Final
 
 from core.gateway.books import SwarmBooks, is_rounding
 from core.gateway.connector import HISTORY_LAG_MS_MAX, AccountHistory, AccountTrade, Balances, Connector, ConnectorError
-from core.gateway.doubts import DoubtWatch
-from core.gateway.journal import OrderJournal
+from core.gateway.doubts import DoubtWatch, Sender
 from core.gateway.kept_coins import KeptCoins
 from core.gateway.ledger import OrderLedger
-from core.gateway.reconciliation.differences import Difference
+from core.gateway.listener import Difference, GatewayListener
 from core.gateway.reconciliation.orders import OrderReconciler
 from core.gateway.reconciliation.suspicion import Suspicion
 from core.gateway.reconciliation.trades_by_hand import LiveAccount, TradesByHand
+from core.gateway.settings import GatewaySettings
 from core.model.orders import STOP_PREFIX, TOUCH, ExecutionReport, Order
 
 _BALANCE_TRIES: Final = 3
@@ -54,45 +54,34 @@ class Reconciler:
 
     def __init__(
         self,
+        settings: GatewaySettings,
         connector: Connector,
-        ledger: OrderLedger,
-        journal: OrderJournal,
-        instruments: Sequence[str],
-        tell: Callable[[Difference], None],
-        commit: Callable[[], None],
-        clock_ms: Callable[[], int],
-        doubts: DoubtWatch,
+        listener: GatewayListener,
         *,
+        ledger: OrderLedger,
+        sender: Sender,
+        doubts: DoubtWatch,
         books: SwarmBooks,
         live_account: LiveAccount | None,
         kept: KeptCoins | None,
     ) -> None:
-        """`tell` receives each difference. `commit` journals and publishes the staged reports."""
         self._connector = connector
+        self._listener = listener
         self._ledger = ledger
-        self._journal = journal
-        self._instruments = instruments
-        self._tell = tell
-        self._commit = commit
+        self._journal = ledger.journal
+        self._sender = sender
+        self._instruments = instruments = books.scale.instruments
         self._lags = isinstance(connector, AccountHistory) and not connector.replays
         """True for an outside exchange, whose balances may lag and whose account may have earlier trades."""
         self.orders = OrderReconciler(
-            connector,
-            ledger,
-            journal,
-            instruments=instruments,
-            tell=tell,
-            commit=commit,
-            clock_ms=clock_ms,
-            doubts=doubts,
+            settings, connector, listener, ledger=ledger, sender=sender, doubts=doubts, instruments=instruments
         )
         self.by_hand = TradesByHand(
             connector,
-            ledger,
-            journal,
+            listener,
+            ledger=ledger,
+            sender=sender,
             instruments=instruments,
-            tell=tell,
-            commit=commit,
             lags=self._lags,
             live_account=live_account,
         )
@@ -186,7 +175,7 @@ class Reconciler:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
         venue = await self._connector.balances()
         self._note_free_lots(venue)
-        self._commit()
+        self._sender.commit()
         self._left = None if venue is None else self._correction(venue)
         return venue
 
@@ -248,7 +237,7 @@ class Reconciler:
         pause = self.by_hand.entry_pause
         if pause is None or (venue := await self._connector.balances()) is None:
             return
-        self._commit()
+        self._sender.commit()
         gap = self._correction(venue)
         cash_quanta = gap.cash_quanta
         lots = list(gap.base_lots)
@@ -319,7 +308,7 @@ class Reconciler:
         self._ledger.stage_balances(venue)
         if not any(_columns(self._correction(venue))):
             self.by_hand.stage_booked()  # The session's starting balances include them.
-        self._commit()
+        self._sender.commit()
         # Without prices, the next reconciliation books a changed position, after the first cycle has brought them.
         if self.books.has_prices or not any(self._correction(venue).base_lots):
             self._follow_account()
@@ -330,7 +319,7 @@ class Reconciler:
         for at, held in enumerate(self.books.balances().base_lots):
             if 0 < held < venue.base_lots[at] and not self.kept.is_known(at):
                 surplus = str(venue.base_lots[at] - held)
-                self._tell(
+                self._listener.found_difference(
                     Difference("balance", f"{self._instruments[at]} (kept lots)", "absent", surplus, _NOT_STORED)
                 )
 
@@ -338,7 +327,7 @@ class Reconciler:
         """Look for the trades that explain a difference in the balances, and adopt what remains once it is certain."""
         asked_s = time.monotonic()  # The history of trades may lag as long as the balances.
         unassigned = await self._missed_trades(known, under_way)
-        self._commit()
+        self._sender.commit()
         for _ in range(_BALANCE_TRIES):
             quiet = not (under_way and under_way())
             before = self._journal.last_sequence()
@@ -391,7 +380,9 @@ class Reconciler:
         for subject, ours, theirs, change in rows:
             if ours != theirs:
                 what = "the difference is added to the baseline" if change else "the swarm's books stay as they are"
-                self._tell(Difference("balance", subject, str(ours), str(theirs), f"venue's balance applied, {what}"))
+                self._listener.found_difference(
+                    Difference("balance", subject, str(ours), str(theirs), f"venue's balance applied, {what}")
+                )
         self._ledger.stage_balances(venue)
         self._transfer(gap)
 
@@ -406,7 +397,9 @@ class Reconciler:
         is_routine = is_rounding(gap.cash_quanta - self._fees_unbooked_quanta(), booked.cash_quanta)
         for subject, ours, change in rows[is_routine:]:
             if change:
-                self._tell(Difference("balance", subject, str(ours), str(ours + change), "booked as a transfer"))
+                self._listener.found_difference(
+                    Difference("balance", subject, str(ours), str(ours + change), "booked as a transfer")
+                )
         self._transfer(gap)
 
     def _correction(self, account: Balances) -> Balances:
@@ -430,7 +423,7 @@ class Reconciler:
                 self._ledger.transfer(at, lots, cash_quanta if at == payer else 0, price_ticks=price)
         self.by_hand.stage_booked()
         self._stage_kept(gap)
-        self._commit()
+        self._sender.commit()
         self.by_hand.booked(has_changed_books=bool(cash_quanta) or any(_columns(gap)))
         self._left = _minus(gap, gap)
         self._paid_aside_quanta = self._ledger.paid_aside_quanta
@@ -442,7 +435,9 @@ class Reconciler:
         rows = zip(self._instruments, self.books.balances().base_lots, self._expected().base_lots, strict=True)
         for (name, held, in_account), lots in zip(rows, gap.base_lots, strict=True):
             if lots < 0 and in_account > held + lots:
-                self._tell(Difference("balance", f"{name} (position)", str(held), str(held + lots), _POSITION_FIRST))
+                self._listener.found_difference(
+                    Difference("balance", f"{name} (position)", str(held), str(held + lots), _POSITION_FIRST)
+                )
         self.kept.stage(gap.base_lots)
 
 
