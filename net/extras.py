@@ -13,7 +13,6 @@ REQUIREMENTS: Final = {
     "feather": "pyarrow>=17",
     "mining": "distributed>=2025.1",
     "otel": "opentelemetry-proto>=1.30",
-    "report": "matplotlib>=3.10",
 }
 """What each extra in `pyproject.toml` installs, separated by spaces. A test keeps the two equal."""
 

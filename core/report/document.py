@@ -2,55 +2,73 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
-from core.accounting.bot_results import BotResults
-from core.accounting.profit import EquityCurve
 from core.analysis.captions import CaptionKind, is_injected
 from core.analysis.statistics import in_condition
 from core.client.fits import fit_summary
 from core.client.hangs.description import hang_summary
-from core.formats import ZONE, TimeForm, format_amount, format_time
+from core.formats import ZONE, TimeForm, format_time
 from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.toggles import listed
 from core.model.trade_changes import INCOMPLETE, ChangeCount
 from core.report.details.cycle import cycle_sections, measured_under
 from core.report.details.demonstration import demonstration_sections
 from core.report.details.keys import key_details
-from core.report.layout import Block, Document, Figure, Paragraph, ReportTable, Section
+from core.report.layout import Block, Document, Paragraph, ReportTable, Section
 from core.report.page.bottleneck import opening_section
 from core.report.page.keys import keys_section, table_to_draw
 from core.report.page.notes import notes_sections
-from core.report.report import Report, earned_figures
+from core.report.report import Report
 from core.report.slow_causes import SlowCauses, main_cause, slow_causes_section
 from core.runtime.plain_text import plain
 
+TIMING_TITLE: Final = "Where the cycle's time goes"
+TRADING_TITLE: Final = "Trading result"
 
-def document_of(report: Report, slow: SlowCauses | None = None, functions: Section | None = None) -> Document:
-    """Lay out a report. `functions` is the section on a profile, if one was taken."""
+
+def document_of(
+    report: Report, slow: SlowCauses | None = None, functions: Section | None = None, ledger: Sequence[Section] = ()
+) -> Document:
+    """Lay out a report. `functions` is the section on a profile, if one was taken.
+
+    `ledger` is the trading page. It comes first if a user's strategy traded, and is folded in the demonstration.
+    """
     evidence = report.evidence
     loop = evidence.end.loop
     table = table_to_draw(evidence.results, evidence.condition)
-    page = (
-        opening_section(evidence.cycles, table, loop, around=evidence.requested_toggles),
-        keys_section(table, loop),
-        *(() if functions is None else (functions,)),
-        *notes_sections((*_notes(report), *main_cause(slow))),
-    )
-    details = (
-        key_details(report, table),
-        *cycle_sections(report),
-        slow_causes_section(slow, evidence.end.hangs),
-        *((_earned(report.earned, report.bot),) if report.earned is not None else ()),
-        changes_section(evidence.changes, is_complete=evidence.are_changes_complete),
-        *(() if evidence.settings.strategy else demonstration_sections(report)),
-        measured_under(report),
-    )
+    opening = opening_section(evidence.cycles, table, loop, around=evidence.requested_toggles)
+    findings = (keys_section(table, loop), *(() if functions is None else (functions,)))
+    notes = notes_sections((*_notes(report), *main_cause(slow)))
+    details = [key_details(report, table), *cycle_sections(report), slow_causes_section(slow, evidence.end.hangs)]
+    changes = changes_section(evidence.changes, is_complete=evidence.are_changes_complete)
+    if ledger and evidence.settings.strategy:
+        title = TRADING_TITLE
+        page = (*ledger, *notes, replace(opening, title=TIMING_TITLE))
+        details = [changes, *findings, *details]
+    else:
+        title = TIMING_TITLE
+        page = (opening, *findings, *notes)
+        earned = tuple(block for section in ledger if not section.is_folded for block in section.blocks)
+        details += [Section("What it earned", earned), changes]
+    if not evidence.settings.strategy:
+        details += demonstration_sections(report)
+    details.append(measured_under(report))
     return Document(
-        title="Where the cycle's time goes",
+        title=title,
         subtitle=f"session {evidence.session}, report made {report.made} {ZONE}",
         sections=(*page, *(replace(section, is_folded=True) for section in details)),
     )
+
+
+def document_without_timing(session: str, ledger: Sequence[Section], why: str) -> Document:
+    """Lay out a trader's report on a session whose cycles are too few to be timed, as on daily bars."""
+    timing = Section(TIMING_TITLE, (Paragraph(f"This session cannot be timed: {why}."),))
+    made = format_time(time.time_ns(), TimeForm.MINUTE)
+    return Document(TRADING_TITLE, f"session {session}, report made {made}", (*ledger, timing))
 
 
 def _notes(report: Report) -> list[str]:
@@ -64,56 +82,6 @@ def _notes(report: Report) -> list[str]:
     if artificial := [each for each in captions if is_injected(each) or CaptionKind.of(each) is CaptionKind.LINK]:
         notes.append(f"Measured with {listed(artificial)}.")
     return notes
-
-
-def _round_trips(bot: BotResults, account: float) -> ReportTable:
-    statistics = bot.statistics
-    rows = [("annual return", statistics.annual_return_text), *statistics.trip_rows(account)]
-    caption = "A round trip is one position from entry to exit, after fees. `tradetui pnl` lists them."
-    if bot.sessions > 1:
-        rows.insert(0, ("profit", format_amount(bot.profit, account, signed=True)))
-        rows.insert(1, ("largest drawdown", f"{statistics.curve.max_drawdown:.2%}"))
-        since = format_time(bot.began_ns, TimeForm.DATE)
-        caption = f"Over all {bot.sessions:,} sessions of this bot, since {since}. {caption}"
-    if not bot.is_complete:
-        caption += " The records of some earlier sessions are lost."
-    return ReportTable(("", ""), tuple(rows), caption)
-
-
-def _earned(earned: EquityCurve, bot: BotResults | None) -> Section:
-    found = earned_figures(earned)
-    account = float(earned.equity[0])
-    rows = (
-        ("final equity", format_amount(found["final_equity"], account)),
-        ("profit", f"{format_amount(found['profit'], account)} ({found['return']:+.2%})"),
-        ("Sharpe ratio, annualised", earned.sharpe_ratio_told),
-        ("largest drawdown", f"{found['drawdown_max']:.2%}"),
-        ("exposure, mean / maximum", f"{found['exposure_mean']:.1%} / {found['exposure_max']:.1%} of equity"),
-        ("steps with a position", f"{found['time_in_market']:.1%}"),
-        ("turnover / fees", f"{format_amount(found['turnover'], account)} / {format_amount(found['fees'], account)}"),
-    )
-    text = (
-        f"Over {found['steps'] - 1:,.0f} market steps of {earned.market}, at closing prices, after fees and slippage."
-        f" Open positions are valued at the close of step {earned.steps[-1] - 1:,}, the last that was traded. To"
-        " compare with another strategy or setting, run `tradetui compare A B --by profit`."
-    )
-    return Section(
-        "What it earned",
-        (
-            Paragraph(text),
-            Figure(
-                "earned",
-                "Equity in the quote currency, drawdown from its peak, and the value of all positions.",
-            ),
-            ReportTable(
-                ("", ""),
-                rows,
-                "Sharpe ratio: mean return per step divided by its standard deviation, with no risk-free rate. Shown"
-                " only for a month of data or more.",
-            ),
-            *([] if bot is None else [_round_trips(bot, account)]),
-        ),
-    )
 
 
 def changes_section(changes: tuple[ChangeCount, ...], *, is_complete: bool = True) -> Section:

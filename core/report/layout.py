@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import html
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
-from types import MappingProxyType
 from typing import TypeAlias
 from urllib.parse import quote
 
@@ -34,27 +32,27 @@ def escape(text: str) -> str:
     return html.escape(safe_text(text))
 
 
-def to_html(document: Document, plots: Mapping[str, str] = MappingProxyType({})) -> str:
-    """Render the document as an HTML page with all text escaped. `plots` maps `Figure` names to `<svg>` elements."""
+def to_html(document: Document) -> str:
+    """Render the document as an HTML page with all text escaped."""
     title = escape(f"{document.title}: {document.subtitle}")
     head = (
         '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
         f'<meta http-equiv="Content-Security-Policy" content="{html.escape(_POLICY)}">'
         f"<title>{title}</title><style>{STYLE}{PAGE_STYLE}</style>"
     )
-    page = _body(document, plots)
+    page = _body(document)
     return f'<!doctype html>\n<html lang="en">\n<head>{head}</head>\n<body>\n{page}\n</body>\n</html>\n'
 
 
-def to_html_fragment(document: Document, plots: Mapping[str, str] = MappingProxyType({})) -> str:
+def to_html_fragment(document: Document) -> str:
     """Render the document for a notebook. Its styles affect nothing else."""
-    return f"<style>{STYLE}</style>{_body(document, plots)}"
+    return f"<style>{STYLE}</style>{_body(document)}"
 
 
-def _body(document: Document, plots: Mapping[str, str]) -> str:
+def _body(document: Document) -> str:
     body = [f"<header><h1>{escape(document.title)}</h1>{_note(document.subtitle)}</header>"]
     for section in document.in_order():
-        blocks = "\n".join(_html_block(block, plots) for block in section.blocks)
+        blocks = "\n".join(_html_block(block) for block in section.blocks)
         if section.is_folded:
             body.append(f"<details><summary>{escape(section.title)}</summary>\n{blocks}</details>")
         else:
@@ -64,7 +62,7 @@ def _body(document: Document, plots: Mapping[str, str]) -> str:
     return f'<div class="tradetui">{content}</div>'
 
 
-def _html_block(block: Block, plots: Mapping[str, str]) -> str:
+def _html_block(block: Block) -> str:
     match block:
         case Headline():
             return f'<p class="headline">{_inline(block.text)}</p>'
@@ -82,9 +80,6 @@ def _html_block(block: Block, plots: Mapping[str, str]) -> str:
         case Picture():
             caption = f'<figcaption class="note">{_inline(block.caption)}</figcaption>' if block.caption else ""
             return f"<figure>{block.markup}{caption}</figure>"
-        case Figure():
-            plot = plots.get(block.plot)
-            return _html_block(Picture(plot, block.caption), plots) if plot else ""
         case ReportTable():
             return _table(block)
 
@@ -144,8 +139,6 @@ def _markdown_block(block: Block) -> str:
             return f"[{_as_it_is(block.text)}]({quote(block.file)})"
         case Picture():
             return "" if block.table is None else _markdown_table(block.table)
-        case Figure():
-            return ""
         case ReportTable():
             return _markdown_table(block)
 
@@ -209,14 +202,6 @@ class ReportTable:
 
 
 @dataclass(frozen=True, slots=True)
-class Figure:
-    """A plot, by its name in `core.report.plots`; only HTML shows it."""
-
-    plot: str
-    caption: str
-
-
-@dataclass(frozen=True, slots=True)
 class Picture:
     """A drawing. Markdown shows `table` instead, or nothing."""
 
@@ -241,7 +226,7 @@ class Link:
     file: str
 
 
-Block: TypeAlias = Headline | Paragraph | Note | Items | Tiles | Link | ReportTable | Picture | Figure
+Block: TypeAlias = Headline | Paragraph | Note | Items | Tiles | Link | ReportTable | Picture
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
-from contextlib import suppress
-from dataclasses import asdict, replace
-from functools import partial
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
+from rich.text import Text
 
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
@@ -18,8 +17,8 @@ from core.commands.results.compare import toggles_of
 from core.commands.session_argument import FINISHED, add_session_argument, newest_session
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.runtime.consoles import remarks
-from core.runtime.errors import SessionError
 from core.runtime.output_file import add_json_flag, write_json
+from core.runtime.plain_text import plain
 from core.runtime.settings import ConfigError
 
 if TYPE_CHECKING:
@@ -27,20 +26,16 @@ if TYPE_CHECKING:
     from core.report.slow_causes import SlowCauses
     from core.runtime.session import Session
 
-_WITHOUT_PLOTS = "To get the plots, install matplotlib (the extra 'report') and write the report again."
-
 
 def add_report_command(commands: Commands) -> None:
     report = add_command(
         commands,
         "report",
-        "report where a session's cycles spend their time, and which optimisations would help",
+        "report where a session's cycles spend their time, what helped, and what your strategy earned",
         example="tradetui report first --html first.html",
     )
     add_session_argument(report, FINISHED)
-    report.add_argument(
-        "--html", type=Path, metavar="FILE", help="write the report as one HTML file; its plots need the extra `report`"
-    )
+    report.add_argument("--html", type=Path, metavar="FILE", help="write the report as one HTML file")
     report.add_argument("--md", type=Path, metavar="FILE", help="write the report as a Markdown file")
     add_json_flag(report)
     add_local_flag(report)
@@ -61,36 +56,41 @@ def add_report_command(commands: Commands) -> None:
 
 
 def _report(arguments: argparse.Namespace, console: Console) -> int:
-    from core.accounting.bot_results import BotResults
-    from core.accounting.ledger.chain import read_ledger
-    from core.accounting.profit import equity_curve
+    from core.commands.results.ledger_page import read_trading
     from core.commands.results.pnl import trading_parts
-    from core.market.errors import MarketDataError
-    from core.recorder.recording import RecordingError
-    from core.report.document import document_of
-    from core.report.evidence import read_evidence
-    from core.report.plots import draw_equity
-    from core.report.report import make_report, to_dict
+    from core.report.document import document_of, document_without_timing
+    from core.report.evidence import TooFewCyclesError, read_evidence
+    from core.report.report import make_report, to_dict, trading_fields
     from core.report.slow_causes import read_slow_causes
     from core.runtime.hosts.records import Part
 
     session = newest_session(arguments.session, console, ended=True, programs=True)
     if session.is_program:
         return _report_on_program(session, arguments, console)
+    toggles = toggles_of(arguments.toggles)
+    days = parse_days(arguments.days)
+    is_traders = bool(session.settings().strategy)
     with gathered(session, (*trading_parts(session), Part.RECORDING), console, local=arguments.local) as found:
         found.warn(console)
-        evidence = read_evidence(found.session, toggles_of(arguments.toggles))
+        trading = read_trading(found.session, found.last_step)
+        if is_traders and trading.problem:
+            remarks(console).print(Text(plain(f"the report has no trading result: {trading.problem}"), "yellow"))
+        try:
+            evidence = read_evidence(found.session, toggles)
+        except TooFewCyclesError as error:
+            if not (is_traders and trading.sections) or toggles is not None:
+                raise
+            name = session.directory.name
+            values = {"session": name, **trading_fields(trading.earned, trading.bot)}
+            document = document_without_timing(name, trading.sections, error.reason)
+            return _write(
+                document, values.copy, f"only the trading result of {name}: too few cycles", arguments, console
+            )
         slow = read_slow_causes(found.session, condition=evidence.condition)
-        earned = None
-        bot = None
-        with suppress(SessionError, MarketDataError, RecordingError):  # The trades or the market data are unavailable.
-            earned = equity_curve(found.session)
-            bot = BotResults.of(read_ledger(found.session, found.last_step))
-    report = make_report(evidence, parse_days(arguments.days), earned, bot)
+    report = make_report(evidence, days, trading.earned, trading.bot)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
-    document = document_of(report, slow)
-    plots = dict if earned is None else partial(draw_equity, earned)
-    return _write(document, lambda: to_dict(report) | _slow_field(slow), plots, about, arguments, console)
+    document = document_of(report, slow, ledger=trading.sections)
+    return _write(document, lambda: to_dict(report) | _slow_field(slow), about, arguments, console)
 
 
 def _report_on_program(session: Session, arguments: argparse.Namespace, console: Console) -> int:
@@ -110,11 +110,11 @@ def _report_on_program(session: Session, arguments: argparse.Namespace, console:
             raise
         name = session.directory.name
         values = {"session": name, "command": run.program.command, "hangs": hangs_json(run.program.hangs)}
-        return _write(document_without_cycles(name, run.program), values.copy, dict, name, arguments, console)
+        return _write(document_without_cycles(name, run.program), values.copy, name, arguments, console)
     about = f"{len(report.cycles):,} cycles of {report.session}"
     slow = read_slow_causes(session, report.run.program.former_cycles)
     document = document_of(report, slow)
-    return _write(document, lambda: to_dict(report) | _slow_field(slow), dict, about, arguments, console)
+    return _write(document, lambda: to_dict(report) | _slow_field(slow), about, arguments, console)
 
 
 def _slow_field(slow: SlowCauses | None) -> dict[str, Any]:
@@ -124,28 +124,19 @@ def _slow_field(slow: SlowCauses | None) -> dict[str, Any]:
 def _write(
     document: Document,
     values: Callable[[], dict[str, Any]],
-    plots: Callable[[], dict[str, str]],
     about: str,
     arguments: argparse.Namespace,
     console: Console,
 ) -> int:
     """Write the files that `arguments` name, or else print the report."""
     from core.report.layout import to_html, to_markdown
-    from core.report.plots import PlotLibraryError
 
     if arguments.md is not None:
         arguments.md.write_text(to_markdown(document), encoding="utf-8")
     if arguments.json is not None:
         write_json(arguments.json, values())
     if arguments.html is not None:
-        page, drawn = document, {}
-        try:
-            drawn = plots()
-        except PlotLibraryError as error:
-            remarks(console).print(f"{arguments.html} has no plots; {error}", style="yellow")
-            # The page may be shared, so it omits the error text, which names this machine's Python.
-            page = replace(document, subtitle=f"{document.subtitle}. {_WITHOUT_PLOTS}")
-        arguments.html.write_text(to_html(page, drawn), encoding="utf-8")
+        arguments.html.write_text(to_html(document), encoding="utf-8")
     written = [str(path) for path in (arguments.html, arguments.md, arguments.json) if path is not None]
     if written:
         remarks(console).print(f"{', '.join(written)}: {about}")

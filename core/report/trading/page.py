@@ -18,7 +18,7 @@ from core.report.trading.pictures import Curves, equity_picture, trades_picture
 from core.runtime.plain_text import counted
 
 TRIPS_SHOWN: Final = 200
-WARNING_WORDS_MAX: Final = 250
+WARNING_WORDS_MAX: Final = 160
 """How many words of warnings stand on the open page. Further warnings are folded."""
 
 

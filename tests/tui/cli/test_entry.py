@@ -37,7 +37,7 @@ main()
         pytest.param("sessions", "textual numba aiohttp", marks=pytest.mark.slow),
         pytest.param(
             "backtest --strategy docs/examples/moving_averages.py --from 2022-01-01",
-            "textual aioquic aiohttp websockets qh3 uvloop pyinstrument cryptography.x509 matplotlib "
+            "textual aioquic aiohttp websockets qh3 uvloop pyinstrument cryptography.x509 "
             "core.node core.gateway core.client core.recorder",
             marks=pytest.mark.slow,
         ),
@@ -79,7 +79,7 @@ def test_the_monitor_draws_its_first_frame_without_the_code_of_the_members(tmp_p
         asyncio.run(stop_session(Session(tmp_path / "session")))
     collects_garbage, *imported = (tmp_path / "first_frame.txt").read_text(encoding="utf-8").split()
     unwanted = (
-        "numba llvmlite aiohttp websockets ccxt pyinstrument matplotlib feedparser textual_serve "
+        "numba llvmlite aiohttp websockets ccxt pyinstrument feedparser textual_serve "
         "core.node core.gateway.process core.venue.process core.recorder.process core.backtest core.bench"
     )
     assert "textual" in imported

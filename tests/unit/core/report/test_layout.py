@@ -49,12 +49,12 @@ def test_markdown_shows_any_text_as_it_is(text):
 def test_commands_stay_code():
     document = document_with("run `tradetui compare A B --by profit`")
     assert "\nrun `tradetui compare A B --by profit`\n" in to_markdown(document)
-    assert "<p>run <code>tradetui compare A B --by profit</code></p>" in to_html(document, {})
+    assert "<p>run <code>tradetui compare A B --by profit</code></p>" in to_html(document)
 
 
 def test_controls_line_breaks_and_secrets_are_removed():
     document = document_with("a\x1b[2J\u202e\n\n# b http://host/feed?key=letmein")
-    for page in (to_markdown(document), to_html(document, {})):
+    for page in (to_markdown(document), to_html(document)):
         assert not [each for each in ("\x1b", "\u202e", "\n# b", "letmein") if each in page]
 
 

@@ -37,7 +37,7 @@ def test_an_earlier_recording_has_no_time_to_the_fill(evidence):
 def test_lost_orders_the_backlog_and_lateness_are_in_every_format(evidence):
     times = OrderTimes((100.0,), expired_ms=(8_000.0,))
     report = report_on(evidence, snapshot_of("b,s,m=raft,c@SLOW_EXCHANGE", order_times=times, late_ms=2_500.0))
-    for text in (to_markdown(document_of(report)), to_html(document_of(report), {})):
+    for text in (to_markdown(document_of(report)), to_html(document_of(report))):
         assert "≥4.05 s on average" in text
         assert "Of 30 orders, 15 expired, 0 were still waiting" in text
         assert "backlog in 89% of the cycle time" in text

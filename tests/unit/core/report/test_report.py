@@ -147,7 +147,7 @@ def test_the_end_is_that_of_the_last_cycle_not_of_the_stop_after_it(tmp_path):
 def test_what_an_experiment_was_measured_under_stands_beside_it(report):
     table = _key_table(report, "captions")
     assert {row[table.columns.index("captions")] for row in table.rows} == {"venue latency 3 ms (injected)"}
-    for text in (to_markdown(document_of(report)), to_html(document_of(report), {})):
+    for text in (to_markdown(document_of(report)), to_html(document_of(report))):
         assert "venue latency 3 ms (injected)" in text
 
 
@@ -289,7 +289,7 @@ def test_each_experiment_is_a_sentence_without_a_key(session):
     )
     (said,) = experiments(replace(evidence, experiments=(slower | {"accepted": BASELINE.as_dict()},)))
     assert said.endswith(f"{under}; it ended early, once the result was certain.")
-    page = to_html(document_of(make_report(evidence, {})), {})
+    page = to_html(document_of(make_report(evidence, {})))
     assert "b- s=msgpack" not in page
 
 
@@ -481,7 +481,7 @@ def test_text_from_a_session_cannot_become_markup(report):
         ),
     )
     document = document_of(hostile)
-    assert "<script" not in to_html(document, {})
+    assert "<script" not in to_html(document)
     assert r"a\|b \[c\](http://d) \`e\` \*f\* \_\_g_h\_\_ \~\~i\~\~" in to_markdown(document)
 
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from core.accounting.profit import equity_curve
+from core.commands.results.ledger_page import read_trading
 from core.model.node_status import StrategyStatus
 from core.model.orders.ends import LATE_VETO_REASONS, NEVER_COMMITTED
 from core.model.proposals import Veto
@@ -36,7 +37,9 @@ def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path):
     session = Session(tmp_path / "traded")
     SessionRecording(recording_file(session)).close()
     earned = equity_curve(session)
-    text = to_markdown(document_of(make_report(read_evidence(recorded_session(tmp_path / "timed")), {}, earned)))
+    report = make_report(read_evidence(recorded_session(tmp_path / "timed")), {})
+    text = to_markdown(document_of(report, ledger=read_trading(session, None).sections))
+    assert text.index("\n---\n") < text.index("## What it earned"), "the demonstration's ledger is folded"
     assert f"valued at the close of step {earned.steps[-2]:,}" in text
     # Without a recorded cycle the curve ends at the last order, too.
     out = pnl_text(session)
