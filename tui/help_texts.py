@@ -131,8 +131,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             ""),
         Key("L", "program's cycle", "profiled program: time another function or loop as the cycle", "choose_cycle"),
         Key("e", "profile snapshot",
-            "profile the cycle in all processes for 2 to 4 s, or at the next cycle if they are far apart. Writes the"
-            " profile, spans, toggles, the table of results, a screenshot and an index to a folder under `profiles` in"
+            "profile the cycle in all processes for 2 to 4 s, or at the next cycle if they are far apart. Writes"
+            " `report.html`, which links to the profile, a trace and the results, to a folder under `profiles` in"
             " the monitor's working directory, or else in the session's folder. On the compare screen: profile both"
             " sides of the selected row or of the last experiment, and compare each function's and wait's cost",
             "profile"),

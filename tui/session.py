@@ -77,7 +77,6 @@ class SwarmClient(CycleSource, Protocol):
     async def export_pair(
         self,
         directory: Path,
-        svg: str,
         seconds: float,
         first: Toggles,
         second: Toggles,

@@ -64,7 +64,7 @@ async def _run_child(packed: bytes, *arguments: str) -> dict[str, bytes]:
 
 def _files(packed: bytes) -> dict[str, bytes]:
     if _CYCLE in sys.argv[1:]:
-        from core.client.profile.files import profile_files  # Nodes import this module, and never analyse.
+        from core.client.profile.files import profile_files  # Only the child analyses.
 
         return profile_files(msgspec.msgpack.decode(packed, type=Gathered))
     unpacker = zlib.decompressobj()

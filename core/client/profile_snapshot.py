@@ -1,4 +1,4 @@
-"""Writes the export folder of the key `e`: the cycle's profile, the spans, the toggles and a screenshot.
+"""Writes the export folder of the key `e`: the cycle's profile and a trace. `core.report.export` adds the page.
 
 After an experiment it holds a pair: the profile under both sets of toggles, with the cost of each function and wait per
 decision.
@@ -7,31 +7,27 @@ decision.
 from __future__ import annotations
 
 import csv
-import json
-import re
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from typing import Any, Protocol
 
 from core.analysis.experiment_run import ToggledSwarm, put_back
-from core.analysis.statistics import in_condition, is_current, span_summary, under
-from core.client.profile.gathered import SUMMARY_FILE
-from core.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
+from core.analysis.statistics import in_condition, span_summary, under
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.toggles import Toggles, in_words
+from core.model.toggles import Toggles
 from core.runtime.plain_text import as_cell
-from core.runtime.session import machine
-from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
-from core.tracing.stacks import self_times_us
+from core.tracing.stacks import FOLDED_FILE, HTML_FILE, SESSION_FILE, self_times_us
 
 SETTLED_CYCLES = 10
 
 SETTLE_TIMEOUT_S = 60.0
+TRACE_FILE = "trace.json"
+DIFF_FILE = "diff.csv"
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +86,9 @@ def difference(first: LeaderProfile, second: LeaderProfile) -> PairDiff:
                 f"cannot compare the A/B profiles: the swarm committed no decision during profile {letter}; try again "
                 "while the swarm trades"
             )
-        if "profile.folded" not in side.files:
+        if FOLDED_FILE not in side.files:
             raise ValueError("profiling failed: the profile has no stacks (samples of the call stack)")
-        costs.append({name: us / side.decisions for name, us in self_times_us(side.files["profile.folded"]).items()})
+        costs.append({name: us / side.decisions for name, us in self_times_us(side.files[FOLDED_FILE]).items()})
     names = costs[0].keys() | costs[1].keys()
     functions = [FunctionCost(name, costs[0].get(name, 0.0), costs[1].get(name, 0.0)) for name in names]
     functions.sort(key=lambda each: (-abs(each.change_us), each.function))
@@ -132,69 +128,21 @@ def _settled(cycles: Sequence[CycleRecord], toggles: Toggles) -> bool:
 
 
 def write_pair(folder: Path, first: LeaderProfile, second: LeaderProfile, diff: PairDiff) -> None:
-    """Write the profiles to the folders `a` and `b`, and `diff.csv`. Raises OSError, or ValueError for a bad name."""
+    """Write the profiles to the folders `a` and `b`, and `diff.csv`. Raises OSError."""
     for name, side in (("a", first), ("b", second)):
         (folder / name).mkdir(parents=True)
-        for file, data in side.files.items():
-            if not FILE_NAME.fullmatch(file):
-                raise ValueError(f"the node sent a file named {file!r}, which is not a valid name for a profile file")
-            (folder / name / file).write_bytes(data)
-        toggles = {"toggles": side.toggles.as_dict(), "label": side.toggles.label(), "decisions": side.decisions}
-        (folder / name / "toggles.json").write_text(json.dumps(toggles, indent=1) + "\n", encoding="utf-8")
-    with (folder / "diff.csv").open("w", newline="", encoding="utf-8") as file_:
+        _write_files(folder / name, side.files)
+    with (folder / DIFF_FILE).open("w", newline="", encoding="utf-8") as file_:
         writer = csv.writer(file_)
         writer.writerow(["function", "a_self_us_per_decision", "b_self_us_per_decision", "b_minus_a_us"])
         for each in diff.functions:
             writer.writerow([each.function, each.first_us, each.second_us, each.change_us])
-    sides = " and ".join(f"`{name}/` with {in_words(side.toggles)}" for name, side in (("a", first), ("b", second)))
-    write_index(folder, f"The cycle was profiled twice: {sides}.")
 
 
-INDEX_FILE = "README.md"
-_OPENED_BY = {
-    "profile.html": ("where the cycle spends its time, as a tree to unfold", "a browser"),
-    "profile.speedscope.json": ("the same as a flame graph", "<https://www.speedscope.app>: drop the file there"),
-    "profile.txt": ("the same as text", "any editor"),
-    "profile.folded": ("the same as folded stacks", "`flamegraph.pl`, `inferno-flamegraph`"),
-    "profile.pyisession": ("the same in pyinstrument's format", "`pyinstrument --load FILE`"),
-    "diff.csv": ("what each function and wait costs in `a` and in `b`, µs per decision", "a spreadsheet"),
-    SUMMARY_FILE: ("the cycle's time with and without sampling, and who was not sampled", "any editor"),
-    "processes.html": ("all the work of each process, also off the cycle's path", "a browser"),
-    "processes.folded": ("the same as folded stacks", "`flamegraph.pl`, `inferno-flamegraph`, speedscope"),
-    "processes.pyisession": ("the same in pyinstrument's format", "`pyinstrument --load FILE`"),
-    "screen.svg": ("a screenshot of the monitor", "a browser"),
-    "trace.json": ("the last cycles on one time axis, with every process", "<https://ui.perfetto.dev>"),
-    SLOW_CYCLES_FILE: ("slow and usual cycles, with causes and critical paths", "<https://ui.perfetto.dev>"),
-    "spans.csv": ("how long each part of a cycle takes", "a spreadsheet"),
-    "spans.parquet": ("the same table", "DuckDB, pandas, Polars"),
-    "toggles.json": ("which optimisations were on", "any editor"),
-    "details.json": ("the session, its settings and the machine", "any editor"),
-    "results.md": ("what each key did, as on screen 2", "any editor"),
-    "results.csv": ("the same table, with the numbers of the measured cycles", "a spreadsheet"),
-}
-"""For each file of a snapshot, its contents and the program that opens it, in recommended reading order."""
-
-
-def write_index(folder: Path, about: str) -> None:
-    """Write a README that lists the known files in `folder`, with the program that opens each."""
-    files = sorted(path.relative_to(folder) for path in folder.rglob("*") if path.name in _OPENED_BY)
-    files.sort(key=lambda path: list(_OPENED_BY).index(path.name))
-    rows = map(_index_row, files)
-    lines = ["# Profile snapshot", "", about, "", "| file | what it holds | opens with |", "|---|---|---|", *rows]
-    (folder / INDEX_FILE).write_text("\n".join(lines) + "\n", encoding="utf-8")
-
-
-def add_to_index(folder: Path, names: Sequence[str]) -> None:
-    """List further known files in the README of `folder`. Raises OSError."""
-    with (folder / INDEX_FILE).open("a", encoding="utf-8") as index:
-        index.writelines(f"{_index_row(Path(name))}\n" for name in names)
-
-
-def _index_row(path: Path) -> str:
-    return f"| `{path.as_posix()}` | {' | '.join(_OPENED_BY[path.name])} |"
-
-
-FILE_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")
+def _write_files(folder: Path, files: Mapping[str, bytes]) -> None:
+    """Write those of `files` that belong in an export. Their names come from another process, so are untrusted."""
+    for name in files.keys() & {HTML_FILE, SESSION_FILE, TRACE_FILE}:
+        (folder / name).write_bytes(files[name])
 
 
 def why_unwritable(directory: Path) -> str:
@@ -216,51 +164,11 @@ def new_export_folder(directory: Path, suffix: str) -> Path:
     return folder
 
 
-def write_export(
-    directory: Path, snapshot: SwarmSnapshot, settings: Settings | None, svg: str, files: dict[str, bytes]
-) -> Path:
-    """Write a snapshot to a new folder below `directory`, and return that folder.
-
-    A profiled program has no `settings`. `files` came from another process and must have plain names. Raises ValueError
-    for any other name, OSError if the folder cannot be written.
-    """
-    for name in files:
-        if not FILE_NAME.fullmatch(name):
-            raise ValueError(f"the node sent a file named {name!r}, which is not a valid name for a profile file")
+def write_export(directory: Path, snapshot: SwarmSnapshot, files: Mapping[str, bytes]) -> Path:
+    """Write a profile's files to a new folder below `directory`, and return that folder. Raises OSError."""
     folder = new_export_folder(directory, f"cycle-{snapshot.cycles_total}")
-    for name, data in files.items():
-        (folder / name).write_bytes(data)
-    (folder / "screen.svg").write_text(svg, encoding="utf-8")
-    toggles = {"toggles": snapshot.toggles.as_dict(), "label": snapshot.toggles.label()}
-    details = {"session": snapshot.session, "captions": snapshot.captions, "cycles": snapshot.cycles_total}
-    about = f"Cycle {snapshot.cycles_total:,}"
-    if (program := snapshot.program) is None:
-        (folder / "toggles.json").write_text(json.dumps(toggles, indent=1) + "\n", encoding="utf-8")
-        details |= {"market": snapshot.market, "leader": snapshot.leader}
-        details["settings"] = {} if settings is None else settings.model_dump()
-        about += f", optimisations: {in_words(snapshot.toggles)}"
-    else:
-        details |= {"command": program.command, "switches": program.loop.in_words(snapshot.toggles)}
-    details["machine"] = machine()
-    (folder / "details.json").write_text(json.dumps(details, indent=1) + "\n", encoding="utf-8")
-    write_spans(folder / "spans.csv", snapshot)
-    if any(is_current(record, snapshot) for record in snapshot.cycles):
-        write_spans_parquet(folder / "spans.csv", folder / "spans.parquet")
-    if snapshot.traced:
-        (folder / SLOW_CYCLES_FILE).write_text(slow_cycle_trace(snapshot.traced), encoding="utf-8")
-    else:
-        about += f". There is no `{SLOW_CYCLES_FILE}`, because no cycle had been traced"
-    write_index(folder, f"{about}.")
+    _write_files(folder, files)
     return folder
-
-
-def write_spans_parquet(csv_file: Path, path: Path) -> None:
-    """Convert the CSV table of spans to Parquet. Raises duckdb.Error if it cannot be written."""
-    from core.market import sql  # Imports DuckDB, which commands that write no snapshot do not need.
-
-    source, target = sql.input_file(csv_file), sql.output_file(path)
-    with sql.connect(reads=[csv_file], writes=[path]) as database:
-        database.sql(f"COPY (SELECT * FROM read_csv({source}, header = true)) TO {target} (FORMAT parquet)")
 
 
 def write_spans(path: Path, snapshot: SwarmSnapshot) -> None:

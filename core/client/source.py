@@ -48,7 +48,7 @@ class CycleSource(Protocol):
     async def trace(self) -> SwarmTrace:
         """Return the timelines of the latest cycles, oldest first. For a program, its slowest cycle is prepended."""
 
-    async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
+    async def export_profile(self, directory: Path, seconds: float) -> Path:
         """Sample the loop for `seconds`, write a new folder below `directory`, and return that folder."""
 
     def keep_experiment(self, values: dict[str, object]) -> None:

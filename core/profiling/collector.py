@@ -389,7 +389,7 @@ class Collector:
         if (program := self.observation.program) is not None and not program.closed and seconds > 0:
             program.sample_finely(min(seconds, SAMPLE_S_MAX))
             await asyncio.sleep(min(seconds, SAMPLE_S_MAX))
-        return await profile_files(self.observation.samples.stacks(), self._file.command)
+        return await profile_files(self.observation.samples, self.observation.cycles, self._file.command)
 
     async def stop(self) -> None:
         """Interrupt the program as Ctrl-C would, and wait until the recording is complete."""

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from core.model.loop import span_name
 from core.model.program import SampledLine
+from core.model.records import CycleRecord
 from core.profiling import messages
 from core.runtime.plain_text import plain
 from core.tracing.stacks import SEPARATOR
@@ -32,6 +33,8 @@ class SampleTotals:
         self.inside: Counter[tuple[messages.Frame, ...]] = Counter()
         self.outside: Counter[tuple[messages.Frame, ...]] = Counter()
         self._spots: Counter[messages.Spot] = Counter()
+        self._counts: Counter[bool] = Counter()
+        """The number of sampled stacks, by whether they were inside a cycle."""
 
     def add(self, samples: messages.Samples) -> None:
         for spot, ns in samples.spots_ns:
@@ -44,10 +47,16 @@ class SampleTotals:
                 frames = frames[:-1]
             if frames and stack.weight_ns:
                 totals[frames] += stack.weight_ns
+                self._counts[stack.inside] += stack.count
 
     def stacks(self) -> Stacks:
         """Return a copy of the samples taken inside cycles or, if there are none, of all other samples."""
         return dict(self.inside or self.outside)
+
+    @property
+    def sample_count(self) -> int:
+        """The number of samples that `stacks` sums up."""
+        return self._counts[bool(self.inside)]
 
     def lines(self, stages: Collection[str]) -> tuple[SampledLine, ...]:
         """Return the lines of `stages` with the most own time, the largest first."""
@@ -76,14 +85,27 @@ class SampleTotals:
         return totals
 
 
-async def profile_files(stacks: Stacks, description: str) -> dict[str, bytes]:
-    """Render `stacks` as profile files, by file name; empty without samples. Raises ValueError."""
+async def profile_files(totals: SampleTotals, cycles: Iterable[CycleRecord], description: str) -> dict[str, bytes]:
+    """Render the samples as profile files, by file name; empty without samples. Raises ValueError.
+
+    The samples have no CPU times, so the profile gets the CPU utilisation of the latest `cycles`.
+    """
     from core.client.profile_rendering import render_in_child
 
-    return await render_in_child(await asyncio.to_thread(_packed, stacks, description)) if stacks else {}
+    stacks = totals.stacks()
+    if not stacks:
+        return {}
+    measured = [record for record in cycles if record.cpu_ms is not None]
+    wall_ms = sum(record.wall_ms for record in measured)
+    if totals.inside and wall_ms:
+        cpu_share = sum(record.cpu_ms or 0.0 for record in measured) / wall_ms
+    else:
+        cpu_share = 0.0
+        description += " (CPU time not measured)"
+    return await render_in_child(await asyncio.to_thread(_packed, stacks, description, totals.sample_count, cpu_share))
 
 
-def _packed(stacks: Stacks, description: str) -> bytes:
+def _packed(stacks: Stacks, description: str, sample_count: int, cpu_share: float) -> bytes:
     from pyinstrument.session import Session as ProfileSession
 
     from core.client.profile_rendering import pack_session
@@ -96,10 +118,10 @@ def _packed(stacks: Stacks, description: str) -> bytes:
         "duration": sum(seconds),
         "min_interval": 0.0025,
         "max_interval": 0.05,
-        "sample_count": len(records),
+        "sample_count": sample_count,
         "start_call_stack": [_TOP],
         "target_description": description,
-        "cpu_time": 0.0,
+        "cpu_time": cpu_share * sum(seconds),
         "sys_path": sorted({_import_root(frame) for frames in stacks for frame in frames} - {""}),
         # Files, not folders: the user's code may lie below a library's folder, or be the installed "framework".
         "sys_prefixes": sorted(

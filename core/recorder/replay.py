@@ -18,7 +18,6 @@ from core.model.signals import SignalSource
 from core.model.toggles import Toggles, key_between
 from core.recorder.recording import SessionRecording
 from core.recorder.signals_table import RecordedArchive
-from core.runtime.settings import Settings
 from core.tracing.cycle_trace import SwarmTrace
 from core.tracing.rounds.model import MeasuredRounds
 
@@ -150,16 +149,13 @@ class Replay:
     def keep_experiment(self, values: dict[str, object]) -> None:
         """Do nothing: a recording is read-only."""
 
-    async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
+    async def export_profile(self, directory: Path, seconds: float) -> Path:
         """Export the current snapshot without a profile, because there is no process to sample."""
-        snapshot = self.snapshot()
-        settings = Settings.model_construct(None, **snapshot.settings) if snapshot.program is None else None
-        return write_export(directory, snapshot, settings, svg, {})
+        return write_export(directory, self.snapshot(), {})
 
     async def export_pair(
         self,
         directory: Path,
-        svg: str,
         seconds: float,
         first: Toggles,
         second: Toggles,

@@ -1,17 +1,17 @@
-"""Renders a pyinstrument session in every format."""
+"""Renders a pyinstrument session as its HTML page, as its own file format, and as folded stacks."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
-from pyinstrument.renderers import ConsoleRenderer, HTMLRenderer, SpeedscopeRenderer
+from pyinstrument.renderers import HTMLRenderer
 from pyinstrument.session import Session as ProfileSession
 
-from core.tracing.stacks import fold, frame_file
+from core.tracing.stacks import FOLDED_FILE, HTML_FILE, SESSION_FILE, fold, frame_file
 from core.tracing.thread_sampling import Sample
 
 _PACKAGE: Final = re.compile(r".*-packages/[^/]+/?")
@@ -46,17 +46,14 @@ def library_files(records: Sequence[Sample], prefixes: Sequence[str]) -> list[st
     return sorted(file for file in installed if not file.startswith(tuple(own)))
 
 
-def render(session: ProfileSession) -> dict[str, bytes]:
-    """Render the profile in every output format, keyed by file name. This is slow: call it in a child process."""
+def render(session: ProfileSession, extras: Mapping[str, object] | None = None) -> dict[str, bytes]:
+    """Render the profile, by file name. This is slow: call it in a child process.
+
+    `extras` are further JSON fields of the session's file, which pyinstrument ignores.
+    """
     session = _without_wrappers(session)
-    # Without this option speedscope would lose every frame under 0.2 % of the time.
-    speedscope = SpeedscopeRenderer(processor_options={"filter_threshold": 0})
-    # The default of 1 % would hide most of the work of a loop that mainly waits.
-    text = ConsoleRenderer(unicode=True, color=False, processor_options={"filter_threshold": 0.002})
     return {
-        "profile.html": HTMLRenderer().render(session).encode(),
-        "profile.speedscope.json": speedscope.render(session).encode(),
-        "profile.txt": text.render(session).encode(),
-        "profile.pyisession": json.dumps(session.to_json()).encode(),
-        "profile.folded": fold(session.frame_records),
+        HTML_FILE: HTMLRenderer().render(session).encode(),
+        SESSION_FILE: json.dumps({**session.to_json(), **(extras or {})}).encode(),
+        FOLDED_FILE: fold(session.frame_records),
     }

@@ -14,6 +14,10 @@ from pathlib import PurePath
 
 import msgspec
 
+HTML_FILE = "profile.html"
+SESSION_FILE = "profile.pyisession"
+FOLDED_FILE = "profile.folded"
+"""The name under which a rendered profile has its folded stacks. They serve comparisons, and are not exported."""
 FRAMES_MAX = 200
 SEPARATOR = "\x00"
 ATTRIBUTES = "\x01"
@@ -58,7 +62,7 @@ def frame_file(identifier: str) -> str:
 def with_class(identifier: str) -> str:
     """Return a frame identifier whose function is `Class.method`, if pyinstrument recorded the class.
 
-    This is for display. The class is that of the instance, so it would split an inherited method in `profile.folded`.
+    This is for display. The class is that of the instance, so it would split an inherited method in folded stacks.
     """
     location, *attributes = identifier.split(ATTRIBUTES)
     for attribute in attributes:
@@ -116,14 +120,15 @@ class _Session(msgspec.Struct):
 def flame_of_session(session_json: bytes) -> FlameFrame:
     """Build the flame graph's tree from a `profile.pyisession`, which also has the methods' classes.
 
-    The root is the session's only outermost frame. Raises ValueError for a malformed session.
+    The root is the frame of a swarm's cycle, or else is named `all`. Raises ValueError for a malformed session.
     """
     try:
         records = msgspec.json.decode(session_json, type=_Session).frame_records
     except msgspec.DecodeError as error:
         raise ValueError(f"cannot read the profile's samples: {error}") from None
     tree = flame(fold([([with_class(frame) for frame in stack], seconds) for stack, seconds in records]))
-    return tree.below[0] if len(tree.below) == 1 else tree
+    is_of_swarm = all(frame_file(stack[0]) == Level.CYCLE for stack, _ in records if stack)
+    return tree.below[0] if is_of_swarm and len(tree.below) == 1 else tree
 
 
 def _grown(name: str, rows: list[tuple[list[str], int]], depth: int) -> FlameFrame:

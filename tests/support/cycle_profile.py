@@ -9,9 +9,10 @@ from pathlib import Path
 
 import msgspec
 
-from core.client.profile.gathered import SUMMARY_FILE, ProfileSummary
+from core.client.profile.gathered import SUMMARY_FIELD, ProfileSummary, summary_of
+from core.model.toggles import BASELINE
 from core.tracing.profile.messages import EMPTY_STACK, ROW, ProcessSamples
-from core.tracing.stacks import Level, fold
+from core.tracing.stacks import Level, stacks
 
 MS = 1_000_000
 ROOT = "/opt/site-packages/_tradetui/"
@@ -27,23 +28,23 @@ def frame(place: str) -> str:
 def packed_samples(loop=(), workers=()) -> bytes:
     """Pack samples, each (start in ms, end in ms, CPU time in ms, the places of its stack)."""
     frames: list[str] = []
-    stacks: list[tuple[int, int]] = []
+    links: list[tuple[int, int]] = []
 
     def row(start_ms, end_ms, cpu_ms, places) -> bytes:
         number = EMPTY_STACK
         for identifier in (*LOOP, *map(frame, places)):
-            stacks.append((number, len(frames)))
+            links.append((number, len(frames)))
             frames.append(identifier)
-            number = len(stacks) - 1
+            number = len(links) - 1
         return ROW.pack(round(end_ms * MS), round((end_ms - start_ms) * MS), round(cpu_ms * MS), number)
 
     rows = [b"".join(row(*sample) for sample in samples) for samples in (loop, workers)]
-    return zlib.compress(msgspec.msgpack.encode(ProcessSamples(frames, stacks, *rows, ROOT, [], ["/opt"])))
+    return zlib.compress(msgspec.msgpack.encode(ProcessSamples(frames, links, *rows, ROOT, [], ["/opt"])))
 
 
 def times_ms(files: dict[str, bytes]) -> Counter[tuple[str, ...]]:
     """Return a profile's time per cycle for each stack of names, without the root."""
-    cycles = json.loads(files[SUMMARY_FILE])["cycles"]
+    cycles = summary_of(files["profile.pyisession"]).cycles
     found: Counter[tuple[str, ...]] = Counter()
     for stack, seconds in json.loads(files["profile.pyisession"])["frame_records"]:
         found[tuple(each.partition("\0")[0] for each in stack[1:])] += 1e3 * seconds / cycles
@@ -58,8 +59,13 @@ def write_profile(folder: Path, stacks_ms: dict[str, float], cycles: int = 10, *
     ]
     whole_ms = sum(stacks_ms.values())
     values = {"cycles": cycles, "decisions": 200, "sampled_ms": 2 * whole_ms, "unsampled_ms": whole_ms}
-    values |= {"sampled_stages_ms": {}, "not_sampled": {}} | summary
+    values |= {"sampled_stages_ms": {}, "not_sampled": {}, "toggles": BASELINE.as_dict()} | summary
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / "profile.pyisession").write_text(json.dumps({"frame_records": records}), encoding="utf-8")
-    (folder / "profile.folded").write_bytes(fold(records))
-    (folder / SUMMARY_FILE).write_bytes(msgspec.json.encode(ProfileSummary(**values)))
+    session = {"frame_records": records, SUMMARY_FIELD: ProfileSummary(**values)}
+    (folder / "profile.pyisession").write_bytes(msgspec.json.encode(session))
+
+
+def files_of(folded: bytes) -> dict[str, bytes]:
+    """Return the files of a profile that has these folded stacks."""
+    records = [([Level.GROUP.frame(name) for name in stack], us / 1e6) for stack, us in stacks(folded)]
+    return {"profile.folded": folded, "profile.pyisession": msgspec.json.encode({"frame_records": records})}

@@ -20,6 +20,7 @@ from core.recorder.process import Recorder, recording_file
 from core.recorder.recording import SessionRecording
 from core.runtime.session import Session
 from core.tracing.cycle_trace import CycleTrace, SwarmTrace
+from tests.support.cycle_profile import files_of
 from tests.support.tui.traces import InventedTracer
 
 START_NS = 1_790_000_000_000_000_000
@@ -163,9 +164,9 @@ class FakeProgram:
     async def trace(self) -> SwarmTrace:
         return SwarmTrace(tuple(map(_trace, (max(self.cycles, key=lambda each: each.wall_ms), self.cycles[-1]))))
 
-    async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
+    async def export_profile(self, directory: Path, seconds: float) -> Path:
         folded = b"main bot.py:1;process freqtradebot.py:247;weighted_average slow_strategy.py:12 400000\n"
-        return write_export(directory, self.snapshot(), None, svg, {"profile.folded": folded})
+        return write_export(directory, self.snapshot(), files_of(folded))
 
     def keep_experiment(self, values: dict[str, object]) -> None:
         self.kept.append(values)

@@ -662,9 +662,8 @@ def test_profile_snapshot(size):
         client.export_gate.set()
         text = await settle(app, pilot)
         assert "profiling 2 s" not in text
-        assert "profiles/20251115-143000" in text
-        assert client.svg.startswith("<svg")
-        assert "consensus" in client.svg
+        assert "profile snapshot written to" in text
+        assert next(iter(app._notifications)).message.endswith("profiles/20251115-143000/report.html")
 
     drive(size, body)
 

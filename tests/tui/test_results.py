@@ -136,7 +136,7 @@ def test_a_replay_shows_and_exports_the_rows_up_to_its_position(sitting, tmp_pat
     asyncio.run(session())
     (folder,) = tmp_path.iterdir()
     assert_agrees(list(csv.DictReader((folder / "results.csv").read_text("utf-8").splitlines())), sitting)
-    assert "results.md" in (folder / "README.md").read_text("utf-8")
+    assert 'href="results.md"' in (folder / "report.html").read_text("utf-8")
 
 
 def test_the_report_has_the_same_table(sitting):

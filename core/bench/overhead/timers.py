@@ -35,6 +35,7 @@ from core.bench.overhead.native_shares import (
 from core.bench.rows import ROUNDS_MIN, Figure, Row, Samples
 from core.bench.swarm import process_ids, trading_swarm
 from core.client.client import SwarmClient
+from core.client.profile.files import PROCESSES_FILE
 from core.client.profile.gathering import SECONDS_MAX
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
@@ -83,7 +84,7 @@ async def bench_timers(run: Run, toggles: str, replicates: int, block: int, seco
         cycles = list(client.cycles)[-400:]
         exported = await export_rows(run, client, session, replicates, block)
         # The cycle's profile takes its stages' times from the span timers, so it cannot check them.
-        lines = (await client.profile(seconds))["files"]["processes.folded"].splitlines(keepends=True)
+        lines = (await client.profile(seconds))["files"][PROCESSES_FILE].splitlines(keepends=True)
         shares = share_rows(cycles, b"".join(line for line in lines if b" (leader);" in line))
     run.details += [*(explained(span, row) for span, row in shares.items()), *noted]
     yield [*cost_rows(on, off, cycles), *exported, *shares.values(), *native]

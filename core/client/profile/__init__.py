@@ -13,6 +13,6 @@ Life of a profile
    that process and moment. Every other part becomes a leaf that names the wait. `frames` drops the frames that only
    deliver a message.
 5. Sampling slows Python down, so `scaling` gives each stage the time that it took before, which screen 1 shows.
-6. `files` renders the result, and each process's own samples. `core.client.profile_snapshot` writes the export, and
+6. `files` renders the result. `core.client.profile_snapshot` writes the export, and
    screen 5 reads it from there.
 """

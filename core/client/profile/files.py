@@ -14,7 +14,7 @@ from pyinstrument.session import Session as ProfileSession
 
 from core.analysis.stages import STAGES, plain_name
 from core.client.profile.frames import Stack
-from core.client.profile.gathered import SUMMARY_FILE, Gathered, ProfileSummary, Unsampled
+from core.client.profile.gathered import SUMMARY_FIELD, Gathered, ProfileSummary, Unsampled
 from core.client.profile.join import Member, PathTimes, Place, not_sampled
 from core.client.profile.samples import SampledProcess
 from core.client.profile.scaling import scaled
@@ -26,16 +26,17 @@ from core.tracing.causes.evidence import Excerpt
 from core.tracing.profile.messages import SampledCycle
 from core.tracing.profile.sampler import INTERVAL_S
 from core.tracing.rendering import library_files, render
-from core.tracing.stacks import Level
+from core.tracing.stacks import Level, fold
 
 ROOT: Final = Level.CYCLE.frame("cycle")
 PROCESSES_ROOT: Final = Level.CYCLE.frame("processes")
-PROCESSES_FORMATS: Final = ("html", "folded", "pyisession")
+PROCESSES_FILE: Final = "processes.folded"
+"""The name of the processes' own samples, against which the benchmark checks the span timers. It is not exported."""
 _EXCERPT: Final = msgspec.msgpack.Decoder(Excerpt)
 
 
 def profile_files(gathered: Gathered) -> dict[str, bytes]:
-    """Return the profile of the cycle, its summary and the processes' own samples, by file name."""
+    """Return the profile of the cycle, by file name. If no cycle ran, it shows what each process did instead."""
     processes = {}
     for process, packed in gathered.samples.items():
         try:
@@ -55,15 +56,20 @@ def profile_files(gathered: Gathered) -> dict[str, bytes]:
     for place in sorted(cycle_ms, key=lambda place: (list(STAGES).index(place.stage), place)):
         stage = Level.STAGE.frame(plain_name(place.stage))
         seconds[ROOT, stage, _process_frame(place.process, leader), *place.stack] += cycle_ms[place] * len(cycles) / 1e3
+    cpu_s = sum(ms for place, ms in cycle_ms.items() if place.uses_cpu) * len(cycles) / 1e3
+    sample_count = len(times.samples)
+    subject = "Critical path"
+    own_seconds = _own_seconds(gathered, processes)
     if not cycles:
-        seconds[ROOT, Level.LEAF.frame("[no cycle ran]")] = INTERVAL_S
-    toggles = in_words(from_dict(gathered.toggles))
-    about = ". ".join((f"Critical path, {toggles}", summary.describe(), *summary.warnings()))
-    files = render(_session(seconds, about, processes))
-
-    own = render(_session(_own_seconds(gathered, processes), f"Each process while sampled, {toggles}", processes))
-    files |= {f"processes.{ending}": own[f"profile.{ending}"] for ending in PROCESSES_FORMATS}
-    return files | {SUMMARY_FILE: msgspec.json.format(msgspec.json.encode(summary), indent=1) + b"\n"}
+        working = [each for process in processes.values() for each in (*process.loop, *process.workers) if each.stack]
+        seconds = own_seconds
+        cpu_s = sum(each.cpu_ns for each in working) / 1e9
+        sample_count = len(working)
+        subject = "Each process"
+    about = ". ".join((f"{subject}, {in_words(from_dict(gathered.toggles))}", summary.describe(), *summary.warnings()))
+    session = _session(seconds, about, processes, cpu_s=cpu_s, sample_count=sample_count)
+    files = render(session, {SUMMARY_FIELD: msgspec.to_builtins(summary)})
+    return files | {PROCESSES_FILE: fold(list(own_seconds.items()))}
 
 
 def _cycles_to_use(
@@ -110,6 +116,7 @@ def _summary(gathered: Gathered, cycles: list[SampledCycle], sampled_ms: Mapping
     stages_ms = {plain_name(stage): sum(ms for at, ms in sampled_ms.items() if at.stage == stage) for stage in STAGES}
     return ProfileSummary(
         cycles=len(cycles),
+        toggles=gathered.toggles,
         decisions=round(usual.decisions * len(cycles)) if usual else sum(cycle.decisions for cycle in cycles),
         sampled_ms=sum(stages_ms.values()),
         sampled_stages_ms=stages_ms,
@@ -140,7 +147,14 @@ def _own_seconds(gathered: Gathered, processes: Mapping[int, SampledProcess]) ->
     return dict(sorted(seconds.items())) or {(PROCESSES_ROOT,): INTERVAL_S}
 
 
-def _session(seconds: Mapping[Stack, float], about: str, processes: Mapping[int, SampledProcess]) -> ProfileSession:
+def _session(
+    seconds: Mapping[Stack, float],
+    about: str,
+    processes: Mapping[int, SampledProcess],
+    *,
+    cpu_s: float,
+    sample_count: int,
+) -> ProfileSession:
     records = [(list(stack), length_s) for stack, length_s in seconds.items() if length_s > 0]
     prefixes = [prefix for process in processes.values() for prefix in process.raw.sys_prefixes]
     session: ProfileSession = ProfileSession.from_json(
@@ -150,10 +164,10 @@ def _session(seconds: Mapping[Stack, float], about: str, processes: Mapping[int,
             "duration": sum(seconds.values()),
             "min_interval": INTERVAL_S,
             "max_interval": INTERVAL_S,
-            "sample_count": len(records),
+            "sample_count": sample_count,
             "start_call_stack": next(iter(seconds))[:1],
             "target_description": about,
-            "cpu_time": 0.0,
+            "cpu_time": cpu_s,
             "sys_path": sorted({folder for process in processes.values() for folder in process.raw.sys_path} - {""}),
             "sys_prefixes": library_files(records, prefixes),
         }

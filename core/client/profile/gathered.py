@@ -11,7 +11,8 @@ from core.runtime.plain_text import counted, duration
 from core.tracing.causes.clocks import MemberClock
 from core.tracing.profile.messages import SampledCycle
 
-SUMMARY_FILE: Final = "profile.json"
+SUMMARY_FIELD: Final = "tradetui"
+"""The field of a `profile.pyisession` that holds the `ProfileSummary`."""
 
 
 class Unsampled(StrEnum):
@@ -52,9 +53,11 @@ class Gathered(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """The contents of `SUMMARY_FILE`. Times are means for one cycle."""
+    """Describes a profile of the cycle. Times are means for one cycle."""
 
     cycles: int
+    toggles: dict[str, bool | str]
+    """The toggles under which those cycles ran."""
     decisions: int
     """The number of decisions for which the profile's whole time stands."""
     sampled_ms: float
@@ -63,7 +66,7 @@ class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
     unsampled_ms: float | None
     """The time to which the profile is scaled; None if too few cycles had run before it, so that it is not scaled."""
     not_sampled: dict[str, str]
-    """Why processes have no samples, by name. A stored summary may have a reason that `Unsampled` lacks."""
+    """Why processes have no samples, by name."""
     former_leader: str = ""
     """The name of the leader under which the profile began, if it had to restart under another."""
 
@@ -84,3 +87,12 @@ class ProfileSummary(msgspec.Struct, frozen=True, kw_only=True):
         if missing := ", ".join(f"{name} ({reason})" for name, reason in self.not_sampled.items()):
             sentences.append(f"Not sampled: {missing}")
         return sentences
+
+
+class _Session(msgspec.Struct):
+    summary: ProfileSummary | None = msgspec.field(default=None, name=SUMMARY_FIELD)
+
+
+def summary_of(session_json: bytes) -> ProfileSummary | None:
+    """Return the summary in a `profile.pyisession`; None for the profile of a program. Raises ValueError."""
+    return msgspec.json.decode(session_json, type=_Session).summary

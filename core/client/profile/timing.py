@@ -12,17 +12,23 @@ from core.analysis.statistics import RECENT_CYCLES, in_condition, under
 from core.client.alerts import next_bar_s
 from core.client.profile.gathered import UsualCycle
 from core.client.pushes import SwarmNews
+from core.client.swarm_facts import market_of
 from core.market.pace import parse_pace
 from core.model.node_status import Duty
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles
 from core.runtime.settings import Settings
 from core.state.order_terms import deadlines_of
+from core.tracing.thread_sampling import FULL_SAMPLING_NS
 
 SLOWDOWN: Final = 3.0
 """The factor by which sampling is assumed to slow computing. Cycles were measured to take up to this much longer."""
 LEADERS_SHARE_MIN: Final = 0.3
 """The leader is assumed to do at least this share of the computing on a cycle's path."""
+UNRESTED_MS: Final = 4 * FULL_SAMPLING_NS / 1e6
+"""How long a cycle can be sampled without rests: in the strategy, the leader, a voter and the gateway."""
+RESTED_DELAY: Final = 1 / 3
+"""After that, sampling adds at most this share, because a rest is at least three times as long as a slice."""
 OVERDUE_S: Final = 10.0
 USUAL_CYCLES_MIN: Final = 3
 
@@ -71,17 +77,34 @@ def usual_cycle(snapshot: SwarmSnapshot, toggles: Toggles) -> UsualCycle | None:
 
 
 def risk_of_expiry(snapshot: SwarmSnapshot, settings: Settings) -> str:
-    """Return a refusal if sampling could keep orders from reaching the venue within their lifetime; otherwise empty."""
+    """Return a refusal if sampling could keep orders from reaching the venue in time; otherwise empty.
+
+    An order expires at the end of its lifetime, and on a live market also when the next bar closes.
+    """
     cycles = _recent(snapshot, snapshot.toggles)
     if not cycles:
         return ""
+    computing_ms = median(each.wall_ms if each.cpu_ms is None else each.cpu_ms for each in cycles) / LEADERS_SHARE_MIN
     usual_ms = median(stage_times_ms(CONSENSUS, cycles)) + median(stage_times_ms(ORDERS, cycles))
-    leaders_cpu_ms = median(record.wall_ms if record.cpu_ms is None else record.cpu_ms for record in cycles)
-    computing_ms = min(usual_ms, leaders_cpu_ms / LEADERS_SHARE_MIN)
     lifetime_ms = deadlines_of(settings, len(snapshot.instruments)).lifetime_ms
-    if usual_ms + (SLOWDOWN - 1) * computing_ms < lifetime_ms:
-        return ""
-    return (
-        f"not profiling, because orders could expire: consensus and orders take {usual_ms / 1e3:.1f} s of an order's "
-        f"{lifetime_ms / 1e3:.1f} s, and sampling slows them; press b and p first, or raise order_lifetime_s"
-    )
+    if _sampled_ms(usual_ms, computing_ms) >= lifetime_ms:
+        return (
+            f"not profiling, because orders could expire: consensus and orders take {usual_ms / 1e3:.1f} s of an "
+            f"order's {lifetime_ms / 1e3:.1f} s, and sampling slows them; press b and p first, or raise "
+            "order_lifetime_s"
+        )
+    market = market_of(snapshot)
+    after_close_ms = [(each.bars_ms or 0.0) + each.wall_ms for each in cycles]
+    # If every cycle is late already, only a profile can show why.
+    if market is not None and min(after_close_ms) < market.step_ms <= _sampled_ms(median(after_close_ms), computing_ms):
+        return (
+            f"not profiling, because orders could expire: a cycle ends {median(after_close_ms) / 1e3:.1f} s into a bar "
+            f"of {market.step_ms / 1e3:g} s, and sampling slows it; profile with longer bars, or on a recording"
+        )
+    return ""
+
+
+def _sampled_ms(usual_ms: float, computing_ms: float) -> float:
+    """Return how long work that usually takes `usual_ms` may take while it is sampled."""
+    slowed_ms = (SLOWDOWN - 1) * min(usual_ms, computing_ms)
+    return usual_ms + min(slowed_ms, UNRESTED_MS + RESTED_DELAY * usual_ms)

@@ -60,6 +60,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.results.pnl import trading_parts
     from core.report.document import document_of, document_without_timing
     from core.report.evidence import TooFewCyclesError, read_evidence
+    from core.report.export import stored_functions
     from core.report.report import make_report, to_dict, trading_fields
     from core.report.slow_causes import read_slow_causes
     from core.runtime.hosts.records import Part
@@ -89,7 +90,9 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
         slow = read_slow_causes(found.session, condition=evidence.condition)
     report = make_report(evidence, days, trading.earned, trading.bot)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
-    document = document_of(report, slow, ledger=trading.sections)
+    document = document_of(
+        report, slow, functions=stored_functions(session, evidence.end.loop), ledger=trading.sections
+    )
     return _write(document, lambda: to_dict(report) | _slow_field(slow), about, arguments, console)
 
 

@@ -15,7 +15,7 @@ import msgspec
 
 from core.analysis.experiment_log import read_experiments
 from core.client.place import append_experiment
-from core.client.profile_snapshot import write_export
+from core.client.profile_snapshot import TRACE_FILE, write_export
 from core.client.pushes import CYCLES_KEPT, EVENTS_KEPT
 from core.client.source import program_snapshot
 from core.model.messages import cycle_from_dict
@@ -169,7 +169,7 @@ class ProgramSource:
     async def trace(self) -> SwarmTrace:
         return SwarmTrace(msgspec.convert(await self._request(Action.TRACE), tuple[CycleTrace, ...]))
 
-    async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
+    async def export_profile(self, directory: Path, seconds: float) -> Path:
         """Export the profile and return its folder.
 
         The export has no stack samples if this monitor is read-only or the program has ended.
@@ -180,8 +180,8 @@ class ProgramSource:
             trace, seen = await self.trace(), self._latest
             while self._latest is seen and not self._listening.done():  # The trace may name spans of the next update.
                 await asyncio.sleep(0.02)
-            files["trace.json"] = chrome_trace(trace, self.program.loop.spans).encode()
-        return await asyncio.to_thread(write_export, directory, before, None, svg, files)
+            files[TRACE_FILE] = chrome_trace(trace, self.program.loop.spans).encode()
+        return await asyncio.to_thread(write_export, directory, before, files)
 
     def keep_experiment(self, values: dict[str, Any]) -> None:
         append_experiment(self.session.experiments_file, values)

@@ -8,7 +8,6 @@ from typing import Final
 
 from core.analysis.captions import CaptionKind
 from core.analysis.results.table import ResultRow, Results
-from core.client.profile_snapshot import add_to_index
 from core.model.loop import Loop
 from core.report.layout import Block, Document, Headline, Items, ReportTable, Section, to_markdown
 from core.report.results.row_text import (
@@ -111,4 +110,3 @@ def write_results(folder: Path, results: Results, loop: Loop, captions: Sequence
     (folder / "results.md").write_text(to_markdown(document), encoding="utf-8")
     values = [row for table in results_values(results, loop) for row in table]
     write_table(folder / "results.csv", list(values[0]), [list(row.values()) for row in values])
-    add_to_index(folder, ("results.md", "results.csv"))

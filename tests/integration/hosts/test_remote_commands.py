@@ -142,7 +142,7 @@ async def commands(logs: Path) -> None:
     async with linked(session_of(swarm.operator)) as monitor:
         await until(lambda: monitor.snapshot().leader is not None, NO_TIMEOUT)
         assert set(monitor.snapshot().hosts) >= {"node-0", "gateway"}
-        assert (await monitor.export_profile(home / "profiles", "", 0.3) / "profile.folded").exists()
+        assert (await monitor.export_profile(home / "profiles", 0.3) / "profile.html").exists()
     assert "replicates" in await run("experiment", "aa", "--attach", "--replicates", 6)
     await run("report", "--json", home / "report.json")
     assert list((session_of(swarm.operator).directory / "fetched").rglob("recording.duckdb"))

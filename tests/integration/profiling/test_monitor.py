@@ -64,8 +64,8 @@ def test_monitors_switch_export_and_stop_a_program(folder):
             await operator.press("t")
             await until(lambda: watcher.cycles and watcher.cycles[-1].toggles.switch_t)
             await until(lambda: collector.observation.samples.inside)
-            exported = await operator.export_profile(folder / "profiles", "<svg/>", 0.1)
-            assert "Bot.step" in (exported / "profile.txt").read_text(encoding="utf-8")
+            exported = await operator.export_profile(folder / "profiles", 0.1)
+            assert "Bot.step" in (exported / "profile.html").read_text(encoding="utf-8")
             assert ProfileSession.load(exported / "profile.pyisession").root_frame().time > 0
             assert "bot:fetch" in (exported / "trace.json").read_text(encoding="utf-8")
             await operator.close()

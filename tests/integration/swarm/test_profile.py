@@ -13,7 +13,7 @@ from pyinstrument.session import Session as ProfileSession
 
 from core.analysis.stages import STAGES, plain_name
 from core.model.toggles import BASELINE, OPTIMISED
-from core.tracing.stacks import flame
+from core.tracing.stacks import flame_of_session
 from tests.support.causes import profile_hook
 from tests.support.cycle_profile import times_ms
 from tests.support.processes.swarm import running_swarm
@@ -71,25 +71,16 @@ def test_a_pair_of_profiles_names_functions_and_puts_the_toggles_back(tmp_path: 
         async with running_swarm(tmp_path, toggles="optimised") as swarm:
             await swarm.cycles(5)
             told: list[str] = []
-            folder, diff = await swarm.client.export_pair(
-                tmp_path / "profiles", "<svg/>", 3.0, BASELINE, OPTIMISED, told.append
-            )
+            folder, diff = await swarm.client.export_pair(tmp_path / "profiles", 3.0, BASELINE, OPTIMISED, told.append)
             assert told == []
             assert swarm.client.snapshot().toggles == OPTIMISED
             names = {path.relative_to(folder).as_posix() for path in folder.rglob("*")}
-            assert names >= {
-                "a/profile.folded",
-                "b/profile.html",
-                "diff.csv",
-                "spans.csv",
-                "spans.parquet",
-                "screen.svg",
-            }
+            assert names >= {"a/profile.pyisession", "b/profile.html", "diff.csv"}
             assert diff.first_decisions > 0
             assert diff.second_decisions > 0
             assert any("socket.sendto" in each.function and each.change_us < 0 for each in diff.functions)
-            sampled = flame((folder / "b" / "profile.folded").read_bytes())
-            assert {stage.name for stage in sampled.below[0].below} >= {"consensus (QUIC)", "patterns (DTW)"}
+            sampled = flame_of_session((folder / "b" / "profile.pyisession").read_bytes())
+            assert {stage.name for stage in sampled.below} >= {"consensus (QUIC)", "patterns (DTW)"}
             await swarm.cycles(3)
             assert swarm.client.cycles[-1].toggles == OPTIMISED
 

@@ -114,10 +114,10 @@ def test_a_whole_sitting(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             terminal.send(b"RR")
             wait(terminal, lambda: "HALTED" not in terminal.text(), 60, "trading resumes")
             terminal.send(b"e")
-            wait(terminal, lambda: list(home.glob("profiles/*/spans.csv")), 60, "the profile folder")
+            wait(terminal, lambda: list(home.glob("profiles/*/report.html")), 60, "the profile folder")
             (folder,) = home.glob("profiles/*")
             names = {path.name for path in folder.iterdir()}
-            assert names >= {"profile.html", "profile.speedscope.json", "profile.pyisession", "spans.csv", "screen.svg"}
+            assert names >= {"report.html", "profile.html", "profile.pyisession", "trace.json"}
             terminal.send(b"q")
             wait(terminal, lambda: "keep trading" in terminal.text(), 60, "the question")
             terminal.send(b"k")

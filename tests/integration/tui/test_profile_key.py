@@ -72,7 +72,7 @@ def test_a_profile_waits_for_a_distant_cycle_excludes_it_and_names_a_lost_member
             lost = f"node-{(await swarm.leader() + 1) % 4}"
             with swarm.cut(lost, ["test"]):
                 await until(lambda: not all(node.reachable for node in swarm.snapshot().nodes), what="the lost link")
-                summary = json.loads((await swarm.client.profile(2.0))["files"]["profile.json"])
+                summary = json.loads((await swarm.client.profile(2.0))["files"]["profile.pyisession"])["tradetui"]
             assert summary["cycles"] == 1
             assert list(summary["not_sampled"]) == [lost]
             await until(lambda: swarm.last_cycle > last, what="the cycle after the profile")

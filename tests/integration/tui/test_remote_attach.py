@@ -74,7 +74,7 @@ async def an_observer_changes_nothing(swarm: RunningSwarm) -> None:
         assert looks_on in await refused(lambda: observer.set_fault(2, Fault.SILENT))
         assert looks_on in await refused(observer.take_control)
         await until(lambda: observer.snapshot().leader is not None, what="a leader for requests that are sent once")
-        assert looks_on in await refused(lambda: observer.export_profile(swarm.session.directory, "", 0.1))
+        assert looks_on in await refused(lambda: observer.export_profile(swarm.session.directory, 0.1))
         members = await observer.ask_leader(Control.CHANGE_MEMBERS, {"change": b""})
         assert looks_on in members["text"]
         assert "machine" in await refused(lambda: observer.kill_node(0))

@@ -7,8 +7,10 @@ a real swarm, so that the screens can be tested and drawn without starting one.
 from __future__ import annotations
 
 import asyncio
+import tempfile
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import cache
 from pathlib import Path
 
 import numpy as np
@@ -44,6 +46,7 @@ from core.tracing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
 from core.tracing.rounds.model import MeasuredRounds
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
+from tests.support.cycle_profile import files_of
 from tests.support.tui.rounds import invented_round
 from tests.support.tui.signals import FakeSignals
 from tests.support.tui.traces import InventedTracer
@@ -351,6 +354,12 @@ def empty_snapshot() -> SwarmSnapshot:
     )  # fmt: skip
 
 
+@cache
+def _working_directory() -> tempfile.TemporaryDirectory[str]:
+    """Return the folder that stands in for a monitor's working directory, so that no test writes into the checkout."""
+    return tempfile.TemporaryDirectory()
+
+
 class FakeClient:
     """A `SwarmClient` over a FakeSession (or a fixed snapshot); remembers what it was asked."""
 
@@ -372,7 +381,6 @@ class FakeClient:
         self.histories: dict[str, OrderHistory] = {}
         self.export_gate: asyncio.Event | None = None
         self.export_error: Exception | None = None
-        self.svg = ""
         self.stopped = self.closed = False
         self.signals = FakeSignals(list(PRICES), lambda: session.cycles[-1].step if session and session.cycles else 0)
 
@@ -507,28 +515,27 @@ class FakeClient:
         self.pressed.append(f"close {len(instruments)}")
         return (await self.change_trading(TradingState.REDUCING, reason)).swarm
 
-    async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
+    async def export_profile(self, directory: Path, seconds: float) -> Path:
         self.exports.append((directory, seconds))
-        self.svg = svg
         if self.export_gate is not None:
             await self.export_gate.wait()
         if self.export_error is not None:
             raise self.export_error
-        return directory / "20251115-143000"
+        folder = Path(_working_directory().name) / directory / "20251115-143000"
+        folder.mkdir(parents=True, exist_ok=True)
+        return folder
 
     async def export_pair(
         self,
         directory: Path,
-        svg: str,
         seconds: float,
         first: Toggles,
         second: Toggles,
         tell: Callable[[str], None],
     ) -> tuple[Path, PairDiff]:
-        folder = await self.export_profile(directory, svg, seconds)
+        folder = await self.export_profile(directory, seconds)
         sides = [
-            LeaderProfile(toggles, {"profile.folded": text}, 640)
-            for toggles, text in ((first, FOLDED_A), (second, FOLDED_B))
+            LeaderProfile(toggles, files_of(text), 640) for toggles, text in ((first, FOLDED_A), (second, FOLDED_B))
         ]
         diff = difference(*sides)
         write_pair(folder, *sides, diff)

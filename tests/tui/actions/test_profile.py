@@ -3,27 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import json
-from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from core.client.client import SwarmClient
 from core.model.toggles import BASELINE, OPTIMISED
-from core.tracing.cycle_trace import SwarmTrace
-from tests.support.tui.fixtures import FOLDED_A, FakeSession
+from tests.support.cycle_profile import write_profile
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.actions.profile import profile_shown
 
 
-def test_the_export_has_the_leaders_toggles_and_not_those_of_an_older_snapshot(tmp_path):
-    client = Mock(read_only=False, snapshot=FakeSession(cycles=3).snapshot, _known_settings=lambda: None)
-    client._news = client
-    client.trace = AsyncMock(return_value=SwarmTrace(()))
-    client.profile = AsyncMock(return_value={"files": {"profile.folded": FOLDED_A}, "toggles": OPTIMISED.as_dict()})
-    folder = asyncio.run(SwarmClient.export_profile(client, tmp_path, "", 0.0))
-    assert json.loads((folder / "toggles.json").read_bytes())["toggles"] == OPTIMISED.as_dict()
-    assert profile_shown(folder, None, BASELINE).title.endswith("all on")
+def test_a_profile_has_the_toggles_of_its_cycles_and_not_those_of_the_moment(tmp_path):
+    write_profile(tmp_path, {"orders;gateway;check": 1}, toggles=OPTIMISED.as_dict())
+    assert profile_shown(tmp_path, None, BASELINE).title.endswith("all on")
 
 
 @pytest.mark.slow

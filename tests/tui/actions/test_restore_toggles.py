@@ -42,7 +42,6 @@ class Swarm(FakeClient):
     async def export_pair(
         self,
         directory: Path,
-        svg: str,
         seconds: float,
         first: Toggles,
         second: Toggles,

@@ -19,7 +19,7 @@ def answer_rows(graph: FlameGraph, width: int) -> list[Row]:
     """Return the slowest stage, process and causes, or how two profiles differ, and who was not sampled."""
     summary = graph.summary
     if summary is not None and not summary.cycles:
-        rows = [_strong("No cycle ran while sampling. processes.html has what each process did.")]
+        rows = [_strong("No cycle ran while sampling. profile.html has what each process did.")]
     elif not graph.folded.total_us:
         rows = [_strong("No work was sampled: the loop was waiting all the time.")]
     elif graph.pair is not None:

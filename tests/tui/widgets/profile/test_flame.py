@@ -13,7 +13,7 @@ from core.client.profile.gathered import Unsampled
 from core.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
 from core.model.toggles import BASELINE, OPTIMISED
 from core.tracing.stacks import flame
-from tests.support.cycle_profile import write_profile
+from tests.support.cycle_profile import files_of, write_profile
 from tests.support.program import WMA, FakeProgram
 from tests.support.tui.fixtures import FOLDED_A, FOLDED_B, FakeSession
 from tests.support.tui.pilot import monitor, settle
@@ -54,7 +54,7 @@ def explore(body, folded=FOLDED_B, before=(), shown=None, size=(80, 24)):
 def test_it_opens_after_an_export_and_names_the_folder(before):
     async def body(app, press, pilot):
         text = await press()
-        assert f"Saved in {FOLDER}" in text
+        assert f"Open {FOLDER}/report.html" in text
         assert "Hottest functions" in text
         assert "best_matches dtw_batch.py:44" in text
         assert not app.screen.query("Toast")
@@ -66,7 +66,7 @@ def test_an_open_dialog_stays_open():
     async def body(app, press, pilot):
         assert isinstance(app.screen, HelpScreen)
         assert str(FOLDER) in await press()
-        assert "Saved in" in await press("escape", "5", "tab")
+        assert "report.html" in await press("escape", "5", "tab")
 
     explore(body, before=("question_mark",))
 
@@ -135,9 +135,7 @@ def test_the_users_own_keys_move_the_cursor_and_are_shown():
 
 
 def test_a_pair_gives_the_change_in_text(tmp_path):
-    sides = [
-        LeaderProfile(t, {"profile.folded": text}, 640) for t, text in ((BASELINE, FOLDED_A), (OPTIMISED, FOLDED_B))
-    ]
+    sides = [LeaderProfile(t, files_of(text), 640) for t, text in ((BASELINE, FOLDED_A), (OPTIMISED, FOLDED_B))]
     write_pair(tmp_path, *sides, difference(*sides))
 
     async def body(app, press, pilot):

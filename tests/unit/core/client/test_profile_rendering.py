@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import pytest
+from pyinstrument.renderers import ConsoleRenderer
 from pyinstrument.session import Session as ProfileSession
 
 from core.client.profile_rendering import pack_session, render_in_child
 from core.profiling import messages
-from core.profiling.samples import profile_files
+from core.profiling.samples import SampleTotals, profile_files
 from core.tracing.rendering import library_files, render
 
 SITE = "/venv/lib/python3.11/site-packages"
@@ -18,6 +20,11 @@ SITE = "/venv/lib/python3.11/site-packages"
 
 def frames(file: str, *names: str) -> list[str]:
     return [f"{name}\0{file}\0{line}\1l7" for line, name in enumerate(names, 1)]
+
+
+def as_text(files: dict[str, bytes]) -> str:
+    session = ProfileSession.from_json(json.loads(files["profile.pyisession"]))
+    return ConsoleRenderer(unicode=True, color=False).render(session)
 
 
 def installed_session() -> ProfileSession:
@@ -40,7 +47,7 @@ def installed_session() -> ProfileSession:
 
 def test_installed_own_code_is_shown_and_libraries_are_folded() -> None:
     files = render(installed_session())
-    text = files["profile.txt"].decode()
+    text = as_text(files)
     assert all(name in text for name in ("coordinate  core/node/leader/cycle.py:2", "propose", "signal_b", "transmit"))
     assert "inner_b" not in text
     folded_files = [f"{SITE}/aioquic/connection.py", "/usr/lib/python3.11/threading.py"]
@@ -71,6 +78,11 @@ def test_truncated_samples_are_reported() -> None:
 def test_an_installed_program_is_not_folded_as_a_library() -> None:
     own = [messages.Frame(f"bot.main:step_{k}", f"{SITE}/bot/main.py", k, "framework") for k in range(1, 6)]
     library = [messages.Frame(f"pandas.core:inner_{k}", f"{SITE}/pandas/core.py", k, "library") for k in range(1, 6)]
-    text = asyncio.run(profile_files({(*own, *library): 10**9}, "bot"))["profile.txt"].decode()
+    totals = SampleTotals()
+    totals.add(SimpleNamespace(spots_ns=(), stacks=[messages.Stack(True, (*own, *library), 40, 10**9, 10**9)]))
+    files = asyncio.run(profile_files(totals, [SimpleNamespace(wall_ms=8.0, cpu_ms=2.0)], "bot"))
+    text = as_text(files)
+    assert "Samples:  40" in text
+    assert "CPU time: 0.250" in text
     assert "step_3  bot/main.py:3" in text
     assert "inner_3" not in text

@@ -10,7 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import duckdb
 import pytest
 
 import core.analysis.experiment_run
@@ -21,12 +20,12 @@ from core.client.profile_snapshot import (
     write_export,
     write_pair,
     write_spans,
-    write_spans_parquet,
 )
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import NAMES
 from core.model.toggles import BASELINE, OPTIMISED, Toggles, pressed
 from core.tracing.stacks import flame, fold, frame_name, self_times_us, stacks
+from tests.support.cycle_profile import files_of
 from tests.support.tui.fixtures import FakeSession
 
 RUN = "run\x00/home/x/core/loop.py\x0010\x01l12"
@@ -67,7 +66,7 @@ def test_what_is_no_folded_stack_is_refused() -> None:
 
 
 def side(toggles: Toggles, decisions: int, text: bytes) -> LeaderProfile:
-    return LeaderProfile(toggles, {"profile.folded": text}, decisions)
+    return LeaderProfile(toggles, files_of(text), decisions)
 
 
 def test_the_difference_is_by_decision_and_the_largest_comes_first(tmp_path: Path) -> None:
@@ -83,22 +82,22 @@ def test_the_difference_is_by_decision_and_the_largest_comes_first(tmp_path: Pat
     write_pair(tmp_path, first, second, diff)
     rows = list(csv.reader((tmp_path / "diff.csv").open()))
     assert rows[1] == ["encode", "100.0", "10.0", "-90.0"]
-    assert (tmp_path / "b" / "profile.folded").read_bytes() == second.files["profile.folded"]
-    index = (tmp_path / "README.md").read_text(encoding="utf-8")
-    assert "`a/` with all off and `b/` with all on" in index
-    assert index.count("`flamegraph.pl`") == 2
-    assert "| `diff.csv` |" in index
+    assert (tmp_path / "b" / "profile.pyisession").read_bytes() == second.files["profile.pyisession"]
     with pytest.raises(ValueError, match="no decision"):
         difference(side(BASELINE, 0, b"a 1\n"), second)
-    with pytest.raises(ValueError, match="named"):
-        write_pair(tmp_path / "x", LeaderProfile(BASELINE, {"../evil": b""}, 1), second, diff)
+
+
+def test_an_export_has_only_the_known_files_of_those_that_a_process_sent(tmp_path: Path) -> None:
+    files = dict.fromkeys(("profile.html", "profile.folded", "../other"), b"")
+    folder = write_export(tmp_path, FakeSession(cycles=3).snapshot(), files)
+    assert {path.name for path in tmp_path.rglob("*")} == {folder.name, ".gitignore", "profile.html"}
 
 
 def test_an_export_leaves_a_git_repository_clean(tmp_path: Path) -> None:
     subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
     (tmp_path / "profiles").mkdir()
     (tmp_path / "profiles" / "mine.txt").touch()
-    write_export(tmp_path / "profiles", FakeSession(seed=3, cycles=20).snapshot(), None, "<svg/>", {"profile.txt": b""})
+    write_export(tmp_path / "profiles", FakeSession(seed=3, cycles=20).snapshot(), {"profile.html": b""})
     status = subprocess.check_output(["git", "status", "--porcelain", "-uall"], cwd=tmp_path, text=True)
     assert status == "?? profiles/mine.txt\n"
 
@@ -198,16 +197,3 @@ def test_spans_are_those_of_compiled_kernels_unless_there_are_no_others(tmp_path
     mixed = replace(snapshot, cycles=(*in_numpy[:5], *snapshot.cycles[5:]))
     assert cycles_of(mixed) == ["15"] * (len(NAMES) + 1)
     assert cycles_of(replace(snapshot, cycles=in_numpy)) == ["20"] * (len(NAMES) + 1)
-
-
-def test_spans_as_parquet_hold_what_the_csv_holds(tmp_path: Path) -> None:
-    write_spans(tmp_path / "it's.csv", FakeSession(seed=3, cycles=20).snapshot())
-    write_spans_parquet(tmp_path / "it's.csv", tmp_path / "it's.parquet")
-    with duckdb.connect() as database:
-        found = database.execute(
-            "SELECT span, cycles, exclusive_ms FROM read_parquet(?)", [str(tmp_path / "it's.parquet")]
-        )
-        rows = found.fetchall()
-    assert [row[0] for row in rows] == [*NAMES, "untimed"]
-    with (tmp_path / "it's.csv").open() as file:
-        assert [float(row["exclusive_ms"]) for row in csv.DictReader(file)] == [row[2] for row in rows]

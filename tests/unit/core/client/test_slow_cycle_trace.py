@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import random
-from contextlib import closing
 from itertools import combinations
 
 import pytest
@@ -14,8 +12,6 @@ from msgspec.structs import replace
 from core.client.slow_cycle_trace import slow_cycle_trace
 from core.model.traced_cycles import CycleCause, Segment, StageCall
 from core.recorder.process import recording_file
-from core.recorder.recording import SessionRecording
-from core.recorder.replay import Replay
 from tests.support.command_line import said
 from tests.support.sessions.traced import add_traced, alter, slow, untraced_program, usual
 
@@ -65,20 +61,6 @@ def test_slices_of_one_track_nest_and_none_is_lost():
 def test_a_segment_shorter_than_a_microsecond_needs_no_extra_track():
     path = tuple(Segment(*each, CycleCause.DISK, "program") for each in ((0, 5_000), (5_000, 5_100), (5_100, 9_000)))
     assert len({each["tid"] for each in slices(slow_cycle_trace([replace(usual(1), path=path)]))}) == 2
-
-
-@pytest.mark.slow
-def test_a_snapshot_has_the_trace_or_says_why_not(tmp_path):
-    path = recording_file(untraced_program().record(tmp_path, 30))
-    add_traced(path, [slow(20)])
-    with closing(SessionRecording(path, read_only=True)) as recording:
-        replay = Replay(recording, 0.0)
-        early = asyncio.run(replay.export_profile(tmp_path / "early", "", 0.0))
-        replay.seek_to_cycle(20)
-        late = asyncio.run(replay.export_profile(tmp_path, "", 0.0))
-    assert "no cycle had been traced" in (early / "README.md").read_text(encoding="utf-8")
-    assert "| `slow_cycles.json` |" in (late / "README.md").read_text(encoding="utf-8")
-    assert (late / "slow_cycles.json").read_text(encoding="utf-8") == slow_cycle_trace([slow(20)])
 
 
 @pytest.mark.slow

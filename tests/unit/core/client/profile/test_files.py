@@ -2,10 +2,16 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+from core.client.profile import files as files_module
 from core.client.profile.files import profile_files
-from core.client.profile.gathered import Gathered, Unsampled
+from core.client.profile.gathered import Gathered, Unsampled, summary_of
+from core.client.profile.join import Member
 from core.model.toggles import BASELINE
-from tests.support.cycle_profile import packed_samples
+from core.model.traced_cycles import CycleCause, Segment
+from core.tracing.profile.messages import SampledCycle
+from tests.support.cycle_profile import MS, packed_samples
 
 
 def test_without_a_cycle_the_export_has_each_process_and_says_who_is_missing():
@@ -22,13 +28,35 @@ def test_without_a_cycle_the_export_has_each_process_and_says_who_is_missing():
         unsampled={100: Unsampled.SILENT},
     )
     files = profile_files(gathered)
-    assert json.loads(files["profile.json"])["not_sampled"] == {
+    assert summary_of(files["profile.pyisession"]).not_sampled == {
         "node-1": "malformed samples",
         "gateway": "down or frozen",
     }
-    assert b"Critical path, all off. No cycle ran while sampling" in files["profile.txt"]
-    assert [line.rpartition(" ")[0] for line in files["processes.folded"].decode().splitlines()] == [
+    assert b"Each process, all off. No cycle ran while sampling" in files["profile.html"]
+    assert [line.rpartition(" ")[0] for line in files["profile.folded"].decode().splitlines()] == [
         "processes;gateway;[not sampled, down or frozen]",
         "processes;node-0 (leader);apply machine.py:7",
         "processes;node-1;[not sampled, malformed samples]",
     ]
+
+
+def test_the_header_has_the_cpu_time_and_the_samples_of_the_path(monkeypatch):
+    work = ["core/state/machine.py:apply"]
+    gathered = Gathered(
+        leader=0,
+        gateway=100,
+        names={0: "node-0"},
+        toggles=BASELINE.as_dict(),
+        cycles=[SampledCycle(1, 0, 10 * MS, [], 1)],
+        usual=None,
+        clocks={},
+        excerpts=[{}],
+        samples={0: packed_samples([(0, 1, 1, work), (1, 2, 1, work), (2, 3, 1, work), (20, 21, 1, work)])},
+        unsampled={},
+    )
+    path = [Segment(0, 3 * MS, CycleCause.COMPUTING, "node-0"), Segment(3 * MS, 10 * MS, CycleCause.DISK, "node-0")]
+    monkeypatch.setattr(
+        files_module, "_path_and_members", lambda _, processes, *rest: (path, {"node-0": Member(processes[0], 0)})
+    )
+    session = json.loads(profile_files(gathered)["profile.pyisession"])
+    assert (session["duration"], session["cpu_time"], session["sample_count"]) == pytest.approx((0.01, 0.003, 3))

@@ -44,8 +44,15 @@ def test_a_profile_waits_for_a_slow_pace(snapshot, since_s):
 def test_a_profile_is_refused_only_if_computing_could_outlast_the_orders(snapshot):
     def risk(cpu_ms):
         last = snapshot.cycles[-1]
-        slow = replace(last, inclusive_ms=last.inclusive_ms * 4_000 / last.wall_ms, cpu_ms=cpu_ms)
+        slow = replace(last, inclusive_ms=last.inclusive_ms * 7_500 / last.wall_ms, cpu_ms=cpu_ms)
         return risk_of_expiry(replace(snapshot, cycles=(slow,)), load_settings())
 
     assert "orders could expire" in risk(cpu_ms=2_000)
-    assert risk(cpu_ms=100) == ""
+    assert risk(cpu_ms=10) == ""
+
+
+@pytest.mark.parametrize(("cycle_ms", "is_refused"), [(200, False), (700, True), (1_500, False)])
+def test_a_profile_is_refused_if_it_could_push_punctual_orders_past_the_next_bar(snapshot, cycle_ms, is_refused):
+    cycle = replace(snapshot.cycles[-1], wall_ms=cycle_ms, cpu_ms=cycle_ms / 2, bars_ms=50)
+    live = with_nodes(replace(snapshot, cycles=(cycle,)), market=MarketStatus(1_000, 0, 0, 0, 0))
+    assert ("into a bar of 1 s" in risk_of_expiry(live, load_settings())) == is_refused
