@@ -23,9 +23,8 @@ from core.model.toggles import parse_toggles
 from core.runtime.project.importing import project_modules
 from core.strategy.api import Strategy
 from core.strategy.load import with_prefixes
-from core.strategy.repeat.check import RepeatCheck
+from core.strategy.repeat.check import RepeatCheck, cannot_be_passed
 from core.strategy.repeat.messages import Repetition, Setup, Subject
-from core.strategy.repeat.process import cannot_be_passed
 from core.strategy.repeat.wording import Wording
 from core.strategy.user.stopwatch import Stopwatch
 

@@ -1,6 +1,6 @@
 """The entry point of a child of the repeat check. Like the trial's, it imports neither the settings nor numba.
 
-Its argument is a scratch folder with the pickles `subject` and, after a byte on standard input, `job`. It writes the
+Its first argument is a scratch folder with the pickle `subject`. It writes the result of its job there, as the
 pickle `result`. The end of its standard input ends it, and it never runs the strategy's `atexit` handlers.
 """
 
@@ -72,6 +72,7 @@ def _follow_parent(pipe: int, has_job: threading.Event, folder: Path) -> None:
 
 
 def main() -> None:
+    job_file = int(sys.argv.pop())
     folder = Path(sys.argv.pop())
     has_job = threading.Event()
     threading.Thread(target=_follow_parent, args=(os.dup(0), has_job, folder), daemon=True).start()
@@ -84,7 +85,7 @@ def main() -> None:
     confinement = Confinement(str(folder))
     loader = Loader(subject)
     has_job.wait()
-    with (folder / "job").open("rb") as file:
+    with open(job_file, "rb") as file:
         job = pickle.load(file)
     result = loader.unpicklable or _result_of(job, Replayer(loader, job.setup, confinement, clock))
     (folder / "result").write_bytes(pickle.dumps(result))

@@ -93,9 +93,9 @@ def _discard(*descriptors: int) -> None:
 
 
 def main() -> None:
-    request = msgspec.json.decode(sys.argv.pop(), type=Request)
     inputs_file = int(sys.argv.pop())
     report_file = int(sys.argv.pop())
+    request = msgspec.json.decode(sys.argv.pop(), type=Request)
     sys.path += [folder for folder in request.search_path if folder not in sys.path]
     sys.dont_write_bytecode = True  # A run in place leaves nothing in the user's project.
     postpone(TRADING)  # For one call of `market.indicators`, numpy is faster than loading a kernel.

@@ -1,7 +1,7 @@
 """What a command and the child process of its trial send each other.
 
 The request is on the child's command line. The child appends its whole report to an unnamed file at each change, so the
-last line survives a crash. The inputs are a pickle in another unnamed file, and a byte on standard input announces it.
+last line survives a crash. The inputs are the child's job (`core.strategy.child_process`).
 """
 
 from __future__ import annotations

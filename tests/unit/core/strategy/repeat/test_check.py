@@ -17,8 +17,8 @@ from core.backtest import repeat
 from core.commands.new import new_strategy
 from core.public.tradetui import backtest
 from core.strategy.api import Strategy
+from core.strategy.child_process import ChildProcess
 from core.strategy.repeat.confinement import landlock_version
-from core.strategy.repeat.process import ChildProcess
 from tests.support.market.backtests import day
 from tests.support.paths import REPOSITORY
 
