@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from core.analysis.periods import mixed_periods_text
 from core.analysis.promptness import Fills
 from core.analysis.stages import plain_name
 from core.model.records import CycleRecord
@@ -28,7 +29,9 @@ def cycle_sections(report: Report) -> tuple[Section, ...]:
 
 def footing(report: Report) -> str:
     """Name the cycles of the report's profile."""
-    return f"{len(report.evidence.cycles):,} cycles with {report.evidence.in_words(report.evidence.toggles)}"
+    evidence = report.evidence
+    load = ", from periods under different load" if mixed_periods_text(evidence.cycles) else ""
+    return f"{len(evidence.cycles):,} cycles with {evidence.in_words(evidence.toggles)}{load}"
 
 
 def _operations(report: Report) -> Section:

@@ -9,6 +9,7 @@ from typing import Final
 import numpy as np
 
 from core.analysis.experiments.fills import fill_time_text
+from core.analysis.periods import mixed_periods_text
 from core.analysis.promptness import Fills
 from core.analysis.ratios import change_text
 from core.analysis.results.change import UNDISTURBED
@@ -132,6 +133,8 @@ def _one_setting(cycles: Sequence[CycleRecord], table: ResultTable, loop: Loop) 
     headline = f"The bottleneck is {name}: {share:.0%} of the cycle."
     setting = f" with {loop.in_words(cycles[-1].toggles)}" if loop.keys else ""
     caption = f"Mean of {counted(len(cycles), 'cycle')}{setting}{_under(table)}."
+    if mixed := mixed_periods_text(cycles):
+        caption += f" {mixed}"
     return Headline(headline), stage_picture(cycles, loop.spans, caption), cycle_tiles(cycles, loop)
 
 

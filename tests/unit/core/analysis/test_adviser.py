@@ -7,8 +7,9 @@ from itertools import groupby
 
 import pytest
 
-from core.analysis.adviser import AdviceTracker, Goal, advise
+from core.analysis.adviser import AdviceTracker, Goal, advise, estimate_gains
 from core.analysis.statistics import span_table
+from core.analysis.what_if import batch_of, what_if
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, OPTIMISED, pressed
 from tests.support.recorded.key_gains import combinations, measured_gain, snapshot_of
@@ -33,6 +34,15 @@ def test_the_advised_key_gains_nearly_as_much_as_the_best_that_keeps_fills_promp
     prompt = [each for each in candidates(name) if measured_gain(name, each, "fill_ms") >= 0.95]
     assert key in prompt
     assert measured_gain(name, key) >= 0.8 * max(measured_gain(name, each) for each in prompt)
+
+
+@pytest.mark.parametrize("name", combinations())
+def test_no_estimate_exceeds_its_upper_limit(name):
+    snapshot = snapshot_of(name)
+    cycles = snapshot.cycles
+    table = span_table(cycles)
+    for key, gains in estimate_gains(cycles, table, snapshot).items():
+        assert gains[Goal.CYCLE] <= what_if(table, snapshot.toggles, [key], batch_of(256, cycles), 8, cycles).ratio
 
 
 @pytest.mark.parametrize("name", combinations())
