@@ -546,7 +546,7 @@ class LeaderLoop:
         if self._must_resend:
             return
         self.activity = f"{Duty.RECONCILING} orders"
-        self._orders.start_over(lambda: self._state.last_report)
+        self._orders.start_over()
         await self._single_round.start_over()  # first, so that the opinions precede any veto in the log
         await self._reports.commit_all()
         if self._prices.is_live:
