@@ -99,7 +99,7 @@ def _cells(sharpe: NDArray[np.float64], chosen: tuple[int, int], top_px: float, 
     has_labels = columns <= LABELS_MAX and row_px == _ROW_PX
 
     def box(row: int, column: int, **attributes: str | float) -> str:
-        size = {"width": percent(1 / columns), "height": row_px}
+        size: dict[str, str | float] = {"width": percent(1 / columns), "height": row_px}
         return element("rect", "", x=percent(column / columns), y=top_px + row * row_px, **size, **attributes)
 
     parts = []

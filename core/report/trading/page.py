@@ -51,7 +51,8 @@ def result_sections(result: TradingResult) -> tuple[Section, ...]:
     """Return the opening section, the warnings, the trades, and the folded figures."""
     opening: list[Block] = [Headline(result_sentence(result))]
     if result.warnings:
-        opening.append(Paragraph(f"Read the {counted(len(result.warnings), 'warning')} below the picture."))
+        warnings = "warning" if len(result.warnings) == 1 else f"{len(result.warnings):,} warnings"
+        opening.append(Paragraph(f"Read the {warnings} below before you rely on this result."))
     opening += [_account_tiles(result), equity_picture(result.curves), Note(result.conditions)]
     return (
         Section("", tuple(opening)),

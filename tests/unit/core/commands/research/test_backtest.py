@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.command_line import said
 from tests.support.market.backtests import CROSS, day, write_walk
+from tests.support.report_pages import must_be_one_page
 
 pytestmark = pytest.mark.slow
 COMMAND = ("backtest", "--strategy", "cross.py", "--data", "a.csv")
@@ -47,6 +48,23 @@ def test_it_writes_the_same_files_twice(capsys: pytest.CaptureFixture[str], monk
     assert [row["instrument"] for row in csv.DictReader(first[3].splitlines())] == [f"'{SYMBOL}"] * result[
         "round_trips"
     ]
+
+
+@pytest.mark.parametrize(
+    ("signal", "expected"), [("0", "No round trip has ended."), ("-1", "and went bankrupt")], ids=["idle", "bankrupt"]
+)
+def test_the_page_tells_of_no_trades_and_of_a_bankruptcy(
+    signal: str, expected: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    code = CROSS.replace("np.where(above, 1.0, 0.0), sizes=0.05", f"[{signal}], sizes=0.9")
+    Path("cross.py").write_text(code, encoding="utf-8")
+    rows = [f"{day(step)},AB,{100 * 1.1 ** max(0, step - 40):.2f}" for step in range(60)]
+    Path("a.csv").write_text("\n".join(("date,symbol,close", *rows)), encoding="utf-8")
+    _, _, error = said(capsys, monkeypatch, *COMMAND, "--account", "margin", "--html", "r.html")
+    assert Path("r.html").exists(), error
+    page = Path("r.html").read_text(encoding="utf-8")
+    assert expected in page
+    must_be_one_page(page)
 
 
 def test_a_search_shows_both_periods(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
