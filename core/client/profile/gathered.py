@@ -18,7 +18,7 @@ SUMMARY_FIELD: Final = "tradetui"
 class Unsampled(StrEnum):
     """Why a process has no samples."""
 
-    SILENT = "down or frozen"
+    SILENT = "no response"
     REFUSED = "refused"
     """It is being profiled for another monitor, takes another operator to be in control, or has restarted."""
     MALFORMED = "malformed samples"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -19,7 +20,7 @@ from tests.support.tui.fixtures import FOLDED_A, FOLDED_B, FakeSession
 from tests.support.tui.pilot import monitor, settle
 from tui.actions.profile import profile_shown
 from tui.dialogs.help import HelpScreen
-from tui.flame_graph import flame_graph
+from tui.flame_graph import Box, flame_graph
 from tui.keys import parse_keys, shown_keys
 from tui.view import ProfileShown, ViewBuilder
 from tui.widgets.profile.flame import FlamePanel
@@ -60,6 +61,19 @@ def test_it_opens_after_an_export_and_names_the_folder(before):
         assert not app.screen.query("Toast")
 
     explore(body, before=before)
+
+
+def test_a_new_profile_frees_the_previous_one():
+    def boxes() -> int:
+        return sum(isinstance(each, Box) and each.names == ["earlier"] for each in gc.get_objects())
+
+    async def body(app, press, pilot):
+        for folded in (b"a 5000\nearlier 5000\n", FOLDED_B):
+            app.call_later(app.profiles.show, FOLDER, flame_graph(ProfileShown("x", flame(folded)), FOLDER))
+            await press()
+            assert bool(boxes()) == (folded != FOLDED_B)
+
+    explore(body)
 
 
 def test_an_open_dialog_stays_open():
@@ -169,7 +183,7 @@ def test_a_cycles_graph_opens_with_the_answer_and_both_times(tmp_path):
         assert "Slowest stage: orders, 70%. Its main process: gateway, 60% of the cycle." in text
         assert "Largest causes there: disk 40% of the cycle, taking orders 20%." in text
         assert "The profile restarted under a new leader, because node-3 no longer led." in text
-        assert "Not sampled: node-3 (down or frozen)." in text
+        assert "Not sampled: node-3 (no response)." in text
         assert "Cycle: 100 ms sampled (10 cycles), scaled by stage to 50.0 ms unsampled." in text
         assert re.search(r"\[disk\] +20\.00 +20\.00 +40%", text)
         assert "35.00 ms, 70% of the cycle" in await press("down", "down")

@@ -30,11 +30,11 @@ def test_without_a_cycle_the_export_has_each_process_and_says_who_is_missing():
     files = profile_files(gathered)
     assert summary_of(files["profile.pyisession"]).not_sampled == {
         "node-1": "malformed samples",
-        "gateway": "down or frozen",
+        "gateway": "no response",
     }
     assert b"Each process, all off. No cycle ran while sampling" in files["profile.html"]
     assert [line.rpartition(" ")[0] for line in files["profile.folded"].decode().splitlines()] == [
-        "processes;gateway;[not sampled, down or frozen]",
+        "processes;gateway;[not sampled, no response]",
         "processes;node-0 (leader);apply machine.py:7",
         "processes;node-1;[not sampled, malformed samples]",
     ]
