@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import base64
 import io
 import os
 import re
@@ -32,6 +33,7 @@ from core.client.alerts import Topic
 from core.model.traced_cycles import slowest
 from core.runtime.session import Session
 from tests.support.pages import SCREENSHOTS, used_screenshots
+from tests.support.processes.browser import browser_page
 from tests.support.processes.swarm import process_ids, running_swarm
 from tests.support.tui.pilot import screen_text
 from tests.support.venue.exchange_session import running_exchange
@@ -68,7 +70,7 @@ class Trend(Strategy):
 
 
 def file_name(name: str) -> str:
-    return "tour.gif" if name == "tour" else f"{name}-{SIZE[0]}x{SIZE[1]}.png"
+    return {"tour": "tour.gif", "report": "report.png"}.get(name, f"{name}-{SIZE[0]}x{SIZE[1]}.png")
 
 
 def warnings_on(app: MonitorApp, intended: tuple[str, ...] = ()) -> list[str]:
@@ -86,6 +88,8 @@ class Album:
         self.wanted = wanted
         self.frames: dict[str, list[str]] = {}
         """The SVG of each picture, by name. Only the tour has several frames."""
+        self.pages: dict[str, bytes] = {}
+        """The PNG of each picture that a browser took, by name."""
         self.spoiled: dict[str, str] = {}
         """The first unintended warning in each picture that has one."""
 
@@ -103,15 +107,17 @@ class Album:
 
     def write(self, folder: Path, fonts: list[str]) -> None:
         """Write the pictures that show no unintended warning, and report on each picture."""
-        for name, frames in self.frames.items():
+        for name in (*self.frames, *self.pages):
             if name in self.spoiled:
                 print(f"{name} was not written, because it shows a warning: {self.spoiled[name]}", file=sys.stderr)
                 continue
             file = folder / file_name(name)
-            if name == "tour":
-                write_gif(frames, fonts, file)
+            if name in self.pages:
+                file.write_bytes(self.pages[name])
+            elif name == "tour":
+                write_gif(self.frames[name], fonts, file)
             else:
-                file.write_bytes(bytes(to_png(frames[0], fonts)))
+                file.write_bytes(bytes(to_png(self.frames[name][0], fonts)))
             print(file, flush=True)
 
 
@@ -276,6 +282,32 @@ async def take_live(album: Album) -> None:
         album.take("live", app)
 
 
+async def take_report(album: Album) -> None:
+    """Take the README's picture of a report on the tutorial's keys and on all optimisations together."""
+    async with monitored("report") as (_, pilot):
+        for key in "bsmpc09":
+            await asyncio.sleep(10)
+            await pilot.press(key)
+        await asyncio.sleep(10)
+    page = Path("report.html").absolute()
+    command = [sys.executable, "-m", "tui.cli.commands", "report", "report/session", "--html", str(page)]
+    await asyncio.to_thread(subprocess.run, command, check=True)
+    if "overloaded" in page.read_text(encoding="utf-8").partition("<details")[0]:
+        album.spoiled["report"] = "the machine is overloaded"
+    album.pages["report"] = await report_picture(page)
+
+
+async def report_picture(file: Path) -> bytes:
+    """Return a PNG of a report, down to the end of its gains."""
+    async with browser_page(file.with_name("browser"), "1040,1400", "--hide-scrollbars") as page:
+        await page.ask("Page.enable")
+        await page.ask("Page.navigate", url=file.as_uri())
+        await page.listen_for("Page.loadEventFired")
+        bottom = await page.evaluate("document.querySelector('.gains').parentNode.getBoundingClientRect().bottom")
+        clip = {"x": 0, "y": 0, "width": 1040, "height": bottom + 12, "scale": 1}
+        return base64.b64decode((await page.ask("Page.captureScreenshot", format="png", clip=clip))["data"])
+
+
 SCENES: dict[tuple[str, ...], Callable[[Album], Coroutine[None, None, None]]] = {
     ("monitor",): take_batching,
     ("swarm", "span"): take_keys,
@@ -285,6 +317,7 @@ SCENES: dict[tuple[str, ...], Callable[[Album], Coroutine[None, None, None]]] = 
     ("flame", "compare"): take_measurements,
     ("refusal",): take_refusal,
     ("live",): take_live,
+    ("report",): take_report,
     ("tour",): take_tour,
 }
 """The function that takes each group of pictures. Each has a short session of its own, so that a retake is quick, and
