@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from typing import TYPE_CHECKING
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,6 +18,9 @@ from core.analysis.designs import student_t_quantile
 from core.analysis.equity import drawdowns, sharpe_ratio, step_returns
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_spec
+
+if TYPE_CHECKING:
+    from core.accounting.ledger.records import SessionRecord
 
 STEPS_MIN = 30
 SEED = 1
@@ -83,15 +87,19 @@ class EquityCurve:
         return float((self.exposure > 0.0).mean())
 
 
-def equity_curve(session: Session) -> EquityCurve:
-    """Compute the equity curve of one session, without its transfers. Raises SessionError if nothing was traded."""
+def equity_curve(session: Session, record: SessionRecord | None = None) -> EquityCurve:
+    """Compute the equity curve of one session, without its transfers. Raises SessionError if nothing was traded.
+
+    `record` is the session's record without inherited positions, if the caller has read it.
+    """
     # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
     from core.accounting.ledger.totals import Ledger, rows_of
     from core.accounting.ledger.trading_record import read_record
     from core.runtime.session.takeover import read_opening
     from core.state.genesis import starting_portfolio
 
-    record = read_record(session, {})
+    if record is None:
+        record = read_record(session, {})
     ledger = Ledger([record])
     history = ledger.history
     fills = ledger.fills

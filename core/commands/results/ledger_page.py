@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -12,6 +11,7 @@ import numpy as np
 
 from core.accounting.bot_results import BotResults
 from core.accounting.ledger.chain import read_ledger
+from core.accounting.ledger.records import SessionRecord
 from core.accounting.ledger.totals import Ledger
 from core.accounting.profit import EquityCurve, equity_curve
 from core.formats import format_amount
@@ -41,15 +41,21 @@ class Trading:
 
 
 def read_trading(session: Session, last_step: int | None) -> Trading:
-    earned = None
-    with suppress(*_UNAVAILABLE):  # The bot's earlier sessions may have traded nevertheless.
-        earned = equity_curve(session)
     try:
         ledger = read_ledger(session, last_step)
     except _UNAVAILABLE as error:
-        return Trading(earned=earned, problem=str(error))
+        return Trading(earned=_earned(session, None), problem=str(error))
+    # Reading a record replays the nodes' logs. That of a bot's only session serves for both.
+    earned = _earned(session, ledger.records[0] if len(ledger.records) == 1 else None)
     sections = ledger_sections(ledger, earned, _what_traded(session.settings()))
     return Trading(earned=earned, bot=BotResults.of(ledger), sections=sections)
+
+
+def _earned(session: Session, record: SessionRecord | None) -> EquityCurve | None:
+    try:
+        return equity_curve(session, record)
+    except _UNAVAILABLE:  # The bot's earlier sessions may have traded nevertheless.
+        return None
 
 
 def _what_traded(settings: Settings) -> str:
