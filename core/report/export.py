@@ -92,7 +92,11 @@ def _functions(profile: FlameFrame, summary: ProfileSummary | None, loop: Loop, 
         caption = (
             f"Each function's own share of the cycle with {setting}, in {counted(summary.cycles, 'sampled cycle')}."
         )
-    return functions_section(hot_functions(profile), caption, link)
+    functions = hot_functions(profile)
+    outside = 1.0 - sum(each.share for each in functions)
+    if outside >= 0.1:  # enough to explain why the functions' shares are small
+        caption += f" Waits and unsampled time take {outside:.0%}."
+    return functions_section(functions, caption, link)
 
 
 def _notes(snapshot: SwarmSnapshot, summary: ProfileSummary | None) -> list[str]:

@@ -37,6 +37,7 @@ _TEXT: Final = """
   float: none; width: auto; }
 .tradetui section + details { margin-top: 2.4rem; border-top: 1px solid var(--line); }
 .tradetui details { border-bottom: 1px solid var(--line); }
+.tradetui details .headline { font-size: 1rem; margin-top: 1.3rem; }
 .tradetui details[open] { padding-bottom: 1rem; }
 .tradetui summary { cursor: pointer; padding: .6rem 0; font-weight: 600; }
 .tradetui summary::marker { color: var(--muted); }
@@ -45,15 +46,15 @@ _TEXT: Final = """
 
 _TABLES: Final = """
 .tradetui .wide { overflow-x: auto; margin-top: .8rem; }
-.tradetui table { border-collapse: collapse; font-size: .84rem; color: inherit; margin: 0; }
+.tradetui table { border-collapse: collapse; font-size: .78rem; color: inherit; margin: 0; }
 .tradetui section table { width: 100%; }
 .tradetui table tr { background: none; }
-.tradetui th, .tradetui td { padding: .28rem .55rem; text-align: right; border-bottom: 1px solid var(--line); }
+.tradetui th, .tradetui td { padding: .28rem .45rem; text-align: right; border-bottom: 1px solid var(--line); }
 .tradetui th { color: var(--muted); font-weight: 600; vertical-align: bottom; }
 .tradetui td { vertical-align: top; white-space: nowrap; }
 .tradetui tr > :first-child { padding-left: 0; }
 .tradetui table .text { text-align: left; }
-.tradetui td.wrapped { text-align: left; white-space: normal; min-width: 7rem; }
+.tradetui td.wrapped { text-align: left; white-space: normal; min-width: 6.5rem; }
 """
 
 _PICTURES: Final = """
@@ -64,6 +65,7 @@ _PICTURES: Final = """
 .tradetui svg .good { color: var(--good); } .tradetui svg .bad { color: var(--bad); }
 .tradetui svg .analysis { color: var(--analysis); } .tradetui svg .consensus { color: var(--consensus); }
 .tradetui svg .orders { color: var(--orders); } .tradetui svg .other { color: var(--other); }
+.tradetui svg .halo { stroke: var(--paper); stroke-width: 4px; paint-order: stroke; }
 .tradetui svg [class] { fill: currentColor; }
 .tradetui svg .stroke { fill: none; stroke: currentColor; vector-effect: non-scaling-stroke; stroke-linejoin: round; }
 """
@@ -106,11 +108,10 @@ _ROWS: Final = """
 
 _PRINT: Final = """
 @media print {
-  div.tradetui { padding: 0; font-size: 10pt; }
+  div.tradetui { padding: 0; }
   .tradetui details:not([open]) { display: none; }
   .tradetui h2, .tradetui summary { break-after: avoid; }
   .tradetui figure, .tradetui tr { break-inside: avoid; }
-  .tradetui table { font-size: 7.5pt; }
   .tradetui .wide { overflow: visible; } }
 """
 
@@ -120,6 +121,6 @@ PAGE_STYLE: Final = """
 body { margin: 0; }
 body > div.tradetui { min-height: 100vh; }
 @page { size: A4; margin: 14mm; }
-@media print { :root { color-scheme: light; font-size: 13px; } body > div.tradetui { min-height: 0; } }
+@media print { :root { color-scheme: light; } body > div.tradetui { min-height: 0; zoom: .72; } }
 """
 """The rules that only a file of its own may set."""

@@ -106,7 +106,7 @@ def stage_picture(cycles: Sequence[CycleRecord], tree: SpanTree, caption: str) -
     if len(times_ms) > len(bars):
         caption += f" The {len(bars)} largest of {len(times_ms)} stages."
     rows = tuple((bar.label.text, bar.value.note, bar.value.text) for bar in bars)
-    markup = ranked_bars(bars, colours) if bars else ""
+    markup = ranked_bars(bars, colours, cycle_ms) if bars else ""
     return Picture(markup, caption, ReportTable(("stage", "mean", "share"), rows, caption))
 
 

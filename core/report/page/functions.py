@@ -52,5 +52,5 @@ def functions_section(functions: Sequence[HotFunction], caption: str, link: Link
     ]
     rows = tuple((name, place, f"{share:.1%}") for name, place, share in shown)
     markdown = ReportTable(("function", "place", "share"), rows, caption, text_columns=2)
-    markup = ranked_bars(bars, {"own": "accent"})
+    markup = ranked_bars(bars, {"own": "accent"}, 1.0)
     return Section("Top functions", (Picture(markup, caption, markdown), *links))

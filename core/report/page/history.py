@@ -27,10 +27,11 @@ def history_picture(cycles: Sequence[CycleRecord]) -> Picture:
     slices = np.array_split((top - logarithms) / (top - bottom) * HEIGHT_PX, min(len(cycles), SLICES_MAX))
 
     shapes = []
+    labels = []
     for power in range(bottom, top + 1):
         y = TOP_PX + (top - power) / (top - bottom) * HEIGHT_PX
         shapes.append(element("line", x2="100%", y1=y, y2=y, class_="stroke grid"))
-        shapes.append(text(duration(10.0**power), y=y - 4, class_="muted"))
+        labels.append(text(duration(10.0**power), y=y - 4, class_="muted halo"))
     outline = (
         _steps(np.array([each.min() for each in slices])) + _steps(np.array([each.max() for each in slices]))[::-1]
     )
@@ -39,12 +40,12 @@ def history_picture(cycles: Sequence[CycleRecord]) -> Picture:
     line = element("polyline", points=" ".join(medians), class_="stroke accent", stroke_width=1.5)
     shapes.append(stretched((band, line), (len(slices), HEIGHT_PX), y=TOP_PX, height=HEIGHT_PX))
     below = TOP_PX + HEIGHT_PX + 16
-    shapes.append(text(f"cycle {cycles[0].cycle:,}", y=below, class_="muted"))
-    shapes.append(text(f"{cycles[-1].cycle:,}", x="100%", y=below, text_anchor="end", class_="muted"))
+    labels.append(text(f"cycle {cycles[0].cycle:,}", y=below, class_="muted"))
+    labels.append(text(f"{cycles[-1].cycle:,}", x="100%", y=below, text_anchor="end", class_="muted"))
     caption = "Each cycle's time, under all settings."
     if len(slices) < len(cycles):
         caption += " The line is the median of neighbouring cycles, and the band is their range."
-    return Picture(canvas(shapes, below + 4, "the time of each cycle"), caption)
+    return Picture(canvas((*shapes, *labels), below + 4, "the time of each cycle"), caption)
 
 
 def _steps(heights: NDArray[np.float64]) -> list[str]:

@@ -56,10 +56,9 @@ def stacked_bars(bars: Sequence[Bar], colours: Mapping[str, str], legend: Mappin
     return element("div", "".join(rows), class_="rows thick") + element("div", entries, class_="legend")
 
 
-def ranked_bars(bars: Sequence[Bar], colours: Mapping[str, str]) -> str:
-    """Draw thin bars on one scale."""
-    longest = max(sum(bar.parts.values()) for bar in bars) or 1.0
-    rows = [_row(bar.label, _stack(bar, colours, longest, is_thick=False), bar.value) for bar in bars]
+def ranked_bars(bars: Sequence[Bar], colours: Mapping[str, str], whole: float) -> str:
+    """Draw thin bars, each on a track of the length `whole`."""
+    rows = [_row(bar.label, _stack(bar, colours, whole, is_thick=False), bar.value) for bar in bars]
     return element("div", "".join(rows), class_="rows thin")
 
 
