@@ -108,7 +108,8 @@ class RepeatCheck:
             raise UncheckedError(f"the market data exceeds {size_text(_JOB_BYTES_MAX)}; use a shorter file")
         has_other_hash_seed = isinstance(job, Repetition)
         try:
-            child, scratch = self._idle.pop(has_other_hash_seed, None) or self._start(has_other_hash_seed)
+            idle = self._idle.pop(has_other_hash_seed, None)
+            child, scratch = idle or self._start(has_other_hash_seed)
             with scratch as folder, contextlib.closing(child):
                 child.send(job)
                 # The child keeps its own limit, except in an import or in native code.
