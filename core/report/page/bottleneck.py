@@ -79,7 +79,7 @@ def before_and_after(row: ResultRow, table: ResultTable, loop: Loop) -> Picture:
     legend = {name: duration_change(before_ms[name], after_ms[name]) for name in colours}
     caption = f"The mean cycle, over {sides[0].cycles:,} cycles before and {sides[1].cycles:,} after{_under(table)}."
     rows = [(name, duration(before_ms[name]), duration(after_ms[name])) for name in colours]
-    rows.append(("whole cycle", *(bar.value.text for bar in bars)))
+    rows.append(("whole cycle", duration(sides[0].cycle_ms), duration(sides[1].cycle_ms)))
     markdown = ReportTable(("stage", "before", "after"), tuple(rows), caption)
     return Picture(stacked_bars(bars, colours, legend), caption, markdown)
 
