@@ -204,7 +204,7 @@ def test_a_slowdown_under_overload_names_no_stage():
     assert re.fullmatch(r"drift: cycle time .* ms\)", alert.text)
 
 
-def test_an_overloaded_machine_is_blamed_and_no_stage():
+def test_an_overloaded_machine_is_named_with_the_slowest_stage():
     async def body(app, session, press):
         assert "start here" in await press("5")
         session.advance(40)
@@ -214,7 +214,7 @@ def test_an_overloaded_machine_is_blamed_and_no_stage():
         for key in "51":
             text = await press(key)
             assert "cycles wait 60% of their time for a CPU" in text
-            assert not re.search("start here|worth it|stalls|Slowest: ", text)
+            assert re.search("start here|Slowest: ", text)
 
     on_screen(body)
 
