@@ -86,12 +86,14 @@ def thread_timeline(
     """Return what `thread` did between its first and last reading, in order and without gaps."""
     own = sorted((each for each in readings if each.thread == thread and each.cycle in (0, cycle)), key=_TIME)
     samples = [each for each in own if each.wait]
-    pauses = _joined(sorted(_pauses_of(thread, list(intervals)), key=attrgetter("start_ns")))
+    slices = _slices(own)
+    true_intervals = [each for each in intervals if not _is_false_freeze(each, slices)]
+    pauses = _joined(sorted(_pauses_of(thread, true_intervals), key=attrgetter("start_ns")))
     # If a cycle still awaits the same future after another task has run, that task did not delay it.
     last_idle = {each.awaiting: each for each in samples if each.awaiting and not each.task}
     disk_functions = {each.where.rpartition(":")[0] for each in samples if each.wait is Wait.DISK}
     pieces: list[Piece] = []
-    for part in _slices(own):
+    for part in slices:
         start_ns, end_ns = part.before.time_ns, part.after.time_ns
         inside = [each for each in pauses if each.end_ns > start_ns and each.start_ns < end_ns]
         following = samples[bisect_right(samples, end_ns - 1, key=_TIME) :][:2]
@@ -101,6 +103,19 @@ def thread_timeline(
 
 
 _TIME: Final = attrgetter("time_ns")
+
+
+def _is_false_freeze(interval: Interval, slices: Sequence[_Slice]) -> bool:
+    """Return whether the watchdog took for a freeze a time in which the thread mainly waited for a processor.
+
+    The watchdog sleeps while it hands the interpreter lock to a thread that cannot run. A frozen thread is not queued.
+    """
+    if interval.kind is not Pause.STOPPED:
+        return False
+    during = (
+        each for each in slices if each.after.time_ns > interval.start_ns and each.before.time_ns < interval.end_ns
+    )
+    return 2 * sum(each.amounts_ns[_QUEUE] for each in during) >= interval.end_ns - interval.start_ns
 
 
 def _pauses_of(thread: int, intervals: Sequence[Interval]) -> Iterator[Interval]:

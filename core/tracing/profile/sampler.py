@@ -3,7 +3,7 @@
 pyinstrument's hook runs at every call, which doubles the cost of Python code: of the cycle, but also of heartbeats and
 status reports. On a saturated machine those then use up most of the swarm's share, and a cycle can take five times as
 long. So a member works under the hook for at most `FULL_SAMPLING_NS`, and then only in short slices with longer rests
-between them. However busy the machine is, the member runs at full speed for most of the time.
+between them. However busy the machine is, the member does most of its work at full speed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ LEASE_S: Final = 5.0
 COLLECT_WITHIN_S: Final = 20.0
 SLICE_S: Final = 0.02
 REST_FACTORS: Final = (3.0, 5.0)
-"""The range of a rest's length, in slices. It is random, so that the slices do not keep step with the cycles."""
+"""A rest's CPU time, as a multiple of its slice's. It is random, so that slices do not keep step with the cycles."""
 
 
 class ProfilerBusyError(ValueError):
@@ -53,15 +53,21 @@ class _Slices:
             self._table.skip_to_now()
             # A `Profiler` would keep every sample's frames as new strings, without their time and without a bound.
             get_stack_sampler().subscribe(self._table.add_own, desired_interval=INTERVAL_S, use_async_context=False)
-        self._timer = asyncio.get_running_loop().call_later(SLICE_S, self._end, time.monotonic())
+        self._timer = asyncio.get_running_loop().call_later(SLICE_S, self._end, time.thread_time())
 
-    def _end(self, start_s: float) -> None:
+    def _end(self, start_cpu_s: float) -> None:
         if self._table.busy_ns < FULL_SAMPLING_NS:
             self._begin()
             return
         self._unhook()
-        slice_s = time.monotonic() - start_s  # A busy loop ends its slice late.
-        self._timer = asyncio.get_running_loop().call_later(slice_s * random.uniform(*REST_FACTORS), self._begin)
+        cpu_s = time.thread_time()
+        self._rest_until(cpu_s + (cpu_s - start_cpu_s) * random.uniform(*REST_FACTORS))
+
+    def _rest_until(self, end_cpu_s: float) -> None:
+        if time.thread_time() >= end_cpu_s:
+            self._begin()
+        else:
+            self._timer = asyncio.get_running_loop().call_later(SLICE_S, self._rest_until, end_cpu_s)
 
     def _unhook(self) -> None:
         if self._is_hooked:

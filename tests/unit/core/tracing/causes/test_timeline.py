@@ -67,6 +67,11 @@ def test_a_frozen_process_is_not_said_to_wait_for_what_its_thread_was_blocked_in
     assert times_ms(thread) == {"stopped": 100, "network": 5}
 
 
+def test_a_thread_that_waited_for_a_processor_was_not_frozen_although_the_watchdog_stood_still():
+    thread = Thread().step(blocked=12, queue=50, wait=Wait.NETWORK).pause(Pause.STOPPED, 55)
+    assert times_ms(thread) == {"network": 12, "cpu_queue": 50}
+
+
 def test_a_freeze_during_a_sync_is_not_blamed_on_the_disk():
     thread = Thread().step(blocked=182).pause(Pause.STOPPED, 180).step(blocked=1).pause(Pause.DISK, 183, "log:sync:1")
     assert times_ms(thread) == {"stopped": 180, "disk log:sync:1": 3}

@@ -47,23 +47,23 @@ def test_a_busy_loop_runs_without_the_hook_for_most_of_a_profile(monkeypatch):
     monkeypatch.setattr(sampler, "FULL_SAMPLING_NS", 1_000_000)
 
     async def work_for_three_rests() -> list[tuple[float, bool]]:
-        """Return the times at which the hook was installed or removed."""
+        """Return the CPU times at which the hook was installed or removed."""
         member = ProcessSampler()
-        changes = [(time.monotonic(), True)]
+        changes = [(time.thread_time(), True)]
         while len(changes) < 7:
             member.execute(SAMPLE)
-            work()
+            sum(range(10_000))
             await asyncio.sleep(0)
             is_hooked = sys.getprofile() is not None
             if is_hooked != changes[-1][1]:
-                changes.append((time.monotonic(), is_hooked))
+                changes.append((time.thread_time(), is_hooked))
         member.end()
         return changes
 
     seconds = {True: 0.0, False: 0.0}
     for (start_s, is_hooked), (end_s, _) in pairwise(asyncio.run(asyncio.wait_for(work_for_three_rests(), 30))):
         seconds[is_hooked] += end_s - start_s
-    assert seconds[False] > seconds[True]
+    assert seconds[False] > 2 * seconds[True]
     assert sys.getprofile() is None
 
 
