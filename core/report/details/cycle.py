@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from core.analysis.periods import mixed_periods_text
 from core.analysis.promptness import Fills
+from core.analysis.results.periods import mixed_periods_text
 from core.analysis.stages import plain_name
 from core.model.records import CycleRecord
 from core.model.spans import ROOT

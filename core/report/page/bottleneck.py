@@ -9,11 +9,11 @@ from typing import Final
 import numpy as np
 
 from core.analysis.experiments.fills import fill_time_text
-from core.analysis.periods import mixed_periods_text
 from core.analysis.promptness import Fills
 from core.analysis.ratios import change_text
 from core.analysis.results.change import UNDISTURBED
 from core.analysis.results.measures import Figures, Gain
+from core.analysis.results.periods import mixed_periods_text
 from core.analysis.results.ranking import rank_rows
 from core.analysis.results.table import ResultRow, ResultTable
 from core.analysis.stages import STAGES, Group, mean_stage_times_ms, plain_name
