@@ -7,12 +7,12 @@ from collections.abc import Sequence
 import numpy as np
 
 from core.analysis.promptness import Fills
-from core.analysis.results.periods import mixed_periods_text
 from core.analysis.stages import plain_name
 from core.model.records import CycleRecord
 from core.model.spans import ROOT
 from core.report.layout import Block, Paragraph, ReportTable, Section
 from core.report.page.history import history_picture
+from core.report.periods import mixed_periods_text
 from core.report.profile import summary_of_all
 from core.report.promptness import promptness_text
 from core.report.report import Report, under_what

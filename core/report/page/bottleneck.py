@@ -13,7 +13,6 @@ from core.analysis.promptness import Fills
 from core.analysis.ratios import change_text
 from core.analysis.results.change import UNDISTURBED
 from core.analysis.results.measures import Figures, Gain
-from core.analysis.results.periods import mixed_periods_text
 from core.analysis.results.ranking import rank_rows
 from core.analysis.results.table import ResultRow, ResultTable
 from core.analysis.stages import STAGES, Group, mean_stage_times_ms, plain_name
@@ -23,6 +22,7 @@ from core.model.records import CycleRecord
 from core.model.toggles import BASELINE, Toggles
 from core.report.layout import Block, Headline, Paragraph, Picture, ReportTable, Section, Tiles
 from core.report.page.pictures import Bar, Label, ranked_bars, stacked_bars
+from core.report.periods import mixed_periods_text
 from core.report.results.row_text import ResultWords, context_text
 from core.runtime.plain_text import byte_count, counted, duration, duration_change
 

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from statistics import fmean
-from typing import Final
 
-from core.analysis.results.change import CYCLES_NEEDED, EARLY_CYCLES
+from core.analysis.results.change import CYCLES_NEEDED, EARLY_CYCLES, SAME_LOAD_RATIO
 from core.model.records import CycleRecord
 from core.runtime.plain_text import duration
-
-SAME_LOAD_RATIO: Final = 1.3
-"""Two mean times of one setting that differ by a larger factor were not measured under the same load."""
 
 
 def mixed_periods_text(cycles: Sequence[CycleRecord]) -> str:

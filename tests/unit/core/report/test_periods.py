@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from core.analysis.results.periods import mixed_periods_text
+from core.report.periods import mixed_periods_text
 from tests.support.tui.fixtures import FakeSession
 
 TEMPLATE = FakeSession(cycles=1).snapshot().cycles[0]
