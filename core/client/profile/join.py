@@ -217,6 +217,7 @@ def _explain_idle(
     blocker = max(stalled_ns, key=stalled_ns.__getitem__)
     blocked_ns = min(stalled_ns[blocker] - ready_ns, idle_ns)
     leaf = (_leaf(cause, None),)
-    if not blocker or blocked_ns < BLOCKED_MIN_NS:
+    # The path may put some of a wait for a CPU into a neighbouring visit, so a long one casts doubt on a short block.
+    if not blocker or blocked_ns < max(BLOCKED_MIN_NS, ready_ns / 2):
         return Counter({leaf: idle_ns})
     return Counter({(*blocker, _leaf_below(blocker)): blocked_ns, leaf: idle_ns - blocked_ns})

@@ -72,12 +72,12 @@ def test_a_function_that_blocks_the_loop_is_named():
 
 
 def test_a_function_that_was_preempted_is_not_said_to_block():
-    path = [(0, 1, COMPUTING, "node-0"), (1, 2, CycleCause.UNKNOWN, "node-0"), (2, 40, CycleCause.CPU_QUEUE, "node-0")]
+    path = [(0, 1, COMPUTING, "node-0"), (1, 6, CycleCause.UNKNOWN, "node-0"), (6, 40, CycleCause.CPU_QUEUE, "node-0")]
     members = {"node-0": sampled([(0, 38, 1, CHECK), (38, 40, 0, [])])}
     assert joined([(ORDERS, 0, 40)], path, members) == {
         "order_execution node-0 check": 1,
-        "order_execution node-0 [unexplained]": 1,
-        "order_execution node-0 [waiting for a CPU]": 38,
+        "order_execution node-0 [unexplained]": 5,
+        "order_execution node-0 [waiting for a CPU]": 34,
     }
 
 
