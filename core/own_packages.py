@@ -98,7 +98,7 @@ def _take_modules() -> dict[str, ModuleType]:
 
 @functools.cache
 def _holds_our_packages(folder: Path) -> bool:
-    return os.path.isfile(folder / "core/runtime/module_command.py")
+    return os.path.isfile(folder / "core/session/process/module_command.py")
 
 
 def _imports_ours(name: str) -> bool:

@@ -7,7 +7,7 @@ import time
 from asyncio import Future
 from collections.abc import Callable, Sequence
 
-from core.gateway.connector import (
+from core.exchanges.connectors.connector import (
     AccountTrade,
     Answer,
     Balances,

@@ -1,4 +1,5 @@
-"""A compiled price-time-priority matching engine: the rules of `core.venue.order_book`, for an array of messages.
+"""A compiled price-time-priority matching engine: the rules of `core.exchanges.local.order_book`, for an array of
+messages.
 
 A price is an index into a ladder, a level is a queue through the orders' own slots (an intrusive list), and the best
 prices are two cursors. It is independent of the plain engine, so that each can be tested against the other, and it is

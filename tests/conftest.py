@@ -12,7 +12,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from textual.app import App
 
-from core.cores import usable_cores
+from core.model.cores import usable_cores
 
 # Before the first import from it, so that assertions in shared helpers show their values too.
 pytest.register_assert_rewrite("tests.support")
@@ -99,7 +99,7 @@ def _own_ports():
     with pytest.MonkeyPatch.context() as patch:
         if worker := os.environ.get("PYTEST_XDIST_WORKER"):
             first = 10_000 + 1_000 * (int(worker.removeprefix("gw")) % 10)
-            patch.setattr("core.runtime.session.creation._SESSION_PORTS", range(first, first + 1_000))
+            patch.setattr("core.session.store.creation._SESSION_PORTS", range(first, first + 1_000))
         yield
 
 

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
+from core.commands.launch.loading.phase import loading
 from core.commands.usage.overview import COMMANDS, overview
-from core.launch.loading.phase import loading
-from core.runtime.interrupts import ended_by_interrupt
+from core.session.process.interrupts import ended_by_interrupt
 
 _STARTING_SWARMS: Final = ("monitor", "tour", "run")
 _OPENING_MONITORS: Final = ("monitor", "tour", "attach")
@@ -38,7 +38,7 @@ def _replace_closed_streams() -> None:
 
 def _restart_with_hash_seed(words: list[str]) -> None:
     """Start this process again if its hash seed is random. Python reads the seed only when it starts."""
-    from core.runtime.module_command import with_hash_seed
+    from core.session.process.module_command import with_hash_seed
 
     environment = with_hash_seed(os.environ)
     # A program that has set `sys.argv` itself must not run twice, and a debugger would lose its connection.
@@ -60,8 +60,8 @@ def _halt_first() -> None:
 
 def _launch_supervisor(command: str, words: list[str]) -> None:
     """Start the supervisor that this command is likely to need. A wrong guess costs only processor time."""
-    from core.launch import early_supervisor
-    from core.runtime.module_command import saved_threads
+    from core.commands.launch import early_supervisor
+    from core.session.process.module_command import saved_threads
 
     os.environ.update(saved_threads(os.environ))
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # its idle threads spin, on the core that the supervisor needs

@@ -9,17 +9,17 @@ from dataclasses import dataclass, replace
 from math import nan
 from typing import Any
 
-from core.analysis.designs import Design, pair_design, toggle_design
-from core.analysis.direction import from_off_to_on
-from core.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
-from core.analysis.interleaved import InterleavedExperiment, Plan
-from core.analysis.link_bytes import slowest_link
-from core.analysis.rhythm import plan_for, settling_plan, shortest_s, swarm_plan
-from core.analysis.statistics import under
-from core.analysis.what_if import Projection, batch_of, limit_without, what_if
 from core.model.loop import function_of
+from core.model.text.plain_text import age
 from core.model.toggles import OwnSwitch, Toggles
-from core.runtime.plain_text import age
+from core.observe.analysis.designs import Design, pair_design, toggle_design
+from core.observe.analysis.direction import from_off_to_on
+from core.observe.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
+from core.observe.analysis.interleaved import InterleavedExperiment, Plan
+from core.observe.analysis.link_bytes import slowest_link
+from core.observe.analysis.rhythm import plan_for, settling_plan, shortest_s, swarm_plan
+from core.observe.analysis.statistics import under
+from core.observe.analysis.what_if import Projection, batch_of, limit_without, what_if
 from tui.view import View
 
 KEPT = 50
@@ -86,7 +86,8 @@ class Experiments:
     """The finished experiments of a session, and at most one running experiment."""
 
     def __init__(self, kept: Iterable[Mapping[str, Any]] = ()) -> None:
-        """`kept` are the session's stored experiments, in the format of `core.analysis.experiment_log.to_dict`."""
+        """`kept` are the session's stored experiments, in the format of
+        `core.observe.analysis.experiment_log.to_dict`."""
         self.running: Started | None = None
         self._ended: deque[ExperimentState] = deque(maxlen=KEPT)
         self.take(kept)

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from textual.worker import Worker
 
-from core.analysis.tour import POLL_S, STEP_S, STEPS, Step, Tour, TourError, refusal
+from core.observe.analysis.tour import POLL_S, STEP_S, STEPS, Step, Tour, TourError, refusal
 from tui.dialogs.guided_tour import TourQuestion
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of

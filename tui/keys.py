@@ -17,8 +17,8 @@ from textual.binding import Binding
 from textual.keys import Keys, format_key, key_to_character
 
 from core.model.toggles import ANY_FIELD_OF_KEY, TOGGLE_KEYS
-from core.runtime.session import sessions_root
-from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, as_text, read_toml
+from core.session.settings import ENVIRONMENT_PREFIX, ConfigError, as_text, read_toml
+from core.session.store import sessions_root
 from net.bounded import KIB, LimitError, read_text, shorten
 from tui.help_texts import Key
 from tui.key_reports import unbound_note

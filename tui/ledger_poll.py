@@ -6,9 +6,9 @@ import time
 from dataclasses import dataclass
 from typing import Final
 
-from core.accounting.bot_results import BotResults, LedgerReader
 from core.model.records import ResultsRow
-from core.runtime.session import SessionError
+from core.observe.ledger.bot_results import BotResults, LedgerReader
+from core.session.store import SessionError
 
 PAUSE_NS_MIN: Final = 10_000_000_000
 PAUSE_FACTOR: Final = 10

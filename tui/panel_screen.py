@@ -14,7 +14,7 @@ from textual.containers import Container
 from textual.screen import Screen
 from textual.widget import Widget
 
-from core.runtime.libraries import fast_path
+from core.session.process.libraries import fast_path
 from tui.messages import DetailsWanted
 from tui.session import Playback
 from tui.view import View

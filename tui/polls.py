@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from core.client.quote_reading import QuoteReader, QuoteReading
 from core.model.book_ladder import BookLadder
 from core.model.price_chart import PriceChart
 from core.model.records import PositionRow, StopState
+from core.observe.client.quote_reading import QuoteReader, QuoteReading
 
 BOOK_INTERVAL_NS = 1_000_000_000
 """Interval between requests, for the book and the chart alike."""

@@ -9,14 +9,14 @@ from dataclasses import replace
 from enum import Enum
 from typing import Final
 
-from core.analysis.experiment_log import ExperimentState
-from core.analysis.key_conditions import crowding
-from core.analysis.results.change import WARM_UP_CYCLES
-from core.analysis.results.log import ResultLog, disturbances_of
-from core.analysis.results.table import Results, build_results, former_cycles
-from core.analysis.statistics import newer_than
 from core.model.records import SwarmSnapshot
-from core.runtime.session import Session
+from core.observe.analysis.experiment_log import ExperimentState
+from core.observe.analysis.key_conditions import crowding
+from core.observe.analysis.results.change import WARM_UP_CYCLES
+from core.observe.analysis.results.log import ResultLog, disturbances_of
+from core.observe.analysis.results.table import Results, build_results, former_cycles
+from core.observe.analysis.statistics import newer_than
+from core.session.store import Session
 
 TABLE_INTERVAL_NS: Final = 1_000_000_000
 """Computing intervals for every frame would load the machine, and only after a key."""
@@ -150,9 +150,9 @@ def _read(source: object, until: SwarmSnapshot, experiments: Sequence[Experiment
     if recording is None and not isinstance(session, Session):
         return Past.ELSEWHERE
     # Imported late, so that a monitor that has watched every cycle does not load the database.
-    from core.recorder.process import recording_file
-    from core.recorder.recording import RecordingError, SessionRecording
-    from core.recorder.results import read_results
+    from core.observe.recorder.process import recording_file
+    from core.observe.recorder.recording import RecordingError, SessionRecording
+    from core.observe.recorder.results import read_results
 
     try:
         if recording is not None:

@@ -6,9 +6,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
-from core.client.client import TradingAnswer
-from core.client.profile_snapshot import PairDiff
-from core.client.source import CycleSource
 from core.model.book_ladder import BookLadder
 from core.model.conditions import Condition
 from core.model.orders.history import DeniedDecision, OrderHistory
@@ -16,9 +13,12 @@ from core.model.price_chart import PriceChart
 from core.model.records import Fault, ProcessUse
 from core.model.resolution import OrderInDoubt
 from core.model.signals import SignalSource
+from core.model.state.signed_changes import TradingState
 from core.model.toggles import Toggles
-from core.state.signed_changes import TradingState
-from core.tracing.rounds.model import MeasuredRounds
+from core.observe.client.client import TradingAnswer
+from core.observe.client.profile_snapshot import PairDiff
+from core.observe.client.source import CycleSource
+from core.timing.rounds.model import MeasuredRounds
 
 
 class SwarmClient(CycleSource, Protocol):
@@ -104,7 +104,7 @@ class Seekable(Protocol):
 
 @runtime_checkable
 class Playback(Seekable, Protocol):
-    """A recording that also provides the data for a seek bar (`core.recorder.replay.Replay`)."""
+    """A recording that also provides the data for a seek bar (`core.observe.recorder.replay.Replay`)."""
 
     first_ns: int
     speed: float

@@ -7,8 +7,8 @@ import os
 import signal
 import termios
 
-from core.client.source import CycleSource
 from core.model.toggles import BASELINE
+from core.observe.client.source import CycleSource
 
 
 def stop_until_foreground(source: CycleSource) -> None:

@@ -27,7 +27,7 @@ from textual.geometry import Size
 from textual.screen import Screen
 from textual.widgets import OptionList
 
-from core.runtime.libraries import fast_path
+from core.session.process.libraries import fast_path
 from tui.terminal.sequences import SequenceParser
 
 INVALID = "\N{REPLACEMENT CHARACTER}"

@@ -9,19 +9,26 @@ from itertools import groupby, islice, takewhile
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
-from core.analysis.adviser import AdviceTracker, Suggestion
-from core.analysis.order_path import OrderPath, median_path
-from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
-from core.analysis.promptness import Fills, PaceSummary, summarise_pace
-from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
-from core.analysis.statistics import RECENT_CYCLES, in_condition, is_current, round_latency_ms, span_table, under
 from core.model.conditions import Condition
 from core.model.loop import SpanTree
 from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX
 from core.model.toggles import Toggles, key_between
-from core.tracing.profile.messages import profiled_cycles_text
+from core.observe.analysis.adviser import AdviceTracker, Suggestion
+from core.observe.analysis.order_path import OrderPath, median_path
+from core.observe.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
+from core.observe.analysis.promptness import Fills, PaceSummary, summarise_pace
+from core.observe.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
+from core.observe.analysis.statistics import (
+    RECENT_CYCLES,
+    in_condition,
+    is_current,
+    round_latency_ms,
+    span_table,
+    under,
+)
+from core.timing.profile.messages import profiled_cycles_text
 from tui.figures import bar_scale
 
 PROGRAM_TABLE_NS: Final = 500_000_000

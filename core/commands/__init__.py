@@ -1,1 +1,4 @@
-"""The arguments and handlers of every `tradetui` command that needs no screen."""
+"""Assembles the other packages into programs: the commands that need no screen, the backtest and the launcher.
+
+It may import every package but `lab`.
+"""

@@ -11,10 +11,10 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_live_flag, add_number, add_trust_flag
 from core.commands.session_argument import RUNNING, add_session_argument, session_directory
-from core.runtime.settings import ConfigError
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.client.place import RemotePlace
+    from core.observe.client.place import RemotePlace
 
 
 def add_attach_command(
@@ -95,6 +95,6 @@ def remote_place(arguments: argparse.Namespace) -> RemotePlace | None:
         raise ConfigError(
             "attaching to HOST:PORT needs --roster FILE and --key FILE to authenticate the nodes and this monitor"
         )
-    from core.client.place import RemotePlace
+    from core.observe.client.place import RemotePlace
 
     return RemotePlace(arguments.address, arguments.roster, arguments.key, arguments.node)

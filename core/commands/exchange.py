@@ -14,19 +14,19 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_number
-from core.runtime.consoles import remarks
-from core.runtime.home import sessions_root
-from core.runtime.output_file import add_json_flag, write_json
-from core.runtime.plain_text import without_controls
-from core.runtime.settings import ConfigError
+from core.model.text.plain_text import without_controls
+from core.session.home import sessions_root
+from core.session.process.consoles import remarks
+from core.session.process.output_file import add_json_flag, write_json
+from core.session.settings import ConfigError
 from net.transport.loopback import host_port
 
 if TYPE_CHECKING:
+    from core.exchanges.local.process import Venue
+    from core.exchanges.local.settings import VenueSettings
+    from core.exchanges.local.tape import Tape
     from core.market.events import MarketData
     from core.model.scale import MarketScale
-    from core.venue.process import Venue
-    from core.venue.settings import VenueSettings
-    from core.venue.tape import Tape
 
 QUOTES: Final = ("USDT", "USDC", "FDUSD", "BUSD", "TUSD", "EUR", "TRY", "BRL", "BTC", "ETH", "BNB", "USD")
 """Quote assets that are recognised at the end of a symbol."""
@@ -182,7 +182,7 @@ def _add_actions(exchange: argparse.ArgumentParser) -> None:
 
 
 def _control(arguments: argparse.Namespace, console: Console) -> int:
-    from core.venue.control_client import control_request
+    from core.exchanges.local.control_client import control_request
 
     if not 0 < arguments.port <= 65_535:
         raise ConfigError("give the port of the running exchange with --port, such as --port 9000")
@@ -213,7 +213,7 @@ def _keys_file(ed25519: bool) -> Path:
 def _exchange(arguments: argparse.Namespace, console: Console) -> int:
     import uvloop
 
-    from core.venue.process import serve
+    from core.exchanges.local.process import serve
 
     data = load_exchange_market(arguments)
     with tempfile.TemporaryDirectory(prefix="tradetui-exchange-") as folder:
@@ -284,7 +284,7 @@ def _smaller_lots(data: MarketData, cash: float) -> dict[str, float]:
 
 def open_exchange(data: MarketData, arguments: argparse.Namespace, folder: Path) -> Venue:
     """Build the exchange from `arguments`, without starting it. Raises ValueError that names an invalid argument."""
-    from core.venue.process import Venue
+    from core.exchanges.local.process import Venue
 
     scale = _scale(data, arguments.copies)
     settings = _settings(arguments, scale, folder)
@@ -297,8 +297,8 @@ def open_exchange(data: MarketData, arguments: argparse.Namespace, folder: Path)
 
 def _scale(data: MarketData, copies: int) -> MarketScale:
     """Return the market's scale with valid exchange symbols. Copies of BTCUSDT are BTC2USDT, BTC3USDT and so on."""
+    from core.exchanges.local.binance.symbols import legal_symbol
     from core.model.scale import MarketScale
-    from core.venue.binance.symbols import legal_symbol
 
     names = [legal_symbol(name) or f"SYMBOL{at}" for at, name in enumerate(data.spec.symbols)]
     most = max(1, SYMBOLS_MAX // len(names))
@@ -316,9 +316,9 @@ def _scale(data: MarketData, copies: int) -> MarketScale:
 
 
 def _tape(data: MarketData, arguments: argparse.Namespace, clock_ahead_ms: int = 0) -> Tape:
+    from core.exchanges.local.clock import unix_ms
+    from core.exchanges.local.tape import Pace, Tape
     from core.market.intervals import length_ms
-    from core.venue.clock import unix_ms
-    from core.venue.tape import Pace, Tape
 
     row = data.layout.first_trading_row if arguments.row is None else arguments.row
     last_row = data.spec.steps_total - 1
@@ -339,10 +339,9 @@ def _tape(data: MarketData, arguments: argparse.Namespace, clock_ahead_ms: int =
 
 
 def _settings(arguments: argparse.Namespace, scale: MarketScale, folder: Path) -> VenueSettings:
-    from core.market.intervals import length_ms
-    from core.venue.control import initial_skew_ms
-    from core.venue.rate_limits import LimitSettings, RateLimit
-    from core.venue.settings import (
+    from core.exchanges.local.control import initial_skew_ms
+    from core.exchanges.local.rate_limits import LimitSettings, RateLimit
+    from core.exchanges.local.settings import (
         DOCUMENTED_RULES,
         AccountKind,
         Commission,
@@ -351,6 +350,7 @@ def _settings(arguments: argparse.Namespace, scale: MarketScale, folder: Path) -
         Injection,
         VenueSettings,
     )
+    from core.market.intervals import length_ms
 
     if not 0 <= arguments.older_trades <= OLDER_TRADES_MAX:
         raise ValueError(f"--older-trades {arguments.older_trades}: must be 0 to {OLDER_TRADES_MAX:,}")

@@ -6,8 +6,8 @@ from typing import Final
 
 from rich.console import Console
 
-from core.runtime.consoles import print_error, remarks
-from core.runtime.disk_trouble import explained
+from core.session.process.consoles import print_error, remarks
+from core.session.process.disk_trouble import explained
 
 INVALID_INPUT: Final = (
     *("ConfigError", "IdentityError", "MarketDataError", "OSError"),

@@ -11,9 +11,9 @@ from rich.console import Console
 from rich.table import Table
 
 from core.commands.arguments import Commands, add_command, add_number
-from core.formats import TimeForm, format_time
-from core.runtime.consoles import remarks
-from core.runtime.settings import ConfigError
+from core.model.text.formats import TimeForm, format_time
+from core.session.process.consoles import remarks
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
     from net.identity import Identity, Roster, RosterEntry

@@ -10,7 +10,7 @@ from typing import Final
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command
-from core.runtime.settings import ConfigError
+from core.session.settings import ConfigError
 
 STRATEGY: Final = '''\
 """What this strategy does, in a sentence.

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.runtime.consoles import remarks
-from core.runtime.plain_text import plain
-from core.runtime.registry.account import account_of, stored_account
-from core.runtime.registry.overlap import find_overlaps
-from core.runtime.registry.swarms import Activity, KnownSwarm, active_swarms
-from core.runtime.session import Session, SessionError, active_sessions, sessions_root
-from core.runtime.session.presence import has_folder
+from core.model.text.plain_text import plain
+from core.session.process.consoles import remarks
+from core.session.registry.account import account_of, stored_account
+from core.session.registry.overlap import find_overlaps
+from core.session.registry.swarms import Activity, KnownSwarm, active_swarms
+from core.session.store import Session, SessionError, active_sessions, sessions_root
+from core.session.store.presence import has_folder
 
 if TYPE_CHECKING:
-    from core.runtime.settings import Settings
+    from core.session.settings import Settings
 
 
 def swarm_sentence(swarm: KnownSwarm) -> str:
@@ -102,13 +102,13 @@ def check_restart(session: Session, settings: Settings, console: Console) -> Non
 
     Also remind the user of cautious limits that the session's command did not ask for.
     """
-    from core.launch.start import reads_account
-    from core.runtime.session.request import read_request
-    from core.takeover.cautious_limits import KEPT_NOTICE, has_cautious_strategy
+    from core.commands.launch.start import reads_account
+    from core.orders.takeover.cautious_limits import KEPT_NOTICE, has_cautious_strategy
+    from core.session.store.request import read_request
 
     if reads_account(settings):
         # Imported late, because it loads the code of the nodes and the gateway.
-        from core.takeover.recognition import check_resumed_account
+        from core.orders.takeover.recognition import check_resumed_account
 
         check_resumed_account(session, settings, lambda text: _warn(text, console))
     instruments = session.instruments() if settings.venue_address else None

@@ -8,9 +8,9 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_live_flag, add_number
 from core.commands.session_argument import add_session_argument, running_session
-from core.runtime.consoles import print_error
-from core.runtime.errors import SessionError
-from core.runtime.masking import mask_text
+from core.model.errors import SessionError
+from core.model.text.masking import mask_text
+from core.session.process.consoles import print_error
 
 
 def add_process_commands(commands: Commands) -> None:
@@ -65,8 +65,8 @@ def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def _run_process(arguments: argparse.Namespace, console: Console) -> int:
-    from core.launch.process import needs_repair
-    from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, is_service, notify
+    from core.commands.launch.process import needs_repair
+    from core.session.hosts.systemd import EXIT_NEEDS_REPAIR, is_service, notify
 
     try:
         return _run_foreground(arguments, console)
@@ -79,11 +79,11 @@ def _run_process(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _run_foreground(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.launch.companion import recorder_beside
+    from core.commands.launch.process import run_process
     from core.commands.other_swarms import check_restart
-    from core.gateway.adapters.live_venue import confirm_live, give_leave
-    from core.launch.companion import recorder_beside
-    from core.launch.process import run_process
-    from core.runtime.session import GATEWAY_ID, gateway_name
+    from core.exchanges.connectors.live_venue import confirm_live, give_leave
+    from core.session.store import GATEWAY_ID, gateway_name
 
     name, session = arguments.command, running_session(arguments.session)
     if name == "node" and arguments.id is not None:

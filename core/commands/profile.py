@@ -19,19 +19,19 @@ from rich.console import Console
 from rich.table import Column, Table
 
 from core.commands.arguments import Commands, add_command, add_new_session_flag, add_number
+from core.model.text.masking import mask_command, mask_text
 from core.model.toggles import SWITCH_OF_KEY
-from core.runtime.consoles import print_error, remarks
-from core.runtime.masking import mask_command, mask_text
-from core.runtime.output_file import output_file, write_json
-from core.runtime.settings import ConfigError, Settings, load_settings
+from core.session.process.consoles import print_error, remarks
+from core.session.process.output_file import output_file, write_json
+from core.session.settings import ConfigError, Settings, load_settings
 
 if TYPE_CHECKING:
     from core.model.program import ProgramStatus, RunPart
     from core.model.tries import TryResult
-    from core.profiling.collector import Collector
-    from core.profiling.plan import Plan
-    from core.profiling.totals import Summary
-    from core.runtime.session import Session
+    from core.observe.program.collector import Collector
+    from core.observe.program.plan import Plan
+    from core.observe.program.totals import Summary
+    from core.session.store import Session
 
 SPANS_MAX: Final = 200
 STAGES_SHOWN: Final = 10
@@ -123,9 +123,9 @@ def add_profile_command(
 
 def plan_of(arguments: argparse.Namespace) -> Plan:
     """Validate the arguments and return the profiling plan. Raises ConfigError, or SessionError for `--pid`."""
-    from core.profiling.attaching import command_of
-    from core.profiling.explanations import why_unfit
-    from core.profiling.plan import Plan
+    from core.observe.program.attaching import command_of
+    from core.observe.program.explanations import why_unfit
+    from core.observe.program.plan import Plan
 
     command = tuple(arguments.program[1:] if arguments.program[:1] == ["--"] else arguments.program)
     if arguments.pid is not None and (command or arguments.tries):
@@ -191,8 +191,8 @@ def _function(flag: str, text: str) -> str:
 
 
 def _new_session(plan: Plan, directory: Path | None, settings: Settings, console: Console, *, prune: bool) -> Session:
-    from core.profiling.session import create_program_session
-    from core.runtime.retention import prune_sessions
+    from core.observe.program.session import create_program_session
+    from core.session.retention import prune_sessions
 
     for sentence in prune_sessions(settings.kept_sessions, programs=True) if prune and directory is None else ():
         console.print(sentence, style="dim", soft_wrap=True)
@@ -207,9 +207,9 @@ def _run_without_screen(
     Unless standard error is a terminal, only problems and the results of `--try` are printed after the program's
     output.
     """
-    from core.profiling.attached_collector import AttachedCollector
-    from core.profiling.collector import Collector
-    from core.profiling.signals import end_like
+    from core.observe.program.attached_collector import AttachedCollector
+    from core.observe.program.collector import Collector
+    from core.observe.program.signals import end_like
 
     is_watched = sys.stderr.isatty()
     # Old sessions are never removed silently, so they are pruned only if the notice can be printed.
@@ -224,9 +224,9 @@ def _run_without_screen(
 async def _collect(
     collector: Collector, environment: Mapping[str, str], file: Path, console: Console, is_watched: bool
 ) -> int:
-    from core.client.hangs.description import hang_sentence, hang_text
     from core.model.hangs import Hang, HangState, hangs_json
-    from core.profiling.signals import SignalRelay
+    from core.observe.client.hangs.description import hang_sentence, hang_text
+    from core.observe.program.signals import SignalRelay
 
     relay, reported = None if collector.plan.pid else SignalRelay(lambda: collector.child_pid), set[str]()
     leaving = asyncio.Event()
@@ -265,8 +265,8 @@ async def _collect(
     finally:
         if relay:
             relay.close()
-    from core.client.slowdowns import slowdowns_json, unclear_growth_notes
     from core.model.traced_cycles import slow_cycles_json
+    from core.observe.client.slowdowns import slowdowns_json, unclear_growth_notes
 
     seen, status = collector.observation, collector.status()
     summary, tries = seen.summary(), seen.tries()
@@ -302,8 +302,8 @@ async def _collect(
 
 async def stop_program(session: Session, console: Console) -> None:
     """Interrupt a profiled program or detach from it, and wait for that. Raises SessionError."""
-    from core.profiling.monitors.source import ProgramSource
-    from core.profiling.session import why_not_running
+    from core.observe.program.monitors.source import ProgramSource
+    from core.observe.program.session import why_not_running
 
     if session.running() is None:
         console.print(why_not_running(session))
@@ -321,8 +321,8 @@ async def stop_program(session: Session, console: Console) -> None:
 
 def warn_before_stop(program: ProgramStatus, console: Console) -> None:
     """Say how to end a hung program. An interrupt reaches only the main thread, and Python waits for the others."""
-    from core.client.hangs.description import hang_sentence
     from core.model.traced_cycles import CycleCause
+    from core.observe.client.hangs.description import hang_sentence
 
     if hang := program.open_hang:
         kill = "kill -KILL" if hang.cause is CycleCause.STOPPED else "kill"
@@ -371,10 +371,10 @@ def result_notes(summary: Summary, tries: Sequence[TryResult]) -> list[str]:
 
 def print_findings(program: ProgramStatus, console: Console) -> None:
     """Print the results of `--try`, candidates for `--cycle`, and warnings."""
-    from core.analysis.what_if import try_lines
-    from core.client.hangs.description import hang_text
-    from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
     from core.model.tries import NOT_A_SANDBOX
+    from core.observe.analysis.what_if import try_lines
+    from core.observe.client.hangs.description import hang_text
+    from core.observe.client.slowdowns import slowdown_sentence, unclear_growth_notes
 
     tries, warnings = program.tries, [each for each in program.warnings if each not in program.errors]
     warnings += map(slowdown_sentence, program.slowdowns)

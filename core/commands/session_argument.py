@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
-from core.runtime.consoles import PlainConsole, remarks
-from core.runtime.errors import SessionError
-from core.runtime.home import sessions_root
+from core.model.errors import SessionError
+from core.session.home import sessions_root
+from core.session.process.consoles import PlainConsole, remarks
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 RUNNING = "the running one"
 NEWEST = "the running one, else the newest"
@@ -59,7 +59,7 @@ def session_directory(text: str) -> Path:
 
 def named_session(directory: Path) -> Session:
     """Return the session in `directory`. Raises SessionError, suggesting the closest name, if there is none."""
-    from core.runtime.session import find_session
+    from core.session.store import find_session
 
     if directory.exists():
         return find_session(directory)
@@ -78,7 +78,7 @@ def running_session(directory: Path | None) -> Session:
 
     Raises SessionError if none exists, or if the choice could miss a swarm at an exchange.
     """
-    from core.runtime.session import active_sessions, find_session
+    from core.session.store import active_sessions, find_session
 
     if directory is not None:
         session = named_session(directory)
@@ -99,7 +99,7 @@ def running_session(directory: Path | None) -> Session:
 
 def _refuse_beside_exchange_swarm(default: Session) -> None:
     """Raise SessionError if another swarm trades at an exchange. A command that missed it would seem to succeed."""
-    from core.runtime.registry.swarms import swarms_at_exchanges
+    from core.session.registry.swarms import swarms_at_exchanges
 
     directory = default.directory.resolve()
     others = [each.name for each in swarms_at_exchanges() if each.session.directory.resolve() != directory]
@@ -113,7 +113,7 @@ def _refuse_beside_exchange_swarm(default: Session) -> None:
 def _note_unlisted_swarms(error: SessionError) -> None:
     """Add a note to `error` for each active swarm that is not a default, as it has no folder in the home directory."""
     from core.commands.other_swarms import swarm_sentence
-    from core.runtime.registry.swarms import active_swarms
+    from core.session.registry.swarms import active_swarms
 
     for swarm in active_swarms():
         if not swarm.has_folder:
@@ -127,7 +127,7 @@ def profiled_program(directory: Path | None, *, by_default: bool = False) -> Ses
 
     If `directory` is None and `by_default` is set, return the newest running profile, unless a swarm is running.
     """
-    from core.runtime.session import Session, active_sessions, running_sessions
+    from core.session.store import Session, active_sessions, running_sessions
 
     if directory is not None:
         return session if (session := Session(directory.resolve())).is_program else None
@@ -148,7 +148,7 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
     The choice is the running session (unless `ended`), or else the newest. Sessions of `tradetui profile` count only if
     `programs` is set. Raises SessionError if there is no session.
     """
-    from core.runtime.session import Session, default_sessions, running_sessions
+    from core.session.store import Session, default_sessions, running_sessions
 
     if directory is not None:
         session = named_session(directory)

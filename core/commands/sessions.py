@@ -11,16 +11,16 @@ from rich.table import Column, Table
 
 from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import named_session, session_directory
-from core.runtime.consoles import print_error, remarks
-from core.runtime.errors import SessionError
-from core.runtime.home import sessions_root
-from core.runtime.output_file import add_json_flag, write_json
-from core.runtime.plain_text import age, plain
-from core.runtime.settings import ConfigError
+from core.model.errors import SessionError
+from core.model.text.plain_text import age, plain
+from core.session.home import sessions_root
+from core.session.process.consoles import print_error, remarks
+from core.session.process.output_file import add_json_flag, write_json
+from core.session.settings import ConfigError
 from net.bounded import shorten
 
 if TYPE_CHECKING:
-    from core.runtime.retention import StoredSession
+    from core.session.retention import StoredSession
 
 _DAY_S = 86_400
 _COMMAND_CHARACTERS_MAX = 60
@@ -59,7 +59,7 @@ def add_sessions_command(commands: Commands) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    from core.runtime.retention import stored_sessions
+    from core.session.retention import stored_sessions
 
     numbers = (Column(name, justify="right") for name in ("age", "size, MB"))
     table = Table(Column("session", overflow="fold"), *numbers, "state", "venue", box=None)
@@ -96,7 +96,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 def _list_elsewhere(console: Console) -> list[dict[str, object]]:
     """Print the active swarms that have no folder in the home directory, and return their JSON rows."""
     from core.commands.other_swarms import swarm_sentence
-    from core.runtime.registry.swarms import active_swarms
+    from core.session.registry.swarms import active_swarms
 
     rows: list[dict[str, object]] = []
     for swarm in active_swarms():
@@ -110,8 +110,8 @@ def _list_elsewhere(console: Console) -> list[dict[str, object]]:
 
 def _program(stored: StoredSession) -> str:
     """Return the command line of a profiled program; empty for a swarm."""
-    from core.profiling.session import ProgramFile
-    from core.runtime.session import Session
+    from core.observe.program.session import ProgramFile
+    from core.session.store import Session
 
     try:
         return ProgramFile.read(Session(stored.directory)).command
@@ -121,9 +121,9 @@ def _program(stored: StoredSession) -> str:
 
 def _bot(stored: StoredSession) -> tuple[str, str]:
     """Return the strategies and the live market of a session, and its successor's name. Each is empty if unknown."""
-    from core.runtime.session import Session
-    from core.runtime.session.takeover import read_handed_over
-    from core.runtime.strategy_source import strategy_sources
+    from core.session.store import Session
+    from core.session.store.takeover import read_handed_over
+    from core.session.strategy_source import strategy_sources
 
     if not stored.has_live_prices:
         return "", ""
@@ -141,9 +141,9 @@ def _bot(stored: StoredSession) -> tuple[str, str]:
 
 def _is_continued(stored: StoredSession) -> bool:
     """Return whether successors hold the books and the ledger of all the session's symbols. Raises SessionError."""
-    from core.market.symbols import plain_symbol
-    from core.runtime.session import Session
-    from core.runtime.session.takeover import read_handed_over
+    from core.model.market.symbols import plain_symbol
+    from core.session.store import Session
+    from core.session.store.takeover import read_handed_over
 
     session = Session(stored.directory)
     handed = read_handed_over(session)
@@ -159,9 +159,9 @@ def _age(age_s: float) -> str:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    from core.accounting.ledger.chain import secure_ledgers
-    from core.runtime.retention import remove_session
-    from core.runtime.session import Session
+    from core.observe.ledger.chain import secure_ledgers
+    from core.session.retention import remove_session
+    from core.session.store import Session
 
     code = 0
     for stored in _chosen(arguments.names, arguments.older_than_days):
@@ -193,7 +193,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
 
 def _chosen(names: list[str], older_than_days: float | None) -> list[StoredSession]:
     """Return the sessions to remove. All names are resolved first, so that nothing is removed if one is mistyped."""
-    from core.runtime.retention import stored_sessions
+    from core.session.retention import stored_sessions
 
     if bool(names) == (older_than_days is not None):
         raise ConfigError("give either the names of sessions or --older-than-days N; `tradetui sessions` lists them")

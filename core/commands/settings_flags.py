@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from core.runtime.settings import Settings  # `tradetui --help` must not wait for pydantic
+    from core.session.settings import Settings  # `tradetui --help` must not wait for pydantic
 
 TRADING_FLAGS = (
     "starting_cash",
@@ -69,7 +69,7 @@ def flags_of(name: str) -> list[str]:
 
 
 def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = SETTINGS_FLAGS) -> None:
-    from core.runtime.settings import RETIRED_SETTINGS, Settings
+    from core.session.settings import RETIRED_SETTINGS, Settings
 
     group = parser.add_argument_group(SETTINGS_GROUP)
     group.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
@@ -90,7 +90,7 @@ def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = S
 
 def settings_of(arguments: argparse.Namespace) -> Settings:
     """Load the settings from the flags, the environment and the `--config` file. Raises ConfigError."""
-    from core.runtime.settings import load_settings
+    from core.session.settings import load_settings
 
     return load_settings(arguments.config, **flag_values(arguments))
 

@@ -8,9 +8,9 @@ from collections.abc import Callable
 
 from rich.console import Console
 
-from core.runtime.plain_text import plain
-from core.runtime.session import Session, SessionError
-from core.runtime.trust import remember_consent, untrusted_actions
+from core.model.text.plain_text import plain
+from core.session.store import Session, SessionError
+from core.session.trust import remember_consent, untrusted_actions
 
 
 def confirm_trust(session: Session, agreed: bool, console: Console) -> None:

@@ -1,1 +1,4 @@
-"""Market data: loads and checks a whole recording (`load`), then plays it step by step (`feed`)."""
+"""Supplies prices: from files, from recordings, and live from an exchange's public data.
+
+It imports only `model`.
+"""

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from zoneinfo import ZoneInfo
 
 from core.market.layout import STEPS_LEAST
-from core.market.symbols import sorted_symbols
+from core.model.market.symbols import sorted_symbols
 
 if TYPE_CHECKING:
-    from core.market.spec import Instruments
+    from core.model.market.spec import Instruments
 
 EXACT: Final = "exact"
 """Read files like release 0.1: only its three formats, exact column names, and every value taken literally."""

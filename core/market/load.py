@@ -12,9 +12,7 @@ from typing import Final
 
 import duckdb
 
-from core.cores import usable_memory_bytes
 from core.market.choices import NOTHING_WANTED, Choices, Wanted, parse_choices
-from core.market.errors import DamagedMarketDataError, MarketDataError
 from core.market.events import MarketData
 from core.market.files.calendars import named
 from core.market.files.capture import capture_part, load_capture
@@ -32,8 +30,10 @@ from core.market.files.table import FORMATS, column_names
 from core.market.files.ticks import load_ticks, ticks_of
 from core.market.files.wide import check_wide
 from core.market.shipped import SHIPPED_MARKETS
-from core.market.spec import Instruments
 from core.market.sql import connect
+from core.model.cores import usable_memory_bytes
+from core.model.market.errors import DamagedMarketDataError, MarketDataError
+from core.model.market.spec import Instruments
 
 DATA_DIRECTORY: Final = Path(__file__).parent / "data"
 _BYTES_A_ROW: Final = 360

@@ -19,10 +19,10 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.formats import format_amount
 from core.market.choices import Wanted
-from core.market.spec import PLACES_MOST, Instruments, decimal_places, tick_size_of_parts
-from core.market.symbols import resolve_symbol
+from core.model.market.spec import PLACES_MOST, Instruments, decimal_places, tick_size_of_parts
+from core.model.market.symbols import resolve_symbol
+from core.model.text.formats import format_amount
 
 PRICE_BITS: Final = 36
 CASH_BITS: Final = 50

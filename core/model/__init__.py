@@ -1,1 +1,4 @@
-"""The types that all of `core` shares: toggles, spans, orders, proposals, records, messages."""
+"""What every process must compute alike: types, messages, units, and the state that the log replicates.
+
+It imports nothing else of `core`.
+"""

@@ -36,7 +36,7 @@ class ControlRequest(msgspec.Struct, omit_defaults=True):
         return msgspec.msgpack.decode(msgspec.msgpack.encode(values), type=cls, strict=False)
 
 
-# Changes to the swarm. Each `change` is encoded and signed by an operator (`core.state.signed_changes`).
+# Changes to the swarm. Each `change` is encoded and signed by an operator (`core.model.state.signed_changes`).
 
 
 class ChangeToggles(ControlRequest):
@@ -101,7 +101,7 @@ class SampleStep(StrEnum):
 
 
 class SampleRequest(ControlRequest):
-    """One step of a profile of the cycle (`core.client.profile`). Gateways accept this request too."""
+    """One step of a profile of the cycle (`core.observe.client.profile`). Gateways accept this request too."""
 
     kind = Control.SAMPLE
     step: SampleStep

@@ -40,7 +40,7 @@ class Cut(IntEnum):
     BACKLOG = 13
     """On a live market, an entry was not proposed because the gateway was more than a bar behind."""
     WITHDRAWN = 14
-    """Nothing was bought, because a part of the position has left the account (`core.state.shortfalls`)."""
+    """Nothing was bought, because a part of the position has left the account (`core.model.state.shortfalls`)."""
     STOP_TOO_SMALL = 15
     """Nothing was bought, because at its stop the position would be below the venue's minimum order."""
 

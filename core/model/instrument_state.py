@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import IntEnum, StrEnum
 from typing import Final
 
-from core.market.symbol_rules import DELISTED
+from core.model.market.symbol_rules import DELISTED
 
 
 class InstrumentState(StrEnum):

@@ -32,7 +32,7 @@ RULES_OF_WHOLE_DATA: Final = 4
 RULES_OF_CONDITIONS: Final = 5
 """The first version in which an operator can inject a condition (`core.model.conditions`)."""
 RULES_OF_URGENT_EXITS: Final = 5
-"""The first version in which positions are closed between two bars of a live market (`core.state.exits`)."""
+"""The first version in which positions are closed between two bars of a live market (`core.model.state.exits`)."""
 RULES_OF_REMAINDERS: Final = 5
 """The first version in which the dust that an exit leaves has no price extremes and triggers no stop."""
 RULES_OF_WEIGHTS: Final = 5

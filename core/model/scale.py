@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from decimal import ROUND_HALF_EVEN, Decimal, InvalidOperation
 from typing import Any
 
-from core.market.spec import MarketSpec
+from core.model.market.spec import MarketSpec
 
 
 class DecimalScale:

@@ -5,9 +5,9 @@ The proofs of open decisions are therefore written to a file next to the log at 
 after a restore, because the snapshot came from a peer, any peer that saw the decision can supply them; that peer need
 not be trusted.
 
-A node's memory of trades (`core.strategy.memory`) is local and not part of a checkpoint. It has its own file, to which
-the lessons of closed trades are written before each checkpoint. Trades that closed while the node was offline leave no
-lesson, because the node never saw their market situations.
+A node's memory of trades (`core.strategy.memory.bank`) is local and not part of a checkpoint. It has its own file, to
+which the lessons of closed trades are written before each checkpoint. Trades that closed while the node was offline
+leave no lesson, because the node never saw their market situations.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ import contextlib
 from pathlib import Path
 
 from core.model.messages import Control
-from core.node.history import HISTORY_FOLDER, OrderHistoryWriter
+from core.model.state.machine import SwarmState
+from core.model.state.snapshot import adopt_proofs, proofs_of, restore_snapshot, take_snapshot
 from core.node.stray_fills import StrayFills
-from core.state.machine import SwarmState
-from core.state.snapshot import adopt_proofs, proofs_of, restore_snapshot, take_snapshot
+from core.session.order_history import HISTORY_FOLDER, OrderHistoryWriter
 from net.messages import Application, Channel
 from net.storage.files import replace_file
 

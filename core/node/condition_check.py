@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from core.model.node_status import Duty
-from core.state.machine import SwarmState
-from core.state.order_messages import ConditionApplied, ConditionReport, Wire
+from core.model.state.machine import SwarmState
+from core.model.state.order_messages import ConditionApplied, ConditionReport, Wire
 
 
 class ConditionCheck:

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from core.model.records import Severity
+from core.model.state.machine import SwarmState
 from core.node.events import EventLog
-from core.runtime.settings import Settings
-from core.state.machine import SwarmState
+from core.session.settings import Settings
 from net.consensus.certificate import with_word
 from net.identity import Identity
 from net.messages import Committed

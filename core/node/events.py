@@ -9,8 +9,8 @@ from typing import Final
 from core.market.live.quiet_period import QUIET
 from core.model.fit_events import FitId, FittedText
 from core.model.records import EventRow, Severity
-from core.runtime.hosts.systemd import journal
-from core.runtime.masking import mask_text
+from core.model.text.masking import mask_text
+from core.session.hosts.systemd import journal
 
 EVENTS_KEPT: Final = 500
 

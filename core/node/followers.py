@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from core.state.entries import Applied
+from core.model.state.entries import Applied
 from net.messages import Committed
 
 

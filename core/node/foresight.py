@@ -13,7 +13,7 @@ from core.node.opinions import OpinionKind
 from core.node.plans.check import PlanCheck
 from core.node.trading_parts import TradingParts
 from core.strategy.trader import Trader
-from core.tracing.cycle_trace import TraceBuffer, Work
+from core.timing.cycle_trace import TraceBuffer, Work
 from net.messages import Application, Channel
 
 MISSED_STEPS_MAX: Final = 2

@@ -22,10 +22,10 @@ from core.market.live.quiet_period import QUIET
 from core.model.node_status import PeerNews
 from core.model.records import Severity
 from core.model.rules import NEWEST_RULES
+from core.model.state.hashing import HASH_EVERY_ENTRIES
+from core.model.state.limits import worst_exposure
 from core.node.context import NodeContext
 from core.node.faults import Wire
-from core.state.hashing import HASH_EVERY_ENTRIES
-from core.state.limits import worst_exposure
 from core.strategy.trader import Trader
 from net.consensus.gossip import Gossip
 from net.consensus.replica.core import Replica

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from core.market.symbol_rules import UNLISTED
 from core.model.instrument_state import Cause, InstrumentState
+from core.model.market.symbol_rules import UNLISTED
 from core.model.node_status import InstrumentStatus
-from core.state.machine import SwarmState
+from core.model.state.machine import SwarmState
 
 NOTABLE_LATE_MS: Final = 5_000
 """Total time that an instrument must be late within `RECENT_STEPS` to raise an alert; at least two steps."""

@@ -7,7 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 
-from core.state.machine import SwarmState
+from core.model.state.machine import SwarmState
 
 WAITING_MAX = 256
 

@@ -19,10 +19,10 @@ from core.node.context import NodeContext
 from core.node.faults import FaultyWire
 from core.node.live.prices import LivePrices
 from core.node.prices import Prices, PricesWithGaps, RecordedPrices
-from core.runtime.session import Session
-from core.runtime.session.market import live_market
-from core.runtime.settings import Settings
-from core.state.order_terms import reserved_fee_ppm
+from core.session.order_terms import reserved_fee_ppm
+from core.session.settings import Settings
+from core.session.store import Session
+from core.session.store.market import live_market
 from core.strategy.trader import Trader
 
 

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from core.model.control_requests import SampleRequest, SampleStep
 from core.model.records import CycleRecord
 from core.model.toggles import Toggles
-from core.tracing.cycle_trace import CycleTrace
-from core.tracing.profile.messages import CYCLES_MAX, SampledCycle, SampleResponse
-from core.tracing.profile.sampler import ProcessSampler
+from core.timing.cycle_trace import CycleTrace
+from core.timing.profile.messages import CYCLES_MAX, SampledCycle, SampleResponse
+from core.timing.profile.sampler import ProcessSampler
 
 
 class NodeSampling:

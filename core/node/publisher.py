@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from core.market.events import MarketData
-from core.model.market_time import step_time_ns
+from core.market.market_time import step_time_ns
 from core.model.records import CycleRecord
 from core.node.operators import LoopProfiler
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
-from core.tracing.causes.chosen_cycles import ChosenCycles
-from core.tracing.cycle_trace import CycleTrace, TraceBuffer
-from core.tracing.order_latency import OrderLatency
-from core.tracing.tracer import CycleTracer
+from core.timing.causes.chosen_cycles import ChosenCycles
+from core.timing.cycle_trace import CycleTrace, TraceBuffer
+from core.timing.order_latency import OrderLatency
+from core.timing.tracer import CycleTracer
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from core.market.live.quiet_period import QUIET
 from core.model.messages import Control, OrderKind, application
 from core.model.records import Severity
+from core.model.state.order_messages import ConditionApplied
 from core.node.agreement import Agreement
 from core.node.checkpoint import NodeCheckpoint
 from core.node.condition_check import ConditionCheck
@@ -24,11 +25,10 @@ from core.node.opinions import OpinionKind
 from core.node.reporting.rounds.sampler import RoundSampler
 from core.node.reporting.signals.keeper import SignalKeeper
 from core.node.telemetry import NodeTelemetry
-from core.runtime.endpoints import peer_name, refusal
-from core.runtime.hosts.service import MemberService
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID, is_gateway
-from core.state.order_messages import ConditionApplied
-from core.tracing.causes.chosen_cycles import ChosenCycles
+from core.session.endpoints import peer_name, refusal
+from core.session.hosts.service import MemberService
+from core.session.store import GATEWAY_ID, OPERATOR_ID, is_gateway
+from core.timing.causes.chosen_cycles import ChosenCycles
 from net.messages import Application, Channel, GossipDelta, GossipDigest, Message, RequestVote
 from net.transport.resting import RestingEndpoint
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal

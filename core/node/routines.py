@@ -10,9 +10,9 @@ from core.model.records import Severity
 from core.node.checkpoint import NodeCheckpoint
 from core.node.events import EventLog
 from core.node.observer import ConsensusObserver
-from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
-from core.runtime.session import GATEWAY_ID
-from core.runtime.waiting import wait_until
+from core.session.process.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
+from core.session.process.waiting import wait_until
+from core.session.store import GATEWAY_ID
 from core.strategy.trader import Trader
 from net.consensus.membership import byzantine_quorum
 from net.consensus.replica.core import Replica

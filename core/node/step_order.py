@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from enum import Enum, auto
 
 from core.model.proposals import unpack_proposals
-from core.state.entries import Applied, DecisionBatch, PayloadError, decode
-from core.state.machine import SwarmState
+from core.model.state.entries import Applied, DecisionBatch, PayloadError, decode
+from core.model.state.machine import SwarmState
 from net.consensus.payload_batch import contents_of
 from net.frozen import dataclass
 from net.messages import ENDS_EPOCH, Entry, EntryKind
@@ -68,7 +68,7 @@ class StepOrder:
     def find_obstacle(self, entry: Entry, ancestors: Iterable[Entry]) -> tuple[Obstacle, int] | None:
         """Return why `entry` may not follow `ancestors`, newest first, and the affected step; None if it may.
 
-        The entry must be well formed (`core.state.vote_check`).
+        The entry must be well formed (`core.model.state.vote_check`).
         """
         batches = _batches_in(entry)
         if not batches:

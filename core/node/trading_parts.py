@@ -13,7 +13,7 @@ from core.node.optimistic.early_round import EarlyRound
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import Prices
 from core.node.wakeup import Wakeup
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

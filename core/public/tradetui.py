@@ -91,7 +91,7 @@ def backtest(
     files = {"json": json, "orders": orders, "html": html}
     api = _api_module()
     with api._borrowed_names():
-        from core.backtest.notebook import run_backtest
+        from core.commands.backtest.notebook import run_backtest
 
         fields = run_backtest(strategy, data, given, files, **flags, **search)
     result: BacktestResult = api.BacktestResult(**fields)

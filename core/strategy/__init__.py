@@ -1,4 +1,7 @@
-"""Turns prices into proposals: built-in agents, user strategies, pattern matching, trade memory and risk sizing."""
+"""Turns prices into proposals: patterns, news, memory, signals, risk and the plan of orders.
+
+It imports only the base (`model`, `market`, `session` and `timing`).
+"""
 
 import importlib
 import importlib.util

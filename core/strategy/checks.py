@@ -8,9 +8,9 @@ import textwrap
 from collections.abc import Sequence
 from typing import Any
 
+from core.model.errors import ConfigError
 from core.model.toggles import SWITCH_OF_KEY
-from core.runtime.errors import ConfigError
-from core.runtime.strategy_source import StrategySource, parse_parameters
+from core.session.strategy_source import StrategySource, parse_parameters
 from core.strategy.api import Parameter, Strategy, Switch
 from core.strategy.fits.schedule import fit_terms
 from core.strategy.load import (

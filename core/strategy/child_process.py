@@ -16,7 +16,7 @@ import tempfile
 from collections.abc import Mapping
 from typing import Final
 
-from core.runtime.module_command import module_command
+from core.session.process.module_command import module_command
 
 POLL_S: Final = 0.01
 

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.state.remembered import UNCHANGED, ByStrategy, pack
 from core.model.stops import Distances
-from core.state.remembered import UNCHANGED, ByStrategy, pack
 from core.strategy.ensemble import Said
 from core.strategy.inputs import StepPrices
-from core.strategy.step.basis import Basis
-from core.strategy.step.books import Books
+from core.strategy.plan.basis import Basis
+from core.strategy.plan.books import Books
 from core.strategy.stops import changed_distances
 from net.frozen import dataclass
 

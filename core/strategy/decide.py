@@ -11,13 +11,13 @@ from numpy.typing import NDArray
 
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import Reason, Side
-from core.state.limits import Limits
-from core.state.portfolio import Portfolio
-from core.state.shortfalls import Shortfall
+from core.model.state.limits import Limits
+from core.model.state.portfolio import Portfolio
+from core.model.state.shortfalls import Shortfall
 from core.strategy.agents import AGENTS
-from core.strategy.sizing import Sizing
-from core.strategy.step.books import books_at
-from core.strategy.step.orders import HEADROOM, Orders, Plan
+from core.strategy.plan.books import books_at
+from core.strategy.plan.orders import HEADROOM, Orders, Plan
+from core.strategy.risk import Sizing
 from kernels.step.weighing import combine_votes
 
 

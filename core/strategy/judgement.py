@@ -18,15 +18,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, ProposalRow, Veto
-from core.state.day_equity import scaled_opening_equity
-from core.state.limits import Limits, check, is_reduction
-from core.state.portfolio import Portfolio
+from core.model.state.day_equity import scaled_opening_equity
+from core.model.state.limits import Limits, check, is_reduction
+from core.model.state.portfolio import Portfolio
 from core.strategy.agents import price_votes, situation_vectors
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import AgentInputs
-from core.strategy.memory import ReasoningBank, record_of_side, verdict
-from core.strategy.sizing import is_far_below, value_at_risk_or_floor
-from core.strategy.step.books import Account, Books, books_at
+from core.strategy.memory.bank import ReasoningBank, record_of_side, verdict
+from core.strategy.plan.books import Account, Books, books_at
+from core.strategy.risk import is_far_below, value_at_risk_or_floor
 from kernels.step.weighing import form_opinions
 
 VAR_LEVEL: Final = 0.975

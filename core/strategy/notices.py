@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from core.model.records import Severity
-from core.runtime.plain_text import without_controls
+from core.model.text.plain_text import without_controls
 from core.strategy.load import FAULT_CHARACTERS_MAX
 
 LINES_TOLD: Final = 10

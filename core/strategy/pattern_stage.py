@@ -6,13 +6,13 @@ from time import perf_counter_ns
 from typing import Final, NamedTuple
 
 from core.model.toggles import DtwKernel
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 from core.strategy.ensemble import Ensemble
 from core.strategy.inputs import StepPrices
 from core.strategy.patterns.library import PatternForecast, hindsight, library_of
 from core.strategy.patterns.matcher import Neighbours, PatternMatcher
 from core.strategy.step_feed import StepFeed
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 
 GPU_CAPTION: Final = "batch DTW on a CUDA device"
 

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from core.model.stops import NO_DISTANCES, Distances, first_reached, is_stop_kept, levels_of, price_level_ticks
 from core.strategy.ensemble import Said
-from core.strategy.step.books import Books
+from core.strategy.plan.books import Books
 
 
 def distances_after(said: Said, books: Books, tick_sizes: Sequence[float]) -> list[Distances]:

@@ -111,11 +111,11 @@ class Submissions:
 
 
 # Recently committed contents of an epoch, so that a late forward does not commit a content twice.
-# Payloads are opaque here. Most of those in `core.state.entries` are unique: decisions by step and proposer, reports by
-# sequence number, changes of trading and limits by the signer's clock. But toggles that return to an earlier value
-# repeat the same bytes on purpose, so equal bytes are not refused permanently. They are ordered if the sender repeats
-# them after a delay, as `Replica` does for uncommitted submissions. A copy that is merely late is not repeated, and a
-# forward that is replayed or circulates in a loop causes at most one commit per delay.
+# Payloads are opaque here. Most of those in `core.model.state.entries` are unique: decisions by step and proposer,
+# reports by sequence number, changes of trading and limits by the signer's clock. But toggles that return to an earlier
+# value repeat the same bytes on purpose, so equal bytes are not refused permanently. They are ordered if the sender
+# repeats them after a delay, as `Replica` does for uncommitted submissions. A copy that is merely late is not repeated,
+# and a forward that is replayed or circulates in a loop causes at most one commit per delay.
 
 DECIDED_KEPT = 32_768
 

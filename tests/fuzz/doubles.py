@@ -8,7 +8,7 @@ from collections.abc import Coroutine
 from decimal import Decimal
 from typing import Any
 
-from core.gateway.connector import VenueUpdate
+from core.exchanges.connectors.connector import VenueUpdate
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.scale import MarketScale
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.adapters.live_venue import needs_leave, why_kept_here
-from core.runtime.settings import load_settings
+from core.exchanges.connectors.live_venue import needs_leave, why_kept_here
+from core.session.settings import load_settings
 from tests.support.tutorial import FILE, check, guide, run_all, shown, written
 
 REHEARSAL = {
@@ -33,7 +33,7 @@ def test_the_first_strategy_trades(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.full
 def test_the_backtests_print_what_the_page_shows(tmp_path: Path) -> None:
-    # tests/unit/core/backtest/test_manual.py runs the last section.
+    # tests/unit/core/commands/backtest/test_manual.py runs the last section.
     page = guide("backtest").partition("\n## Coming from another backtester\n")[0]
     ran = run_all(page, tmp_path)
     check(ran, {"--orders": r"Panel of ACME.* orders │ [1-9]", "--grid": r"of 3 combinations"})

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
 from core.strategy.decide import Combined
 from tests.support.state.desk import Desk
 from tests.support.tiers import sized

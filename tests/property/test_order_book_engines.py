@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 
-from core.bench.orders.streams import random_messages, run_plain
-from core.venue.settings import FeeSchedule
+from core.exchanges.local.settings import FeeSchedule
+from core.lab.bench.orders.streams import random_messages, run_plain
 from kernels import order_book as kernel
 from tests.support.tiers import sized
 

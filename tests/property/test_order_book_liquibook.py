@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from core.bench.orders.streams import random_messages, run_plain
-from core.venue.settings import FeeSchedule
+from core.exchanges.local.settings import FeeSchedule
+from core.lab.bench.orders.streams import random_messages, run_plain
 from kernels import order_book as kernel
 
 liquibook = pytest.importorskip("liquibook", reason="Liquibook has wheels for Linux on x86-64 only")

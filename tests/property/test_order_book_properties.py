@@ -8,8 +8,8 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
+from core.exchanges.local.order_book import BUY, SELL, OrderBook, Outcome, SelfTradePrevention
 from core.model.orders import TimeInForce as T
-from core.venue.order_book import BUY, SELL, OrderBook, Outcome, SelfTradePrevention
 from tests.support.tiers import sized
 
 PRICES = st.integers(95, 105)

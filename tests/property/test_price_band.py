@@ -8,15 +8,15 @@ import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from core.gateway.live_quotes import LiveQuotes
 from core.market.live.books import LiveBooks
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.orders.rules import OrderGrid
-from core.state.limits import check, limits_for_equity
-from core.state.portfolio import Portfolio
+from core.model.state.limits import check, limits_for_equity
+from core.model.state.portfolio import Portfolio
+from core.orders.gateway.live_quotes import LiveQuotes
 from core.strategy.decide import DecisionConfig
-from core.strategy.step.books import books_at
-from core.strategy.step.orders import Orders
+from core.strategy.plan.books import books_at
+from core.strategy.plan.orders import Orders
 from tests.support.market.live_exchange import STEP_MS, Exchange, market_now
 from tests.support.tiers import sized
 

@@ -18,25 +18,25 @@ from types import SimpleNamespace
 
 import pytest
 
-from core.analysis.designs import toggle_design
-from core.analysis.experiment_log import state_of, to_dict
-from core.analysis.interleaved import InterleavedExperiment, Plan
-from core.analysis.what_if import Projection
 from core.commands.research.experiment.running import lines_of
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
+from core.model.text.plain_text import duration_change
 from core.model.toggles import BASELINE, changed_keys, pressed, word_of
-from core.recorder.process import recording_file
-from core.recorder.recording import Moment, SessionRecording
-from core.report.document import document_of
-from core.report.evidence import read_evidence
-from core.report.layout import to_markdown
-from core.report.report import make_report
-from core.report.report import to_dict as report_values
-from core.report.results.document import results_values, write_results
-from core.report.results.row_text import ResultWords, speed_text
-from core.runtime.plain_text import duration_change
-from core.runtime.session import Session
+from core.observe.analysis.designs import toggle_design
+from core.observe.analysis.experiment_log import state_of, to_dict
+from core.observe.analysis.interleaved import InterleavedExperiment, Plan
+from core.observe.analysis.what_if import Projection
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import Moment, SessionRecording
+from core.observe.report.document import document_of
+from core.observe.report.evidence import read_evidence
+from core.observe.report.layout import to_markdown
+from core.observe.report.report import make_report
+from core.observe.report.report import to_dict as report_values
+from core.observe.report.results.document import results_values, write_results
+from core.observe.report.results.row_text import ResultWords, speed_text
+from core.session.store import Session
 from tests.support.tiers import sized
 from tests.support.tui.fixtures import FakeSession
 from tui.experiments import Experiments

@@ -12,11 +12,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from core.model.records import OrderState
+from core.model.state.entries import REPORT_DTYPE, REPORT_STATES, ReportBatch, encode_reports
+from core.model.state.machine import SwarmState
+from core.model.state.recent_exposure import KEPT_INDICES
+from core.model.state.snapshot import adopt_proofs, is_proven, proofs_of, restore_snapshot, take_snapshot
 from core.model.toggles import Serialization
-from core.state.entries import REPORT_DTYPE, REPORT_STATES, ReportBatch, encode_reports
-from core.state.machine import SwarmState
-from core.state.recent_exposure import KEPT_INDICES
-from core.state.snapshot import adopt_proofs, is_proven, proofs_of, restore_snapshot, take_snapshot
 from net.consensus.membership import Membership
 from net.messages import EntryKind, Mode, Phase
 from tests.support.state.history import Log, history

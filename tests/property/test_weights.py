@@ -10,15 +10,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from core.market.spec import Instrument
-from core.runtime.settings import Settings
-from core.state.limits import limits_for_equity
-from core.state.portfolio import Fill, Portfolio
-from core.state.position_tracks import PositionTracks
+from core.model.market.spec import Instrument
+from core.model.state.limits import limits_for_equity
+from core.model.state.portfolio import Fill, Portfolio
+from core.model.state.position_tracks import PositionTracks
+from core.session.settings import Settings
 from core.strategy.api import Weights
 from core.strategy.ensemble import Said
+from core.strategy.plan.books import books_at
 from core.strategy.planner import Planner
-from core.strategy.step.books import books_at
 from core.strategy.user.answers import checked_answer
 from tests.support.state.machine import SPEC
 from tests.support.tiers import sized

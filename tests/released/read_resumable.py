@@ -10,7 +10,7 @@ import tempfile
 from contextlib import chdir
 from pathlib import Path
 
-from core.runtime.session import Session
+from core.session.store import Session
 
 from .sessions import read_figures
 from .workloads import require_installed

@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from core.commands.other_swarms import check_restart
-from core.takeover.cautious_limits import KEPT_NOTICE
+from core.orders.takeover.cautious_limits import KEPT_NOTICE
 from tests.support.sessions.stored import stored_account, unpack
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]

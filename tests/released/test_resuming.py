@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.node_book import replay_node
-from core.accounting.verify import verify
-from core.client.client import running_epoch
 from core.model.rules import NEWEST_RULES
-from core.runtime.session import Session
-from core.runtime.settings import read_toml
+from core.observe.client.client import running_epoch
+from core.orders.accounting.node_book import replay_node
+from core.orders.accounting.verify import verify
+from core.session.settings import read_toml
+from core.session.store import Session
 from tests.released.write_resumable import SESSIONS
 from tests.support.sessions.stored import go_back_to, resumed, stored_account, unpack
 from tests.support.virtual.account import VirtualAccount

@@ -1,4 +1,4 @@
-"""Gateways under faults, judged by the exchange's own record (`core.simulation`)."""
+"""Gateways under faults, judged by the exchange's own record (`core.lab.simulation`)."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ import psutil
 import pytest
 from rich.console import Console
 
-from core.commands.research.sim.running import replay, simulate
-from core.simulation.faults import Faults
-from core.simulation.runs import GATEWAY_KINDS, run_gateway_seed, run_gateway_seeds
+from core.lab.sim_command.running import replay, simulate
+from core.lab.simulation.faults import Faults
+from core.lab.simulation.runs import GATEWAY_KINDS, run_gateway_seed, run_gateway_seeds
 from tests.support.simulation.gateway_mutations import MUTATIONS, STOPS, Mutation, cut_power_after_next_order
 
 pytestmark = pytest.mark.slow
@@ -149,7 +149,7 @@ def test_the_simulation_fails_without_a_safeguard(name: str, monkeypatch: pytest
 def test_a_violation_prints_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:
     MUTATIONS["a doubt ends at the first lookup that finds nothing"].plant(monkeypatch)
     monkeypatch.setattr(
-        "core.commands.research.sim.running.ProcessPoolExecutor", lambda jobs, initializer: ThreadPoolExecutor(1)
+        "core.lab.sim_command.running.ProcessPoolExecutor", lambda jobs, initializer: ThreadPoolExecutor(1)
     )
     output = io.StringIO()
     assert not simulate("gateways", 12, 0, 0, 1, None, Console(file=output))
@@ -161,7 +161,7 @@ def test_a_violation_prints_the_command_that_repeats_it(monkeypatch: pytest.Monk
 def test_a_seed_repeats_exactly_in_another_process() -> None:
     runs = [*(("gateways, a standby", seed) for seed in range(6)), (STOPS, 0)]
     script = (
-        "from core.simulation.runs import run_gateway_seed\n"
+        "from core.lab.simulation.runs import run_gateway_seed\n"
         f"for run in {runs}: print(run_gateway_seed(*run)[0].world.trace)"
     )
     other = subprocess.run(

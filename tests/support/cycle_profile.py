@@ -9,10 +9,10 @@ from pathlib import Path
 
 import msgspec
 
-from core.client.profile.gathered import SUMMARY_FIELD, ProfileSummary, summary_of
 from core.model.toggles import BASELINE
-from core.tracing.profile.messages import EMPTY_STACK, ROW, ProcessSamples
-from core.tracing.stacks import Level, stacks
+from core.observe.client.profile.gathered import SUMMARY_FIELD, ProfileSummary, summary_of
+from core.timing.profile.messages import EMPTY_STACK, ROW, ProcessSamples
+from core.timing.stacks import Level, stacks
 
 MS = 1_000_000
 ROOT = "/opt/site-packages/_tradetui/"

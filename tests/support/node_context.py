@@ -8,9 +8,9 @@ from typing import Any
 from unittest.mock import Mock
 
 from core.model.records import Severity
+from core.model.state.deadlines import Deadlines
 from core.node.context import BackgroundTasks, NodeContext
 from core.node.opinions import Opinions
-from core.state.deadlines import Deadlines
 
 
 def event_log(event: Callable[[Severity, str], object]) -> Any:

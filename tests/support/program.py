@@ -9,17 +9,17 @@ from pathlib import Path
 
 import numpy as np
 
-from core.client.profile_snapshot import write_export
-from core.client.source import program_snapshot
 from core.model.loop import Loop, Span, SpanTree
 from core.model.program import ProgramState, ProgramStatus, RunKind, RunPart
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot, program_cycle
 from core.model.toggles import BASELINE, OwnSwitch, Toggles, pressed
 from core.model.tries import TryResult
-from core.recorder.process import Recorder, recording_file
-from core.recorder.recording import SessionRecording
-from core.runtime.session import Session
-from core.tracing.cycle_trace import CycleTrace, SwarmTrace
+from core.observe.client.profile_snapshot import write_export
+from core.observe.client.source import program_snapshot
+from core.observe.recorder.process import Recorder, recording_file
+from core.observe.recorder.recording import SessionRecording
+from core.session.store import Session
+from core.timing.cycle_trace import CycleTrace, SwarmTrace
 from tests.support.cycle_profile import files_of
 from tests.support.tui.traces import InventedTracer
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from core.commands.hosts.status import query_status
-from core.runtime.session import Session
+from core.session.store import Session
 
 
 async def read_status(session: Session) -> dict[str, Any]:

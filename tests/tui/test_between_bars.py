@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from core.client.alerts import alerts
 from core.model.node_status import ExitObstacle, MarketStatus, WaitingExit
 from core.model.records import SwarmSnapshot, VenueState
-from core.recorder.notify.watch import AlertWatch
-from core.state.signed_changes import FOLDER_LOST
-from core.tracing.stacks import flame
+from core.model.state.signed_changes import FOLDER_LOST
+from core.observe.client.alerts import alerts
+from core.observe.recorder.notify.watch import AlertWatch
+from core.timing.stacks import flame
 from tests.support.tui.fixtures import FOLDED_A, FakeClient, FakeSession
 from tests.support.tui.pilot import settle
 from tui.app import MonitorApp

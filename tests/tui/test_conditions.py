@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from core.analysis.drift import DriftTracker
 from core.model.conditions import OUTSIDE_VENUE, Condition
 from core.model.records import SwarmSnapshot
-from core.runtime.session import SessionError
+from core.observe.analysis.drift import DriftTracker
+from core.session.store import SessionError
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.view import ViewBuilder

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
 from tests.support.tui.outside_venue import OutsideClient
 from tests.support.tui.pilot import settle
 from tui.app import MonitorApp

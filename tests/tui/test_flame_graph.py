@@ -6,9 +6,9 @@ from math import inf
 
 import pytest
 
-from core.client.profile_snapshot import PairDiff
 from core.model.toggles import BASELINE, OPTIMISED
-from core.tracing.stacks import flame
+from core.observe.client.profile_snapshot import PairDiff
+from core.timing.stacks import flame
 from tui.flame_graph import FlameGraph, flame_graph
 from tui.view import ProfileShown
 

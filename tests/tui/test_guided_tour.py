@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis import tour
 from core.model.conditions import Condition
 from core.model.toggles import parse_toggles
+from core.observe.analysis import tour
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.dialogs.guided_tour import TourQuestion
 from tui.guided_tour import VISITS

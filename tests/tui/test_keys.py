@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from textual.binding import Binding
 
-from core.runtime.settings import ConfigError
+from core.session.settings import ConfigError
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tests.support.waiting import until

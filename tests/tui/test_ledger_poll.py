@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from core.accounting.bot_results import BotResults
-from core.accounting.round_trips import RoundTrip
-from core.accounting.trade_statistics import curve_results, trade_statistics
-from core.runtime.session import SessionError
+from core.observe.ledger.bot_results import BotResults
+from core.observe.ledger.round_trips import RoundTrip
+from core.observe.ledger.trade_statistics import curve_results, trade_statistics
+from core.session.store import SessionError
 from tests.support.tui.fixtures import FakeSession
 from tui.ledger_poll import PAUSE_NS_MIN, LedgerPoll, LedgerReading
 from tui.view import ViewBuilder

@@ -396,8 +396,8 @@ def test_trouble_is_unmissable_and_vanishes(size):
 
 @pytest.mark.slow
 def test_flatten_asks_first_and_reports_what_remains(monkeypatch):
-    monkeypatch.setattr("core.client.flatten.WAIT_S", 0.0)
-    monkeypatch.setattr("core.client.flatten.STATUS_WAIT_S", 0.0)  # The fixture's log does not advance.
+    monkeypatch.setattr("core.observe.client.flatten.WAIT_S", 0.0)
+    monkeypatch.setattr("core.observe.client.flatten.STATUS_WAIT_S", 0.0)  # The fixture's log does not advance.
 
     async def body(app, client, pilot):
         await settle(app, pilot)

@@ -14,17 +14,17 @@ from rich.cells import cell_len
 from rich.console import Console
 from textual.content import Content
 
-from core.client.alerts import alerts
 from core.commands.profile import warn_before_stop
 from core.model.hangs import Hang, HangState
 from core.model.loop import Span, SpanTree
 from core.model.program import OpenSpan, ProgramState, RunKind, RunPart, SampledLine, Slowdown
+from core.model.text.plain_text import duration
 from core.model.toggles import BASELINE, OwnSwitch, pressed
 from core.model.traced_cycles import PROGRAM, CycleCause
-from core.recorder.process import recording_file
-from core.recorder.recording import Moment, SessionRecording
-from core.recorder.replay import Replay
-from core.runtime.plain_text import duration
+from core.observe.client.alerts import alerts
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import Moment, SessionRecording
+from core.observe.recorder.replay import Replay
 from tests.support.program import ANALYZE, DIFFERING_TRY, INDICATORS, ORDERS, PROCESS, WMA, FakeProgram, steady
 from tests.support.tui.pilot import is_as_stored, settle, utc
 from tui import help_program

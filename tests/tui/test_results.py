@@ -18,15 +18,15 @@ import pytest
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.toggles import parse_toggles, pressed
-from core.recorder.process import recording_file
-from core.recorder.recording import Moment, SessionRecording
-from core.recorder.replay import Replay
-from core.report.document import document_of
-from core.report.evidence import read_evidence
-from core.report.layout import to_markdown
-from core.report.report import make_report
-from core.report.results.document import results_values
-from core.runtime.session import Session
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import Moment, SessionRecording
+from core.observe.recorder.replay import Replay
+from core.observe.report.document import document_of
+from core.observe.report.evidence import read_evidence
+from core.observe.report.layout import to_markdown
+from core.observe.report.report import make_report
+from core.observe.report.results.document import results_values
+from core.session.store import Session
 from tests.support.program import FakeProgram
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, is_as_stored, settle
@@ -117,7 +117,7 @@ def test_a_table_without_its_recording_says_what_it_lacks(sitting, tmp_path):
 
 
 def test_a_replay_shows_and_exports_the_rows_up_to_its_position(sitting, tmp_path, monkeypatch):
-    monkeypatch.setattr("core.recorder.replay.CYCLES_KEPT", KEPT)
+    monkeypatch.setattr("core.observe.recorder.replay.CYCLES_KEPT", KEPT)
     replay = Replay(SessionRecording(recording_file(sitting.session), read_only=True), speed=0.0)
 
     async def session():

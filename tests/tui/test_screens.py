@@ -15,15 +15,15 @@ from pathlib import Path
 
 import pytest
 
-from core.analysis.designs import toggle_design
-from core.analysis.experiment_log import ExperimentState, from_dict, to_dict
-from core.analysis.interleaved import InterleavedExperiment
-from core.analysis.ratios import ratio_text
-from core.analysis.what_if import Projection
 from core.model.node_status import abstaining
 from core.model.records import InControl
+from core.model.text.plain_text import duration_change
 from core.model.toggles import BASELINE, Consensus, Toggles, name_of, pressed
-from core.runtime.plain_text import duration_change
+from core.observe.analysis.designs import toggle_design
+from core.observe.analysis.experiment_log import ExperimentState, from_dict, to_dict
+from core.observe.analysis.interleaved import InterleavedExperiment
+from core.observe.analysis.ratios import ratio_text
+from core.observe.analysis.what_if import Projection
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, is_as_stored, play, screen_text, settle, utc
 from tui.app import MonitorApp

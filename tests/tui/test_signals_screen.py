@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from core.model.signals import Missing, News
-from core.runtime.session import SessionError
+from core.session.store import SessionError
 from tests.support.tui.pilot import SIZES, drive, settle
 from tests.support.tui.signals import MATCH
 from tui.widgets.signals.selection import STEP_INTERVAL_NS

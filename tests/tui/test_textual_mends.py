@@ -21,7 +21,7 @@ def unknown_version(monkeypatch):
     monkeypatch.setattr(LinuxDriver, "_sigcont_application", textual_mends._sigcont_application)
     monkeypatch.setattr(OptionList, "_move_page", textual_mends._move_page)
     monkeypatch.setattr(OptionList, "_update_lines", textual_mends._update_lines)
-    monkeypatch.setattr("core.runtime.libraries.version", lambda name: "99.0")
+    monkeypatch.setattr("core.session.process.libraries.version", lambda name: "99.0")
     textual_mends.mend_textual()
 
 

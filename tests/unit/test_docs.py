@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.launch.sweep_run import read_spec, runs_of
+from core.commands.launch.sweep_run import read_spec, runs_of
 from tests.support.pages import ALL_PAGES, DOCS, PAGES, SCREENSHOTS, links, resolves, used_screenshots
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser

@@ -13,16 +13,16 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.analysis import experiment_log
-from core.bench.published.all import BenchStore
-from core.bench.published.document import PublishError, read_document
-from core.client.place import LocalPlace
-from core.launch.sweep_run import read_spec
-from core.protocols.credentials import CredentialsError, load_credentials
-from core.report.comparison import load_series
-from core.report.stored_experiments import read_stored_experiments
-from core.runtime.session import OPERATOR_ID, SessionError, create_session
-from core.runtime.settings import ConfigError, load_settings
+from core.commands.launch.sweep_run import read_spec
+from core.lab.bench.published.all import BenchStore
+from core.lab.bench.published.document import PublishError, read_document
+from core.observe.analysis import experiment_log
+from core.observe.client.place import LocalPlace
+from core.observe.report.comparison import load_series
+from core.observe.report.stored_experiments import read_stored_experiments
+from core.session.credentials import CredentialsError, load_credentials
+from core.session.settings import ConfigError, load_settings
+from core.session.store import OPERATOR_ID, SessionError, create_session
 from core.strategy.patterns.library import mined_library
 from net.identity import Identity, IdentityError, Roster
 from tests.support.paths import REPOSITORY
@@ -88,7 +88,9 @@ def test_a_kept_profile_cannot_expand_into_a_huge_table(tmp_path: Path) -> None:
 
 
 def test_a_sweep_is_counted_before_it_is_expanded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.launch.sweep_run.SweepSpec.cells", lambda _: pytest.fail("the grid was expanded"))
+    monkeypatch.setattr(
+        "core.commands.launch.sweep_run.SweepSpec.cells", lambda _: pytest.fail("the grid was expanded")
+    )
     factors = "".join(f"{name} = {list(range(1, 1001))}\n" for name in ("nodes", "pattern_count", "window_steps"))
     (file := tmp_path / "sweep.toml").write_text(f"[factors]\n{factors}", encoding="utf-8")
     with pytest.raises(ConfigError, match="2,000,000,000 runs; at most 10,000"):

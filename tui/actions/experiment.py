@@ -8,15 +8,15 @@ from functools import partial
 
 from textual.worker import Worker
 
-from core.analysis.designs import Design, chosen_design, pair_design
-from core.analysis.experiment_log import ExperimentState, to_dict
-from core.analysis.experiment_run import STOPPED_BY_HAND, run_experiment
-from core.analysis.results.change import Change
-from core.client.other_load import measuring_other_load
 from core.model.program import ProgramState
 from core.model.toggles import DtwKernel, Toggles, listed, name_of
-from core.report.experiment_words import harm_of_keeping
-from core.report.results.row_text import context_text
+from core.observe.analysis.designs import Design, chosen_design, pair_design
+from core.observe.analysis.experiment_log import ExperimentState, to_dict
+from core.observe.analysis.experiment_run import STOPPED_BY_HAND, run_experiment
+from core.observe.analysis.results.change import Change
+from core.observe.client.other_load import measuring_other_load
+from core.observe.report.experiment_words import harm_of_keeping
+from core.observe.report.results.row_text import context_text
 from tui.actions.pending_keys import PendingKeys
 from tui.actions.profile import ProfileControl
 from tui.actions.toggles import ToggleControl

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
-from core.analysis.captions import CaptionKind
-from core.client.order_checks import order_checks
 from core.model.conditions import OUTSIDE_VENUE, Condition
 from core.model.records import Fault
+from core.observe.analysis.captions import CaptionKind
+from core.observe.client.order_checks import order_checks
 from tui.actions.profile import ProfileControl
 from tui.dialogs.condition import ConditionDialog
 from tui.dialogs.fault import KILL, FaultDialog, Ordered

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from textual.command import CommandPalette
 
-from core.report.spreadsheet import write_table
+from core.observe.report.spreadsheet import write_table
 from tui.monitor_base import MonitorBase
 from tui.widgets.table_panel import TablePanel
 

@@ -7,8 +7,8 @@ from typing import Final
 
 from textual.notifications import SeverityLevel
 
-from core.client.flatten import flatten, instruments_named, what_remains
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.client.flatten import flatten, instruments_named, what_remains
 from tui.dialogs.confirm import YES, AgainScreen
 from tui.dialogs.venue import ask_first, must_ask
 from tui.monitor_base import MonitorBase, said_of

@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
-from core.client.source import CycleSource
 from core.model.toggles import Toggles
+from core.observe.client.source import CycleSource
 
 CHANGES_KEPT: Final = 100
 REPORT_POLLS: Final = 40

@@ -9,15 +9,16 @@ from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
 
-from core.probe import probe
 from core.public import tradetui
+from core.timing.probe import probe
 
 INTRODUCTION = """# The `tradetui` package
 
 This page lists what a strategy can import from `tradetui`; [the guide](../guides/strategy.md) shows examples. In array
 shapes, `n` is the number of instruments, `t` the number of market steps and `k` the number of order book levels.
 
-`make docs` generates this page from `core/public/tradetui.py`, `core/strategy/api.py` and `core/probe/probe.py`."""
+`make docs` generates this page from `core/public/tradetui.py`, `core/strategy/api.py` and
+`core/timing/probe/probe.py`."""
 
 PROBE_INTRODUCTION = """## `tradetui.probe`
 

@@ -17,7 +17,7 @@ from core.commands.usage.completion import add_completion_command
 from core.commands.usage.help import add_help_command
 from core.commands.usage.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
 from core.commands.usage.parser import CommandChoice, CommandParser
-from core.runtime.consoles import ResultsConsole, is_broken_output, show_every_character
+from core.session.process.consoles import ResultsConsole, is_broken_output, show_every_character
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
 from tui.cli.profile import profile_with_monitor
 
@@ -26,12 +26,12 @@ _ADDERS: Final = {
     "status": "core.commands.hosts.status.add_status_command",
     "stop": "core.commands.hosts.stop.add_stop_command",
     "backtest": "core.commands.research.backtest.add_backtest_command",
-    "bench": "core.commands.bench.add_bench_command",
+    "bench": "core.lab.bench_commands.add_bench_command",
     "experiment": "core.commands.research.experiment.add_experiment_command",
     "serve": "tui.cli.serve.add_serve_command",
     "replay": "tui.cli.replay.add_replay_command",
     "export": "core.commands.results.export.add_export_command",
-    "sim": "core.commands.research.sim.add_sim_command",
+    "sim": "core.lab.sim_command.add_sim_command",
     "resolve": "core.commands.swarm.resolve.add_resolve_command",
     "limits": "core.commands.swarm.limits.add_limits_command",
     "members": "core.commands.swarm.members.add_members_command",

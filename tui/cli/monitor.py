@@ -18,18 +18,18 @@ from rich.console import Console
 from core.commands.arguments import add_fresh_flag, add_live_flag, add_trust_flag
 from core.commands.session_argument import profiled_program, running_session, session_directory
 from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
+from core.model.errors import SessionError
 from core.model.phase import RunState
-from core.runtime.consoles import PlainConsole, print_error, remarks
-from core.runtime.errors import SessionError
-from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_source import strategy_sources
+from core.session.process.consoles import PlainConsole, print_error, remarks
+from core.session.settings import ConfigError, Settings
+from core.session.strategy_source import strategy_sources
 from tui.cli.profile import attach_to_program
 
 if TYPE_CHECKING:
-    from core.client.client import SwarmClient
-    from core.client.place import RemotePlace
     from core.model.records import SwarmSnapshot
-    from core.runtime.session import Session
+    from core.observe.client.client import SwarmClient
+    from core.observe.client.place import RemotePlace
+    from core.session.store import Session
     from tui.app import MonitorApp
 
 WATCH_INTERVAL_S = 0.5
@@ -142,7 +142,7 @@ class WatchedStrategy:
         self.has_changed = False
 
     def _read(self) -> dict[Path, bytes]:
-        from core.runtime.project.project import watched_files
+        from core.session.project.project import watched_files
         from core.strategy.load import FILE_BYTES_MAX
 
         # The trial refuses a file above the limit, so the rest need not be read.
@@ -181,7 +181,7 @@ class WatchedStrategy:
 
     async def _try(self) -> None:
         """Raise ConfigError if a new session would refuse the strategies."""
-        from core.launch.preflight import check_new_session
+        from core.commands.launch.preflight import check_new_session
         from core.strategy.trial.patience import Patience
 
         patience = Patience()
@@ -226,7 +226,7 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
 
 def _names_session_to_attach(arguments: argparse.Namespace) -> bool:
     """Return whether `--session` names a stored session, unless this command resumes it as its own."""
-    from core.runtime.session import Session
+    from core.session.store import Session
 
     if arguments.session is None or not (arguments.session / "session.toml").exists():
         return False
@@ -236,11 +236,11 @@ def _names_session_to_attach(arguments: argparse.Namespace) -> bool:
 
 def _running_swarm(arguments: argparse.Namespace) -> Session | None:
     """Return the session to show instead of starting one: that of the command's bot, or else the newest."""
-    from core.runtime.session import active_sessions
+    from core.session.store import active_sessions
 
     settings = _given_settings(arguments)
     if settings is not None and settings.market:
-        from core.runtime.registry.bots import newest_of_bot
+        from core.session.registry.bots import newest_of_bot
 
         if (newest := newest_of_bot(settings)) is not None:
             return newest.session if _goes_on_here(newest.session) else None
@@ -259,7 +259,7 @@ def _given_settings(arguments: argparse.Namespace) -> Settings | None:
 
 def _is_unchanged(arguments: argparse.Namespace, session: Session) -> bool:
     """Return whether the command repeats the one that created the session on a live market."""
-    from core.runtime.session.request import changes_since
+    from core.session.store.request import changes_since
 
     settings = _given_settings(arguments)
     return settings is not None and changes_since(session, settings) == []
@@ -270,9 +270,9 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
     import uvloop
 
     from core.commands.hosts.stop import print_undelivered
-    from core.runtime.left_stops import read_left_stops
-    from core.runtime.registry.stranded import stop_swarm
-    from core.runtime.session.attendance import Attendance, runs_endlessly_at_full_speed
+    from core.session.left_stops import read_left_stops
+    from core.session.registry.stranded import stop_swarm
+    from core.session.store.attendance import Attendance, runs_endlessly_at_full_speed
     from tui.dialogs.quit import stop_warning
 
     attendance = Attendance(session)
@@ -305,13 +305,13 @@ def _existing_swarm(
 ) -> tuple[Session, _Opening]:
     """Prepare to attach to the session `running` or, if that is None, to the one named on the command line. A stopped
     local swarm is restarted. Return the session and the options for opening the monitor."""
+    from core.commands.launch import early_supervisor
+    from core.commands.launch.start import check_data, start_swarm
     from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
-    from core.gateway.adapters.live_venue import confirm_live
-    from core.launch import early_supervisor
-    from core.launch.start import check_data, start_swarm
-    from core.runtime.session.edits import changed_strategy_notice
-    from core.runtime.session.takeover import must_own_positions
+    from core.exchanges.connectors.live_venue import confirm_live
+    from core.session.store.edits import changed_strategy_notice
+    from core.session.store.takeover import must_own_positions
     from tui.keys import own_keys
 
     early_supervisor.discard()
@@ -370,8 +370,8 @@ def _check_tour(arguments: argparse.Namespace, settings: Settings) -> None:
 
 def way_back(session: Session) -> str:
     """Return the message to print after the monitor closes: whether the swarm still runs, and how to get back to it."""
-    from core.runtime.session import running_sessions
-    from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
+    from core.session.store import running_sessions
+    from core.session.store.attendance import UNATTENDED_PACE, Attendance
 
     name, place = session.directory.name, shlex.quote(str(session.directory))
     if session.is_remote():
@@ -437,11 +437,16 @@ def _mismatch(arguments: argparse.Namespace, session: Session) -> str:
 async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot]:
     """Run the monitor until it exits. Return whether the caller must stop the swarm, and the last snapshot. The swarm
     must be stopped if the user chose that, or if `--watch` found a changed strategy."""
-    from core.accounting.bot_results import LedgerReader
     from core.model.records import Severity
-    from core.runtime.process_care import SCREENS, give_way, release_free_memory_forever, tune_garbage_collection
-    from core.runtime.session import Session
-    from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
+    from core.observe.ledger.bot_results import LedgerReader
+    from core.session.process.process_care import (
+        SCREENS,
+        give_way,
+        release_free_memory_forever,
+        tune_garbage_collection,
+    )
+    from core.session.store import Session
+    from core.session.store.attendance import UNATTENDED_PACE, Attendance
     from tui.cli.running import Ending, announce_checks, new_app, run_app
     from tui.dialogs.other_swarm import OtherSwarmDialog
     from tui.keys import keys_file
@@ -498,8 +503,8 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
 
 async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClient:
     """Connect to the swarm, read-only if this host has no operator's key. Raises SessionError if that fails."""
-    from core.client.client import SwarmClient
-    from core.client.connection_keys import MissingKeyError
+    from core.observe.client.client import SwarmClient
+    from core.observe.client.connection_keys import MissingKeyError
 
     client = SwarmClient(place, owns_swarm=opening.owns_swarm, read_only=opening.read_only)
     try:

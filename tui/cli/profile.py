@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 
 from core.commands.profile import final_code, print_findings, warn_before_stop
-from core.runtime.consoles import print_error
-from core.runtime.errors import SessionError
-from core.runtime.home import sessions_root
-from core.runtime.settings import Settings
+from core.model.errors import SessionError
+from core.session.home import sessions_root
+from core.session.process.consoles import print_error
+from core.session.settings import Settings
 
 if TYPE_CHECKING:
     from core.model.records import SwarmSnapshot
-    from core.profiling.monitors.source import ProgramSource
-    from core.profiling.plan import Plan
-    from core.runtime.session import Session
+    from core.observe.program.monitors.source import ProgramSource
+    from core.observe.program.plan import Plan
+    from core.session.store import Session
 
 WATCH_INTERVAL_S: Final = 0.1
 
@@ -29,7 +29,7 @@ def profile_with_monitor(
     plan: Plan, session: Session, environment: Mapping[str, str], settings: Settings, console: Console
 ) -> int:
     """Start the program as the child of a detached collector, and open the monitor. Return the exit code."""
-    from core.profiling.detached import start_collector, wait_until_serving
+    from core.observe.program.detached import start_collector, wait_until_serving
     from tui.keys import own_keys, parse_keys
 
     keymap = parse_keys(settings.keys) or own_keys()
@@ -50,7 +50,7 @@ def profile_with_monitor(
 
 def attach_to_program(session: Session, read_only: bool, console: Console) -> int:
     """Open the monitor on a program that is being profiled. Raises SessionError if its session has ended."""
-    from core.profiling.session import why_not_running
+    from core.observe.program.session import why_not_running
     from tui.keys import own_keys
 
     if session.running() is None:
@@ -63,8 +63,8 @@ async def _show(
     session: Session, keymap: Mapping[str, str], console: Console, *, started_here: bool, read_only: bool
 ) -> tuple[SwarmSnapshot, bool]:
     """Run the monitor. Return the last snapshot, and whether the user stopped the program."""
-    from core.profiling.monitors.source import ProgramSource
-    from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
+    from core.observe.program.monitors.source import ProgramSource
+    from core.session.process.process_care import SCREENS, give_way, tune_garbage_collection
     from tui.cli.running import Ending, new_app, run_app
     from tui.keys import keys_file
 
@@ -117,8 +117,8 @@ def _has_nothing_to_show(source: ProgramSource) -> bool:
 def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Console, *, cycles_max: int) -> int:
     """Print the findings and the program's state, and return the command's exit code."""
     from core.model.toggles import Toggles
-    from core.profiling.session import log_file, log_tail
-    from core.profiling.signals import shell_code
+    from core.observe.program.session import log_file, log_tail
+    from core.observe.program.signals import shell_code
 
     snapshot, was_stopped = last
     program = snapshot.program
@@ -151,7 +151,7 @@ def _argument(session: Session) -> str:
 
 
 def _way_back(session: Session, is_attached: bool = False) -> str:
-    from core.profiling.session import ProgramFile, log_file, why_not_running
+    from core.observe.program.session import ProgramFile, log_file, why_not_running
 
     pid, name = ProgramFile.read(session).pid, _argument(session)
     if pid and session.running() is None:

@@ -18,7 +18,7 @@ from core.commands.usage.overview import GROUPS
 from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
 from core.model.trade_changes import CUT, NOT_SENT, REJECTED, UNFILLED, known_changes
-from core.runtime.settings import ENVIRONMENT_PREFIX, RETIRED_SETTINGS, Settings
+from core.session.settings import ENVIRONMENT_PREFIX, RETIRED_SETTINGS, Settings
 from tui.cli.commands import build_parser
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, SCREENS
 from tui.widgets.toggles import value_word

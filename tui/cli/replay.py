@@ -10,7 +10,7 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_number
 from core.commands.session_argument import FINISHED, add_session_argument
-from core.runtime.consoles import remarks
+from core.session.process.consoles import remarks
 
 
 def add_replay_command(commands: Commands) -> None:
@@ -33,8 +33,8 @@ def add_replay_command(commands: Commands) -> None:
 
 def _replay(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.results.export import recording_to_open
-    from core.recorder.recording import SessionRecording
-    from core.recorder.replay import Replay, write_csv
+    from core.observe.recorder.recording import SessionRecording
+    from core.observe.recorder.replay import Replay, write_csv
 
     file = recording_to_open(arguments.session, console)
     client = Replay(SessionRecording(file, read_only=True), arguments.speed)
@@ -42,8 +42,8 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
         write_csv(client, arguments.cycle, arguments.csv)
         remarks(console).print(f"{arguments.csv}: written", style="dim")
         return 0
-    from core.analysis.experiment_log import read_experiments
-    from core.runtime.session import Session
+    from core.observe.analysis.experiment_log import read_experiments
+    from core.session.store import Session
     from tui.cli.running import new_app, run_app
     from tui.keys import own_keys
 

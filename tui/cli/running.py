@@ -10,10 +10,10 @@ from collections.abc import Coroutine
 from enum import Enum, auto
 from typing import Any, Final
 
-from core.client.order_checks import UNKNOWN_CHECKS, order_checks
-from core.client.source import CycleSource
-from core.launch.loading.phase import finish_loading
-from core.runtime.session import sessions_root
+from core.commands.launch.loading.phase import finish_loading
+from core.observe.client.order_checks import UNKNOWN_CHECKS, order_checks
+from core.observe.client.source import CycleSource
+from core.session.store import sessions_root
 from tui.app import FRAME_S, MonitorApp
 from tui.messages import Noted
 from tui.textual_mends import leave_terminal

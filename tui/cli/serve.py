@@ -11,11 +11,11 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_number
 from core.commands.session_argument import add_session_argument, running_session
-from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError
-from core.runtime.web_origin import parse_proxies
+from core.session.process.web_origin import parse_proxies
+from core.session.settings import ENVIRONMENT_PREFIX, ConfigError
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 TOKEN_BYTES: Final = 24
 

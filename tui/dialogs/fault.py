@@ -11,10 +11,10 @@ from textual.binding import Binding, BindingType
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
-from core.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks
 from core.model.records import SLOW_MS, Fault, GatewayRow
 from core.model.verification import Verification
-from core.runtime.session import GATEWAY_ID
+from core.observe.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks
+from core.session.store import GATEWAY_ID
 from tui.widgets.panel import titled_box
 
 KILL = "kill"

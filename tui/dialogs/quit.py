@@ -10,16 +10,16 @@ from textual.screen import ModalScreen
 from textual.widgets import OptionList, Static
 from textual.widgets.option_list import Option
 
-from core.client.positions.protection import protections
-from core.formats import format_amount
 from core.model.outside_venue import may_trade_outside
 from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
 from core.model.protection import Cover, named
 from core.model.records import SwarmSnapshot
+from core.model.state.signed_changes import TradingState
+from core.model.text.formats import format_amount
+from core.model.text.plain_text import plain
 from core.model.toggles import listed
-from core.runtime.plain_text import plain
-from core.state.signed_changes import TradingState
+from core.observe.client.positions.protection import protections
 from tui.widgets.panel import titled_box
 
 Answer = Literal["keep", "stop", "cancel"]

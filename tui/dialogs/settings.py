@@ -15,11 +15,11 @@ from textual.screen import ModalScreen
 from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
+from core.commands.launch.required import REQUIRED_SETTINGS
 from core.commands.usage.setting_groups import grouped_settings
-from core.launch.required import REQUIRED_SETTINGS
-from core.runtime.settings import RETIRED_SETTINGS, ConfigError, Settings, shown_value
-from core.runtime.settings.editing import overridden, settings_of, with_text, write_changes
-from core.runtime.settings.live_defaults import live_defaults
+from core.session.settings import RETIRED_SETTINGS, ConfigError, Settings, shown_value
+from core.session.settings.editing import overridden, settings_of, with_text, write_changes
+from core.session.settings.live_defaults import live_defaults
 from tui.keys import parse_keys
 from tui.web.privacy import PAGE_SETTINGS
 from tui.widgets.panel import titled_box

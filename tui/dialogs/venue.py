@@ -20,9 +20,9 @@ from textual.widgets import Static
 
 from core.model.loop import Loop
 from core.model.outside_venue import may_trade_outside
+from core.model.text.masking import mask_url
+from core.model.text.plain_text import plain
 from core.model.toggles import Consensus, Toggles, differences, listed
-from core.runtime.masking import mask_url
-from core.runtime.plain_text import plain
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase
 from tui.widgets.panel import titled_box

@@ -9,7 +9,7 @@ from textual.binding import Binding
 from textual.containers import Vertical
 from textual.widget import Widget
 
-from core.analysis.results.table import ResultRow
+from core.observe.analysis.results.table import ResultRow
 from tui.panel_screen import PanelScreen
 from tui.view import View
 from tui.widgets.chrome import Mode

@@ -7,7 +7,7 @@ import ipaddress
 import socket
 from dataclasses import dataclass, field
 
-from core.runtime.web_origin import WebOrigin, parse_origin
+from core.session.process.web_origin import WebOrigin, parse_origin
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,9 @@ import functools
 from dataclasses import replace
 from typing import Final
 
-from core.client.alerts import SenderProblem
 from core.model.records import EventRow, SwarmSnapshot
-from core.runtime.masking import mask_text
+from core.model.text.masking import mask_text
+from core.observe.client.alerts import SenderProblem
 
 PAGE_SETTINGS: Final = frozenset(
     {

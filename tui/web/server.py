@@ -17,8 +17,8 @@ from aiohttp.typedefs import Handler
 from textual_serve.app_service import AppService
 from textual_serve.server import Server, to_int
 
-from core.runtime.module_command import module_command
-from core.runtime.session import OBSERVERS, OPERATORS, Session
+from core.session.process.module_command import module_command
+from core.session.store import OBSERVERS, OPERATORS, Session
 from net.storage.files import take_lock
 from tui.web.access import Access
 
@@ -219,7 +219,7 @@ def _token(request: web.Request) -> str:
 
 
 def _is_locked(path: Path) -> bool:
-    """Return whether a process holds this identity's lock (see `core.client.connection_keys`)."""
+    """Return whether a process holds this identity's lock (see `core.observe.client.connection_keys`)."""
     try:
         with path.open("rb") as file:
             return not take_lock(file, shared=True)

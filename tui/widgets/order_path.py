@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from core.analysis.order_path import PARTS, OrderPath
+from core.observe.analysis.order_path import PARTS, OrderPath
 from tui.widgets.panel import Part, Row
 
 _STYLES: Final = dict(zip(PARTS, ("other", "analysis", "consensus", "orders", "exchange"), strict=True))

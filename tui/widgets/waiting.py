@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
-from core.analysis.slow_cycles import StageTime, record_of, stage_times
-from core.analysis.stages import ORDERS
-from core.analysis.statistics import is_current
 from core.model.records import SwarmSnapshot
 from core.model.spans import INDEX
 from core.model.traced_cycles import USUAL_KEPT, TracedCycle
+from core.observe.analysis.slow_cycles import StageTime, record_of, stage_times
+from core.observe.analysis.stages import ORDERS
+from core.observe.analysis.statistics import is_current
 from tui.figures import percent
 from tui.view import View
 from tui.widgets.panel import Part, Row, first_fitting

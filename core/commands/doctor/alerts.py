@@ -10,12 +10,12 @@ from rich.console import Console
 from core.commands.session_argument import newest_session, session_directory
 from core.commands.trust import confirm_trust
 from core.model.records import Severity
-from core.recorder.notify.ledger import Entry
-from core.recorder.notify.sender import alert_body, deliver, is_web_address
-from core.recorder.notify.webhooks import format_of, send_heartbeat
-from core.runtime.consoles import print_error
-from core.runtime.session import sessions_root
-from core.runtime.settings import ConfigError, Settings, shown_value
+from core.observe.recorder.notify.ledger import Entry
+from core.observe.recorder.notify.sender import alert_body, deliver, is_web_address
+from core.observe.recorder.notify.webhooks import format_of, send_heartbeat
+from core.session.process.consoles import print_error
+from core.session.settings import ConfigError, Settings, shown_value
+from core.session.store import sessions_root
 
 
 def check_alerts(settings: Settings, named: str, console: Console, *, has_file: bool = False) -> bool:

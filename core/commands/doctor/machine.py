@@ -18,14 +18,14 @@ from rich.table import Table
 from rich.text import Text
 
 from core.commands.doctor.tuning import describe_tuning
-from core.cores import usable_cores
-from core.market.errors import MarketDataError
 from core.market.files.summary import unaffordable
 from core.market.load import load_market
-from core.runtime.consoles import remarks
-from core.runtime.libraries import KNOWN_VERSIONS, path_taken
-from core.runtime.session import running_sessions, sessions_root
-from core.runtime.settings import ConfigError, Settings
+from core.model.cores import usable_cores
+from core.model.market.errors import MarketDataError
+from core.session.process.consoles import remarks
+from core.session.process.libraries import KNOWN_VERSIONS, path_taken
+from core.session.settings import ConfigError, Settings
+from core.session.store import running_sessions, sessions_root
 from kernels import cache
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.instruction_sets import available

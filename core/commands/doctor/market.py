@@ -8,14 +8,14 @@ import time
 from rich.console import Console
 
 from core.commands.doctor.venue import Finding, print_findings, readiness_findings
-from core.launch.readiness import market_readiness
-from core.market.errors import MarketDataError
+from core.commands.launch.readiness import market_readiness
 from core.market.intervals import length_ms
 from core.market.live.exchange_clock import SKEW_LIMIT_MS, skew_text
 from core.market.live.live_market import LiveMarket, parse_market
 from core.market.live.opening import source_of
 from core.market.live.source import MarketSource, OpenedBar, SourceError
-from core.runtime.settings import ConfigError, Settings
+from core.model.market.errors import MarketDataError
+from core.session.settings import ConfigError, Settings
 from core.strategy.trial.check import check_strategies
 
 LISTEN_S = 5.0

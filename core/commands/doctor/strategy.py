@@ -9,10 +9,10 @@ from typing import Final
 from rich.console import Console
 
 from core.commands.doctor.venue import Finding, readiness_findings
-from core.launch.readiness import Readiness
-from core.launch.start import checked_market
-from core.runtime.consoles import remarks
-from core.runtime.settings import ConfigError, Settings
+from core.commands.launch.readiness import Readiness
+from core.commands.launch.start import checked_market
+from core.session.process.consoles import remarks
+from core.session.settings import ConfigError, Settings
 from core.strategy.trial.check import Trial
 from core.strategy.trial.patience import Patience
 

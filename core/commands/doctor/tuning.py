@@ -5,8 +5,8 @@ from __future__ import annotations
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
-from core.launch.forking import can_fork
-from core.runtime.process_care import request_batch_scheduling
+from core.commands.launch.forking import can_fork
+from core.session.process.process_care import request_batch_scheduling
 from net.transport.loopback import family_of, loopback
 from net.transport.settings import TransportSettings
 from net.transport.socket_tuning import set_buffers, set_no_delay

@@ -10,18 +10,18 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from core.gateway.adapters.factory import look_at
-from core.gateway.adapters.live_venue import why_kept_here
-from core.gateway.adapters.preflight import ExchangeLook, ExchangeView, clock_trouble, smallest_quantity
-from core.gateway.adapters.preflight_ccxt import CcxtLook
-from core.gateway.adapters.stop_rules import stops_notice
-from core.gateway.connector import ConnectorError
-from core.launch.readiness import Readiness, account_readiness
+from core.commands.launch.readiness import Readiness, account_readiness
+from core.exchanges.connectors.connector import ConnectorError
+from core.exchanges.connectors.factory import look_at
+from core.exchanges.connectors.live_venue import why_kept_here
+from core.exchanges.connectors.preflight import ExchangeLook, ExchangeView, clock_trouble, smallest_quantity
+from core.exchanges.connectors.preflight_ccxt import CcxtLook
+from core.exchanges.connectors.stop_rules import stops_notice
 from core.market.live.live_market import parse_market
 from core.market.load import load_market
-from core.market.symbol_rules import TRADING, SymbolRules
-from core.runtime.masking import mask_text, mask_url
-from core.runtime.settings import Settings
+from core.model.market.symbol_rules import TRADING, SymbolRules
+from core.model.text.masking import mask_text, mask_url
+from core.session.settings import Settings
 
 Finding = tuple[str, bool, str]
 """The result of a check: its name, whether it passed, and a description."""

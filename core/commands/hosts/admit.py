@@ -16,10 +16,10 @@ from core.commands.arguments import Commands, add_command, add_number
 from core.commands.hosts.common import ROLES, add_joined_session_flag, check_fingerprint, say
 from core.commands.hosts.revoke import advise_after_revoking
 from core.commands.session_argument import running_session
-from core.runtime.settings import ConfigError
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.runtime.hosts.request import JoinRequest
+    from core.session.hosts.request import JoinRequest
 
 _LINE_CHARACTERS_MAX: Final = 4_096
 _LINES_MAX: Final = 1_000
@@ -49,7 +49,7 @@ def add_admit_command(commands: Commands) -> None:
 
 def _admit(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.admitting import admit
-    from core.runtime.hosts.admission import member_text
+    from core.session.hosts.admission import member_text
 
     wanted = _read_request(arguments.request)
     session = running_session(arguments.session)
@@ -67,7 +67,7 @@ def _read_request(source: str) -> JoinRequest | str:
 
     Any other `source` is taken to be a member's name, and is returned unchanged.
     """
-    from core.runtime.hosts.request import PREFIX, decode_request
+    from core.session.hosts.request import PREFIX, decode_request
 
     if source.startswith(PREFIX):
         return decode_request(source)
@@ -85,7 +85,7 @@ def _read_request(source: str) -> JoinRequest | str:
 
 def _confirm(request: JoinRequest, arguments: argparse.Namespace) -> None:
     """Require the operator's confirmation, by flag or at a prompt, because the joining host chose its own role."""
-    from core.runtime.hosts.invitation import fingerprint
+    from core.session.hosts.invitation import fingerprint
 
     what = f"{request.role} at {request.address[:300]}" if request.address else request.role
     say(f"request fingerprint {fingerprint(request.digest)} ({what})")

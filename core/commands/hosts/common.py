@@ -9,8 +9,8 @@ import argparse
 from typing import Final
 
 from core.commands.session_argument import add_session_argument
-from core.runtime.consoles import PlainConsole
-from core.runtime.settings import ConfigError
+from core.session.process.consoles import PlainConsole
+from core.session.settings import ConfigError
 
 ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
 
@@ -24,7 +24,7 @@ def add_joined_session_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def check_fingerprint(what: str, digest: bytes, expected: str | None) -> None:
-    from core.runtime.hosts.invitation import fingerprint
+    from core.session.hosts.invitation import fingerprint
 
     if expected is not None and expected.strip().lower() != fingerprint(digest):
         raise ConfigError(f"the {what} has the fingerprint {fingerprint(digest)}, not {expected}; nothing was changed")

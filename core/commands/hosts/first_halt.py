@@ -14,12 +14,12 @@ import pwd
 import time
 from typing import Final, NoReturn
 
-from core.client.connection_keys import take_seat
 from core.commands.session_argument import add_session_argument
 from core.model.control_requests import ChangeTrading
-from core.runtime.registry.swarms import active_swarms, swarms_at_exchanges
-from core.runtime.session import Session, SessionError, default_sessions, find_session
-from core.state.signed_changes import TradingState, encode_change, sign_trading
+from core.model.state.signed_changes import TradingState, encode_change, sign_trading
+from core.observe.client.connection_keys import take_seat
+from core.session.registry.swarms import active_swarms, swarms_at_exchanges
+from core.session.store import Session, SessionError, default_sessions, find_session
 from net.identity import Identity, member_id
 from net.messages import Message
 from net.transport.endpoint import Endpoint

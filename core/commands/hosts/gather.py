@@ -21,16 +21,16 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 from rich.text import Text
 
-from core.runtime.consoles import remarks
-from core.runtime.errors import SessionError
-from core.runtime.plain_text import plain
-from core.runtime.waiting import wait_until
+from core.model.errors import SessionError
+from core.model.text.plain_text import plain
+from core.session.process.consoles import remarks
+from core.session.process.waiting import wait_until
 from net.storage.files import take_lock
 
 if TYPE_CHECKING:
-    from core.client.remote.download import Download
-    from core.runtime.hosts.records import Part
-    from core.runtime.session import Session
+    from core.observe.client.remote.download import Download
+    from core.session.hosts.records import Part
+    from core.session.store import Session
 
 CACHE_FOLDER: Final = "fetched"
 RECORDING: Final = "recording.duckdb"
@@ -85,10 +85,10 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 
 @contextlib.contextmanager
 def _from_members(session: Session, parts: Collection[Part], console: Console) -> Iterator[Gathered]:
-    from core.client.connection_keys import take_seat
-    from core.runtime.session import Session
-    from core.runtime.session.use import in_use
-    from core.runtime.trust import untrusted_actions
+    from core.observe.client.connection_keys import take_seat
+    from core.session.store import Session
+    from core.session.store.use import in_use
+    from core.session.trust import untrusted_actions
 
     if untrusted_actions(session):
         raise SessionError(
@@ -113,7 +113,7 @@ def _own_records(session: Session) -> Iterator[Path]:
 
 
 def _without_members(session: Session, error: Exception) -> Gathered:
-    from core.client.place import spread_members
+    from core.observe.client.place import spread_members
 
     here = {path.parent.name for path in _own_records(session)}
     names = ", ".join(each.name for each in spread_members(session.roster()) if each.name not in here)
@@ -121,11 +121,11 @@ def _without_members(session: Session, error: Exception) -> Gathered:
 
 
 async def _gather(session: Session, view: Session, parts: Collection[Part], console: Console) -> Gathered:
-    from core.client.client import linked
-    from core.client.remote.contacts import contact_members
-    from core.client.remote.download import download
-    from core.recorder.process import CYCLES_KEPT, complete_recording
-    from core.runtime.hosts.records import Part
+    from core.observe.client.client import linked
+    from core.observe.client.remote.contacts import contact_members
+    from core.observe.client.remote.download import download
+    from core.observe.recorder.process import CYCLES_KEPT, complete_recording
+    from core.session.hosts.records import Part
 
     def announce(size_bytes: int) -> None:
         remarks(console).print(f"fetching up to {size_bytes / 1e6:,.1f} MB from the members", style="dim")

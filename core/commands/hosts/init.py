@@ -9,8 +9,8 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command, add_new_session_flag
 from core.commands.hosts.common import say
 from core.commands.settings_flags import add_settings_flags, settings_of
-from core.runtime.home import sessions_root
-from core.runtime.settings import ConfigError
+from core.session.home import sessions_root
+from core.session.settings import ConfigError
 
 NEXT_STEPS = """\
 Admit {nodes} nodes, a gateway and any further hosts, each with its own role and address:
@@ -36,9 +36,9 @@ def add_init_command(commands: Commands) -> None:
 
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import init_swarm
-    from core.gateway.adapters.live_venue import why_kept_here
-    from core.launch.preflight import check_new_session
-    from core.launch.start import reads_account, take_from_exchange
+    from core.commands.launch.preflight import check_new_session
+    from core.commands.launch.start import reads_account, take_from_exchange
+    from core.exchanges.connectors.live_venue import why_kept_here
     from core.strategy.trial.patience import Patience
 
     name = arguments.name
@@ -52,7 +52,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
         say(text)
     settings, traded = take_from_exchange(settings, traded, say)
     if reads_account(settings):
-        from core.takeover.account import warn_of_positions
+        from core.orders.takeover.account import warn_of_positions
 
         warn_of_positions(settings, traded, say)
     session = init_swarm(settings, arguments.session or sessions_root() / name, traded)

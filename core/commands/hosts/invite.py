@@ -18,12 +18,12 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.common import add_joined_session_flag, say
 from core.commands.session_argument import running_session
-from core.runtime.settings import URL_SETTINGS, ConfigError
+from core.session.settings import URL_SETTINGS, ConfigError
 from net.storage.files import PRIVATE
 
 if TYPE_CHECKING:
-    from core.runtime.hosts.invitation import Invitation
-    from core.runtime.session import Session
+    from core.session.hosts.invitation import Invitation
+    from core.session.store import Session
 
 
 def add_invite_command(commands: Commands) -> None:
@@ -41,8 +41,8 @@ def add_invite_command(commands: Commands) -> None:
 
 def _invite(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import found, invite
-    from core.runtime.hosts.admission import QUIET_S
-    from core.runtime.hosts.invitation import fingerprint
+    from core.session.hosts.admission import QUIET_S
+    from core.session.hosts.invitation import fingerprint
     from net.transport.roster.follower import fetch_changes
 
     if arguments.output is None and sys.stdout.isatty():
@@ -64,9 +64,9 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 def _remarks(session: Session, invitation: Invitation) -> Iterator[str]:
     """Yield what the invitation reveals, and what each host needs besides it."""
-    from core.runtime.hosts.strategy_files import FOLDER
-    from core.runtime.project.manifest import read_manifest
-    from core.runtime.project.origin import read_origin
+    from core.session.hosts.strategy_files import FOLDER
+    from core.session.project.manifest import read_manifest
+    from core.session.project.origin import read_origin
 
     addresses = [name for name in URL_SETTINGS if "://" in str(invitation.settings.get(name, ""))]
     settings = f"the settings (including {', '.join(addresses)})" if addresses else "the settings"

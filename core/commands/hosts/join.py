@@ -11,8 +11,8 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_new_session_flag
 from core.commands.hosts.common import ROLES, check_fingerprint, say
-from core.runtime.home import sessions_root
-from core.runtime.settings import ConfigError
+from core.session.home import sessions_root
+from core.session.settings import ConfigError
 
 
 def add_join_command(commands: Commands) -> None:
@@ -44,10 +44,10 @@ def add_join_command(commands: Commands) -> None:
 
 def _join(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
-    from core.runtime.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
-    from core.runtime.hosts.own_keys import store_listen_address
-    from core.runtime.session import Session
-    from core.runtime.session.use import is_in_use
+    from core.session.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
+    from core.session.hosts.own_keys import store_listen_address
+    from core.session.store import Session
+    from core.session.store.use import is_in_use
 
     role = arguments.role
     address = arguments.address

@@ -18,8 +18,9 @@ from typing import Any, Final
 import msgspec
 
 from core.commands.hosts.founding import known_members
-from core.protocols.credentials import CredentialsError, load_credentials
-from core.runtime.hosts.invitation import (
+from core.model.text.masking import mask_url
+from core.session.credentials import CredentialsError, load_credentials
+from core.session.hosts.invitation import (
     INPUT_SETTINGS,
     SESSION_FILES,
     Invitation,
@@ -29,15 +30,14 @@ from core.runtime.hosts.invitation import (
     input_path,
     private_settings,
 )
-from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
-from core.runtime.hosts.request import JoinRequest, encode_request, member_address
-from core.runtime.hosts.strategy_files import FOLDER, hashes_in, read_deployed, store_hashes, strategy_hashes
-from core.runtime.masking import mask_url
-from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
-from core.runtime.session import Session, SessionError, machine
-from core.runtime.session.use import is_in_use
-from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
-from core.runtime.trust import session_actions
+from core.session.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
+from core.session.hosts.request import JoinRequest, encode_request, member_address
+from core.session.hosts.strategy_files import FOLDER, hashes_in, read_deployed, store_hashes, strategy_hashes
+from core.session.process.module_command import KEY_VARIABLE, SECRET_VARIABLE
+from core.session.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
+from core.session.store import Session, SessionError, machine
+from core.session.store.use import is_in_use
+from core.session.trust import session_actions
 from net.identity import Identity, Roster, parse_address
 from net.storage.files import replace_file, sync_file, sync_folder
 from net.transport.loopback import family_of, host_port, is_loopback

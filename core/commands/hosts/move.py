@@ -24,7 +24,7 @@ def add_move_command(commands: Commands) -> None:
 
 def _move(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.admitting import move
-    from core.runtime.hosts.admission import member_text
+    from core.session.hosts.admission import member_text
 
     entry = asyncio.run(move(running_session(arguments.session), arguments.name, arguments.address))
     console.print(f"moved {member_text(entry)}")

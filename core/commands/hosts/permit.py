@@ -11,12 +11,12 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
-from core.runtime.consoles import remarks
-from core.runtime.masking import mask_url
-from core.runtime.settings import ConfigError, Settings
+from core.model.text.masking import mask_url
+from core.session.process.consoles import remarks
+from core.session.settings import ConfigError, Settings
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 
 def add_permit_command(commands: Commands) -> None:
@@ -43,7 +43,7 @@ def add_permit_flag(parser: argparse.ArgumentParser) -> None:
 
 def take_permit(session: Session, settings: Settings, source: str | None) -> None:
     """Store the signed live-trading permission from `--permit`, if any. Raises SessionError, ConfigError or OSError."""
-    from core.gateway.adapters.live_permit import PERMIT_BYTES_MAX, store_permit
+    from core.exchanges.connectors.live_permit import PERMIT_BYTES_MAX, store_permit
 
     if source is None:
         return
@@ -56,9 +56,9 @@ def take_permit(session: Session, settings: Settings, source: str | None) -> Non
 
 
 def _permit(arguments: argparse.Namespace, console: Console) -> int:
-    from core.client.place import LocalPlace
-    from core.gateway.adapters.live_permit import permit_files, sign_permit, store_permit
-    from core.gateway.adapters.live_venue import confirm_live, needs_leave
+    from core.exchanges.connectors.live_permit import permit_files, sign_permit, store_permit
+    from core.exchanges.connectors.live_venue import confirm_live, needs_leave
+    from core.observe.client.place import LocalPlace
 
     session = newest_session(arguments.session, console)
     if arguments.revoke:

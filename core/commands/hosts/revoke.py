@@ -13,7 +13,7 @@ from core.commands.hosts.common import add_joined_session_flag, say
 from core.commands.session_argument import running_session
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 
 def add_revoke_command(commands: Commands) -> None:
@@ -37,7 +37,7 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
 
 def advise_after_revoking(session: Session, revoked: str) -> None:
     from core.commands.hosts.founding import known_members
-    from core.gateway.adapters.live_venue import needs_leave
+    from core.exchanges.connectors.live_venue import needs_leave
 
     if revoked.startswith("gateway"):
         say(f"{revoked} may still hold the venue's keys; if its host is not yours any more, revoke them at the venue")

@@ -14,11 +14,11 @@ from core.commands.arguments import Commands, add_command
 from core.commands.hosts.permit import add_permit_flag
 from core.commands.hosts.start import prepare
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
-from core.runtime.consoles import remarks
-from core.runtime.settings import ConfigError
+from core.session.process.consoles import remarks
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 SYSTEM_UNITS = Path("/etc/systemd/system")
 
@@ -46,8 +46,8 @@ def add_service_command(commands: Commands) -> None:
 
 
 def _service(arguments: argparse.Namespace, console: Console) -> int:
-    from core.launch.units import unit_name, unit_text
-    from core.runtime.hosts.health import health_address
+    from core.commands.launch.units import unit_name, unit_text
+    from core.session.hosts.health import health_address
     from net.transport.loopback import host_port
 
     session = newest_session(arguments.session, console)
@@ -88,8 +88,8 @@ def _service(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _command(session: Session, name: str, health: str | None) -> list[str]:
-    from core.launch.host import own_address
-    from core.runtime.module_command import module_command
+    from core.commands.launch.host import own_address
+    from core.session.process.module_command import module_command
 
     role, _, number = name.partition("-")
     flags = {"--session": str(session.directory), "--id": number, "--listen": own_address(session, name)}

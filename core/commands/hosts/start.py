@@ -13,16 +13,16 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command, add_live_flag, add_trust_flag
 from core.commands.hosts.permit import add_permit_flag, take_permit
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.model.errors import SessionError
 from core.model.phase import RunState
 from core.model.verification import Verification
-from core.runtime.consoles import remarks
-from core.runtime.errors import SessionError
-from core.runtime.waiting import wait_until
+from core.session.process.consoles import remarks
+from core.session.process.waiting import wait_until
 
 if TYPE_CHECKING:
-    from core.launch.start import StartedSwarm
-    from core.runtime.session import Session, SupervisorStatus
-    from core.runtime.settings import Settings
+    from core.commands.launch.start import StartedSwarm
+    from core.session.settings import Settings
+    from core.session.store import Session, SupervisorStatus
 
 POLL_S = 0.1
 CHECKS_WAIT_S = 4.0
@@ -43,9 +43,9 @@ def add_start_command(commands: Commands) -> None:
 
 def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, tuple[str, ...]]:
     """Check that the session may run unattended, and return its settings and this host's processes."""
-    from core.gateway.adapters.live_venue import confirm_live
-    from core.launch.host import host_processes
-    from core.runtime.session.takeover import must_own_positions
+    from core.commands.launch.host import host_processes
+    from core.exchanges.connectors.live_venue import confirm_live
+    from core.session.store.takeover import must_own_positions
 
     must_own_positions(session)
     settings = session.settings(to_run=True)
@@ -62,14 +62,14 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
 
 
 def _start(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.launch.start import start_swarm
     from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
-    from core.gateway.adapters.live_venue import holdings_notice
-    from core.launch.start import start_swarm
-    from core.runtime.hosts.admission import awaited
-    from core.runtime.hosts.systemd import logout_kills_processes
-    from core.runtime.session import stop_session
-    from core.runtime.session.edits import changed_strategy_notice
+    from core.exchanges.connectors.live_venue import holdings_notice
+    from core.session.hosts.admission import awaited
+    from core.session.hosts.systemd import logout_kills_processes
+    from core.session.store import stop_session
+    from core.session.store.edits import changed_strategy_notice
 
     session = newest_session(arguments.session, console)
     state = session.running()
@@ -112,13 +112,13 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
 
 async def _describe_checks(session: Session, settings: Settings) -> str:
     """Say whether the nodes verify each order, and how stops are kept. For a user's strategy, ask the swarm."""
-    from core.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks, order_checks
+    from core.observe.client.order_checks import UNKNOWN_CHECKS, Checked, OrderChecks, order_checks
 
     if not settings.strategy:
         return OrderChecks(Checked.LIMITS, Verification.BUILT_IN).text
-    from core.client.link import SwarmLink
-    from core.client.positions.protection import has_stops_within_bar
-    from core.client.stop_notices import are_stops_settled, stops_at_start
+    from core.observe.client.link import SwarmLink
+    from core.observe.client.positions.protection import has_stops_within_bar
+    from core.observe.client.stop_notices import are_stops_settled, stops_at_start
 
     with contextlib.suppress(SessionError):  # This host may have no key with which to watch the swarm.
         link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -135,8 +135,8 @@ async def _describe_checks(session: Session, settings: Settings) -> str:
 
 def _refuse_second_copies(session: Session) -> None:
     """Raise SessionError if the session's processes run without a supervisor."""
-    from core.launch.start import LET_GO_S
-    from core.runtime.session.use import is_in_use
+    from core.commands.launch.start import LET_GO_S
+    from core.session.store.use import is_in_use
 
     deadline_s = time.monotonic() + LET_GO_S
     while is_in_use(session.directory):
@@ -153,7 +153,7 @@ def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
 
     Either the supervisor gave up restarting the process, or the key was added after the supervisor started.
     """
-    from core.runtime.hosts.own_keys import usable_key_files
+    from core.session.hosts.own_keys import usable_key_files
 
     absent, given_up = [], {each.name for each in state.processes if each.state == "stopped"}
     for role in ("node", "gateway", "recorder") if session.is_joined else ():
@@ -168,7 +168,7 @@ def _wait_until_up(swarm: StartedSwarm) -> str:
 
     Raises SessionError if the supervisor exits first.
     """
-    from core.launch.start import why_it_stopped
+    from core.commands.launch.start import why_it_stopped
 
     while swarm.supervisor.poll() is None:
         state = swarm.session.running()

@@ -15,12 +15,12 @@ from rich.text import Text
 from core.commands.arguments import Commands, add_command
 from core.commands.profile import stop_program
 from core.commands.session_argument import add_session_argument, profiled_program, running_session
-from core.runtime.consoles import PlainConsole, print_error, remarks
-from core.runtime.errors import SessionError
-from core.runtime.plain_text import plain
+from core.model.errors import SessionError
+from core.model.text.plain_text import plain
+from core.session.process.consoles import PlainConsole, print_error, remarks
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 SETTLE_S: Final = 5.0
 """How long `--local` waits for the other hosts to replace the leader or the gateway that it has stopped."""
@@ -64,7 +64,7 @@ def confirm_stop(session: Session) -> None:
     """Ask at the terminal, if there is one, before other hosts are stopped. Raises SessionError unless confirmed."""
     if sys.stdin is None or not sys.stdin.isatty() or not session.is_spread():
         return
-    from core.runtime.hosts.own_keys import usable_key_files
+    from core.session.hosts.own_keys import usable_key_files
 
     if not usable_key_files(session, "operator"):  # Without that key, only this host's processes are stopped.
         return
@@ -82,11 +82,11 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
 
     Raises SessionError if the swarm cannot be reached.
     """
-    from core.runtime.exit_problems import read_exit_problems
-    from core.runtime.left_stops import read_last_report, read_left_open
-    from core.runtime.registry.account import stored_account
-    from core.runtime.registry.stranded import stop_swarm, stranded_swarm
-    from core.runtime.session import stop_session
+    from core.session.exit_problems import read_exit_problems
+    from core.session.left_stops import read_last_report, read_left_open
+    from core.session.registry.account import stored_account
+    from core.session.registry.stranded import stop_swarm, stranded_swarm
+    from core.session.store import stop_session
 
     name = session.directory.name
     began_ns = time.time_ns()
@@ -100,7 +100,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
             print_undelivered(session, console)
         console.print(f"{name}: {'stopped' if was_running else 'was not running'}")
         return True
-    from core.client.connection_keys import (
+    from core.observe.client.connection_keys import (
         MissingKeyError,  # Imported late: it loads QUIC, which would delay a local stop.
     )
 
@@ -127,10 +127,10 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
 
 async def _protection_by_other_hosts(session: Session) -> list[str] | None:
     """Return a line for each open position, as the remaining members report it; None if no node and gateway do."""
-    from core.client.client import linked
-    from core.client.stop_notices import are_stops_settled, describe_protection
-    from core.client.trading_verdict import Activity, trading_verdict
-    from core.runtime.waiting import wait_until
+    from core.observe.client.client import linked
+    from core.observe.client.stop_notices import are_stops_settled, describe_protection
+    from core.observe.client.trading_verdict import Activity, trading_verdict
+    from core.session.process.waiting import wait_until
 
     with contextlib.suppress(SessionError, OSError):  # This host may have no key, or the others may be down too.
         async with linked(session, read_only=True, past_cycles=False) as client:
@@ -154,24 +154,24 @@ def _print_warnings(lines: list[str], console: Console) -> None:
 
 def print_undelivered(session: Session, console: Console) -> None:
     if (session.directory / "alerts" / "queue").exists():  # The import would delay every other stop.
-        from core.recorder.notify.files import describe_undelivered
+        from core.observe.recorder.notify.files import describe_undelivered
 
         _print_warnings(describe_undelivered(session), console)
 
 
 async def _stop_everywhere(session: Session, console: Console) -> bool:
-    from core.client.client import linked
-    from core.client.remote.stop import stop_members
     from core.model.records import StopState, VenueState
-    from core.runtime.exit_problems import read_exit_problems
-    from core.runtime.left_stops import (
+    from core.observe.client.client import linked
+    from core.observe.client.remote.stop import stop_members
+    from core.session.exit_problems import read_exit_problems
+    from core.session.left_stops import (
         describe_left_stops,
         describe_unchecked,
         describe_unprotected,
         with_other_positions,
     )
-    from core.runtime.registry.account import stored_account
-    from core.runtime.session import stop_session
+    from core.session.registry.account import stored_account
+    from core.session.store import stop_session
 
     began_ns = time.time_ns()
     async with linked(session, past_cycles=False) as client:

@@ -9,15 +9,15 @@ from rich.console import Console
 from rich.table import Table
 
 from core.commands.arguments import Commands, add_command
+from core.commands.launch.loading.phase import finish_loading
 from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, flag_values
-from core.launch.loading.phase import finish_loading
-from core.runtime.consoles import is_broken_output, remarks
-from core.runtime.interrupts import ended_by_interrupt
-from core.runtime.output_file import add_json_flag, output_file
+from core.session.process.consoles import is_broken_output, remarks
+from core.session.process.interrupts import ended_by_interrupt
+from core.session.process.output_file import add_json_flag, output_file
 
 if TYPE_CHECKING:
-    from core.backtest.grid import Search
-    from core.backtest.outcome import BacktestOutcome
+    from core.commands.backtest.grid import Search
+    from core.commands.backtest.outcome import BacktestOutcome
 
 SETTINGS_FLAGS = (
     "strategy",
@@ -102,9 +102,9 @@ def add_backtest_command(commands: Commands) -> None:
 
 def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     with ended_by_interrupt():
-        from core.backtest.live.settings import backtest_settings
-        from core.backtest.presentation import Outputs
-        from core.backtest.request import Request, carry_out
+        from core.commands.backtest.live.settings import backtest_settings
+        from core.commands.backtest.presentation import Outputs
+        from core.commands.backtest.request import Request, carry_out
         from core.strategy.load import StrategyError
         from core.strategy.user.tracebacks import user_traceback
 
@@ -131,7 +131,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _show(outcome: BacktestOutcome, search: Search | None, console: Console) -> None:
-    from core.backtest.presentation import conditions, notes, search_table, summary_rows, title
+    from core.commands.backtest.presentation import conditions, notes, search_table, summary_rows, title
 
     if search is not None:
         found = search_table(search)

@@ -13,11 +13,11 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from rich.table import Table
 
 from core.commands.arguments import Commands, add_command, add_data_flags, add_number
-from core.cores import usable_cores
-from core.runtime.consoles import print_error, remarks
+from core.model.cores import usable_cores
+from core.session.process.consoles import print_error, remarks
 
 if TYPE_CHECKING:
-    from core.strategy.mining.clustering import MinedLibrary, MiningSettings
+    from core.strategy.patterns.mining.clustering import MinedLibrary, MiningSettings
 
 SHOWN = 8
 SIGNIFICANT = 0.05
@@ -52,9 +52,9 @@ def add_mine_command(commands: Commands) -> None:
 
 def run_mine(arguments: argparse.Namespace, console: Console) -> int:
     """Run `tradetui mine`. Return exit code 2 for invalid market data or arguments, 1 if workers are unavailable."""
-    from core.market.errors import MarketDataError
-    from core.strategy.mining.clustering import MiningSettings
-    from core.strategy.mining.workers import WorkersError
+    from core.model.market.errors import MarketDataError
+    from core.strategy.patterns.mining.clustering import MiningSettings
+    from core.strategy.patterns.mining.workers import WorkersError
 
     settings = MiningSettings(
         source=arguments.data,
@@ -82,8 +82,8 @@ def mine_library(
     Finished tasks are kept in `OUT.work` until the library is written, so that an interrupted run can resume. Raises
     what `mine` raises, OSError if `out` cannot be written, and ValueError if `processes` < 1.
     """
-    from core.strategy.mining.clustering import mine, remove_work, save_library
-    from core.strategy.mining.workers import DaskCluster, LocalProcesses, Workers
+    from core.strategy.patterns.mining.clustering import mine, remove_work, save_library
+    from core.strategy.patterns.mining.workers import DaskCluster, LocalProcesses, Workers
     from kernels import cache
 
     if processes < 1:

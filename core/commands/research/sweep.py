@@ -12,14 +12,14 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from rich.table import Table
 
 from core.commands.arguments import Commands, add_command
-from core.runtime.consoles import print_error, remarks
-from core.runtime.errors import SessionError
-from core.runtime.output_file import add_json_flag, write_json
+from core.model.errors import SessionError
+from core.session.process.consoles import print_error, remarks
+from core.session.process.output_file import add_json_flag, write_json
 
 if TYPE_CHECKING:
-    from core.analysis.designs import EffectEstimate
-    from core.launch.sweep import SweepFile
-    from core.launch.sweep_run import SweepSpec
+    from core.commands.launch.sweep import SweepFile
+    from core.commands.launch.sweep_run import SweepSpec
+    from core.observe.analysis.designs import EffectEstimate
 
 
 def add_sweep_command(commands: Commands) -> None:
@@ -50,8 +50,8 @@ def add_sweep_command(commands: Commands) -> None:
 
 
 def _sweep(arguments: argparse.Namespace, console: Console) -> int:
-    from core.launch.sweep import Executor, OneAfterAnother, SweepFile, sweep
-    from core.launch.sweep_run import read_spec
+    from core.commands.launch.sweep import Executor, OneAfterAnother, SweepFile, sweep
+    from core.commands.launch.sweep_run import read_spec
 
     spec = read_spec(arguments.spec)
     _warn_of_outside_venue(spec, console)
@@ -85,8 +85,8 @@ def _warn_of_outside_venue(spec: SweepSpec, console: Console) -> None:
 
 
 def _dask(address: str) -> Any:
-    from core.launch.sweep_run import execute
-    from core.strategy.mining.workers import DaskCluster, WorkersError
+    from core.commands.launch.sweep_run import execute
+    from core.strategy.patterns.mining.workers import DaskCluster, WorkersError
 
     try:
         return DaskCluster(address, run=execute)

@@ -13,18 +13,18 @@ from rich.table import Table
 
 from core.commands.arguments import Commands, add_command, add_number
 from core.commands.session_argument import session_directory
-from core.formats import format_amount
 from core.model.conditions import Condition
+from core.model.errors import SessionError
+from core.model.text.formats import format_amount
+from core.model.text.plain_text import duration, is_plain_ms
 from core.model.toggles import SWITCH_OF_KEY, Toggles, in_words, listed, parse_toggles
-from core.runtime.consoles import remarks
-from core.runtime.errors import SessionError
-from core.runtime.output_file import add_json_flag, write_json
-from core.runtime.plain_text import duration, is_plain_ms
-from core.runtime.settings import ConfigError
+from core.session.process.consoles import remarks
+from core.session.process.output_file import add_json_flag, write_json
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
     from core.model.loop import SpanTree
-    from core.report.comparison import Overall, ProfileSeries, Regression, SpanChange
+    from core.observe.report.comparison import Overall, ProfileSeries, Regression, SpanChange
 
 WORSE: Final = 1
 CANNOT_TELL: Final = 3
@@ -85,7 +85,7 @@ def add_compare_command(commands: Commands) -> None:
 
 
 def _compare(arguments: argparse.Namespace, console: Console) -> int:
-    from core.report.comparison import (
+    from core.observe.report.comparison import (
         MATERIAL_SHARE,
         common_period,
         common_stages,
@@ -163,7 +163,7 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
 
 def _doubt(found: Regression, before: ProfileSeries, after: ProfileSeries) -> str:
     """Return why a comparison that shows no sure slowdown may be wrong; otherwise an empty string."""
-    from core.report.comparison import load_warning
+    from core.observe.report.comparison import load_warning
 
     if load_warning(before, after):
         return "cannot tell the code's effect from the load's: repeat both on an idle machine"
@@ -173,7 +173,7 @@ def _doubt(found: Regression, before: ProfileSeries, after: ProfileSeries) -> st
 
 
 def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) -> list[str]:
-    from core.report.experiment_words import fill_words
+    from core.observe.report.experiment_words import fill_words
 
     cycle = f"{duration(means.before_ms)} → {duration(means.after_ms)}"
     if (ratio := means.ratio) is not None:
@@ -188,7 +188,7 @@ def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) 
 
 def _whole_verdict(found: Regression, means: Overall, tree: SpanTree) -> str:
     """Return the verdict on the spans, with what their medians hide: rare heavy cycles, and late or lost fills."""
-    from core.report.experiment_words import fill_harm
+    from core.observe.report.experiment_words import fill_harm
 
     hidden = []
     if means.is_slower(found.threshold) and not found.changes[0].slowdown:
@@ -202,8 +202,8 @@ def _whole_verdict(found: Regression, means: Overall, tree: SpanTree) -> str:
 
 def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
     """Return `means` for the JSON result. Like those of the spans, the ratios are after ÷ before."""
-    from core.analysis.bootstrap import PairedRatio
-    from core.analysis.direction import inverse
+    from core.observe.analysis.bootstrap import PairedRatio
+    from core.observe.analysis.direction import inverse
 
     def bounds(ratio: PairedRatio | None) -> dict[str, float | None]:
         return dict.fromkeys(("ratio", "low", "high")) if ratio is None else asdict(inverse(ratio))
@@ -218,8 +218,8 @@ def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
 def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
     import numpy as np
 
-    from core.accounting.profit import ProfitVerdict, equity_curve, profit_difference
-    from core.runtime.session import find_session
+    from core.observe.ledger.profit import ProfitVerdict, equity_curve, profit_difference
+    from core.session.store import find_session
 
     if arguments.after is None or arguments.keep is not None:
         raise ConfigError("--by profit needs two sessions, and cannot be used with --keep")
@@ -295,7 +295,7 @@ def _setting(series: ProfileSeries) -> str:
 
 def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
     """Describe the differences in machine, load, settings, captions and spans, which may explain a change."""
-    from core.report.comparison import load_warning
+    from core.observe.report.comparison import load_warning
 
     found = [
         f"not the same {name}: {before.machine.get(name, 'unknown')}, then {after.machine.get(name, 'unknown')}"
@@ -323,7 +323,7 @@ def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
 
 
 def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> Table:
-    from core.analysis.stages import own_time_name
+    from core.observe.analysis.stages import own_time_name
 
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
@@ -407,7 +407,7 @@ def _style(change: SpanChange) -> str:
 
 def where_it_went(found: Regression, tree: SpanTree) -> str:
     """Return a sentence with the change in cycle time and the spans that contributed the most milliseconds to it."""
-    from core.analysis.stages import own_time_name
+    from core.observe.analysis.stages import own_time_name
 
     cycle, *spans = found.changes
     moved = sorted(spans, key=lambda change: -abs(change.after_ms - change.before_ms))[:MOST_MOVED]
@@ -418,7 +418,7 @@ def where_it_went(found: Regression, tree: SpanTree) -> str:
 
 
 def verdict(found: Regression, tree: SpanTree) -> str:
-    from core.analysis.stages import own_time_name
+    from core.observe.analysis.stages import own_time_name
 
     if not found.slowdowns:
         return f"no span is significantly slower by {found.threshold:.0%} or more"

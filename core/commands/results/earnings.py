@@ -13,15 +13,15 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from core.accounting.ledger.records import ZERO, Entry
-from core.accounting.ledger.totals import Ledger
-from core.accounting.trade_statistics import TripResults
-from core.formats import amount_decimals, format_amount
+from core.market.market_time import market_time
 from core.model.closed_trades import UNKNOWN_REASON
-from core.model.market_time import market_time
-from core.report.trading.page import figure_text
-from core.runtime.consoles import remarks
-from core.runtime.plain_text import Cell, plain
+from core.model.text.formats import amount_decimals, format_amount
+from core.model.text.plain_text import Cell, plain
+from core.observe.ledger.records import ZERO, Entry
+from core.observe.ledger.totals import Ledger
+from core.observe.ledger.trade_statistics import TripResults
+from core.observe.report.trading.page import figure_text
+from core.session.process.consoles import remarks
 
 LISTED_MAX: Final = 10
 """How many round trips and stop orders are printed."""

@@ -11,12 +11,12 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import FINISHED, add_session_argument, named_session, newest_session
-from core.runtime.consoles import remarks
-from core.runtime.errors import SessionError
+from core.model.errors import SessionError
+from core.session.process.consoles import remarks
 
 if TYPE_CHECKING:
-    from core.recorder.traced_table import TracedReader
-    from core.runtime.session import Session
+    from core.observe.recorder.traced_table import TracedReader
+    from core.session.store import Session
 
 
 def add_export_command(commands: Commands) -> None:
@@ -33,8 +33,8 @@ def add_export_command(commands: Commands) -> None:
 
 
 def _export(arguments: argparse.Namespace, console: Console) -> int:
-    from core.runtime.hosts.records import Part
-    from core.runtime.session import Session
+    from core.session.hosts.records import Part
+    from core.session.store import Session
 
     file = recording_to_open(arguments.session, console)
     session, parts = Session(file.parent.resolve()), (Part.LOG, Part.JOURNAL, Part.RECORDING)
@@ -45,8 +45,8 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def recording_of(path: Path) -> Path:
-    from core.recorder.process import recording_file
-    from core.runtime.session import Session
+    from core.observe.recorder.process import recording_file
+    from core.session.store import Session
 
     return recording_file(Session(path)) if path.is_dir() else path
 
@@ -56,7 +56,7 @@ def recording_to_open(path: Path | None, console: Console) -> Path:
 
     Raises SessionError if there is no such recording.
     """
-    from core.recorder.process import recording_file
+    from core.observe.recorder.process import recording_file
 
     if path is None:
         return recording_file(newest_session(None, console, ended=True, programs=True))
@@ -69,8 +69,8 @@ def export_recording(path: Path, directory: Path, console: Console) -> None:
     If the recording is still in its session directory, the settled orders are exported too. Raises RecordingError or
     SessionError.
     """
-    from core.recorder.recording import SessionRecording
-    from core.runtime.session import Session
+    from core.observe.recorder.recording import SessionRecording
+    from core.session.store import Session
 
     recording = SessionRecording(recording_of(path), read_only=True)
     try:
@@ -88,8 +88,8 @@ def export_recording(path: Path, directory: Path, console: Console) -> None:
 
 def _export_slow_cycles(table: TracedReader, directory: Path, console: Console) -> list[str]:
     """Write the slowest and the latest slow cycles as a Chrome trace, and return a message for each omission."""
-    from core.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
-    from core.recorder.traced_table import TRACED_TABLE, damage_sentence
+    from core.observe.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
+    from core.observe.recorder.traced_table import TRACED_TABLE, damage_sentence
 
     if not table.exists():
         return [f"{SLOW_CYCLES_FILE} was not written: the recording is from a release that did not trace slow cycles"]
@@ -107,9 +107,9 @@ def _export_slow_cycles(table: TracedReader, directory: Path, console: Console) 
 def _export_orders(session: Session, directory: Path) -> Path:
     import sqlite3
 
-    from core.accounting.orders.export import export_settled_orders
-    from core.market.errors import MarketDataError
-    from core.runtime.session.market import market_spec
+    from core.model.market.errors import MarketDataError
+    from core.orders.accounting.orders.export import export_settled_orders
+    from core.session.store.market import market_spec
 
     try:
         return export_settled_orders(session, market_spec(session, session.settings()).traded, directory)

@@ -9,21 +9,21 @@ from typing import Final
 
 import numpy as np
 
-from core.accounting.bot_results import BotResults
-from core.accounting.ledger.chain import read_ledger
-from core.accounting.ledger.records import SessionRecord
-from core.accounting.ledger.totals import Ledger
-from core.accounting.profit import EquityCurve, equity_curve
-from core.formats import format_amount
-from core.market.errors import MarketDataError
-from core.model.market_time import market_time
-from core.recorder.recording import RecordingError
-from core.report.layout import ReportTable, Section
-from core.report.trading.page import TradingResult, figure_text, result_sections, trip_sections
-from core.report.trading.pictures import Curves
-from core.runtime.session import Session, SessionError
-from core.runtime.settings import Settings
-from core.runtime.strategy_source import strategy_sources
+from core.market.market_time import market_time
+from core.model.market.errors import MarketDataError
+from core.model.text.formats import format_amount
+from core.observe.ledger.bot_results import BotResults
+from core.observe.ledger.chain import read_ledger
+from core.observe.ledger.profit import EquityCurve, equity_curve
+from core.observe.ledger.records import SessionRecord
+from core.observe.ledger.totals import Ledger
+from core.observe.recorder.recording import RecordingError
+from core.observe.report.layout import ReportTable, Section
+from core.observe.report.trading.page import TradingResult, figure_text, result_sections, trip_sections
+from core.observe.report.trading.pictures import Curves
+from core.session.settings import Settings
+from core.session.store import Session, SessionError
+from core.session.strategy_source import strategy_sources
 
 _UNAVAILABLE: Final = (SessionError, MarketDataError, RecordingError)
 

@@ -13,13 +13,13 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
-from core.runtime.errors import SessionError
-from core.runtime.hosts.records import Part
-from core.runtime.output_file import add_json_flag, output_file, write_json
-from core.runtime.settings import ConfigError
+from core.model.errors import SessionError
+from core.session.hosts.records import Part
+from core.session.process.output_file import add_json_flag, output_file, write_json
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 
 def add_pnl_command(commands: Commands) -> None:
@@ -39,10 +39,10 @@ def add_pnl_command(commands: Commands) -> None:
 
 
 def _pnl(arguments: argparse.Namespace, console: Console) -> int:
-    from core.accounting.ledger.chain import read_ledger
-    from core.accounting.round_trips import ROUND_TRIP_COLUMNS
     from core.commands.results.earnings import Earnings
-    from core.report.spreadsheet import write_table
+    from core.observe.ledger.chain import read_ledger
+    from core.observe.ledger.round_trips import ROUND_TRIP_COLUMNS
+    from core.observe.report.spreadsheet import write_table
 
     if arguments.json and arguments.round_trips and arguments.json.resolve() == arguments.round_trips.resolve():
         raise ConfigError(f"--round-trips {arguments.round_trips} would overwrite the file of --json; name another")

@@ -15,16 +15,16 @@ from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.results.compare import toggles_of
 from core.commands.session_argument import FINISHED, add_session_argument, newest_session
+from core.model.text.plain_text import plain
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
-from core.runtime.consoles import remarks
-from core.runtime.output_file import add_json_flag, write_json
-from core.runtime.plain_text import plain
-from core.runtime.settings import ConfigError
+from core.session.process.consoles import remarks
+from core.session.process.output_file import add_json_flag, write_json
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.report.layout import Document
-    from core.report.slow_causes import SlowCauses
-    from core.runtime.session import Session
+    from core.observe.report.layout import Document
+    from core.observe.report.slow_causes import SlowCauses
+    from core.session.store import Session
 
 
 def add_report_command(commands: Commands) -> None:
@@ -58,12 +58,12 @@ def add_report_command(commands: Commands) -> None:
 def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.results.ledger_page import read_trading
     from core.commands.results.pnl import trading_parts
-    from core.report.document import document_of, document_without_timing
-    from core.report.evidence import TooFewCyclesError, read_evidence
-    from core.report.export import stored_functions
-    from core.report.report import make_report, to_dict, trading_fields
-    from core.report.slow_causes import read_slow_causes
-    from core.runtime.hosts.records import Part
+    from core.observe.report.document import document_of, document_without_timing
+    from core.observe.report.evidence import TooFewCyclesError, read_evidence
+    from core.observe.report.export import stored_functions
+    from core.observe.report.report import make_report, to_dict, trading_fields
+    from core.observe.report.slow_causes import read_slow_causes
+    from core.session.hosts.records import Part
 
     session = newest_session(arguments.session, console, ended=True, programs=True)
     if session.is_program:
@@ -98,10 +98,10 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
 
 def _report_on_program(session: Session, arguments: argparse.Namespace, console: Console) -> int:
     from core.model.hangs import hangs_json
-    from core.report.program.document import document_of, document_without_cycles
-    from core.report.program.findings import make_program_report, read_run, to_dict
-    from core.report.slow_causes import read_slow_causes
-    from core.runtime.session import SessionError
+    from core.observe.report.program.document import document_of, document_without_cycles
+    from core.observe.report.program.findings import make_program_report, read_run, to_dict
+    from core.observe.report.slow_causes import read_slow_causes
+    from core.session.store import SessionError
 
     if arguments.days:
         raise ConfigError("--days ranks a swarm's optimisations, and this session is a profiled program; omit it")
@@ -132,7 +132,7 @@ def _write(
     console: Console,
 ) -> int:
     """Write the files that `arguments` name, or else print the report."""
-    from core.report.layout import to_html, to_markdown
+    from core.observe.report.layout import to_html, to_markdown
 
     if arguments.md is not None:
         arguments.md.write_text(to_markdown(document), encoding="utf-8")

@@ -12,8 +12,8 @@ from rich.table import Table
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
-from core.runtime.output_file import add_json_flag, write_json
-from core.runtime.plain_text import plain
+from core.model.text.plain_text import plain
+from core.session.process.output_file import add_json_flag, write_json
 
 
 def add_verify_command(commands: Commands) -> None:
@@ -30,8 +30,8 @@ def add_verify_command(commands: Commands) -> None:
 
 
 def _verify(arguments: argparse.Namespace, console: Console) -> int:
-    from core.accounting.verify import verify
-    from core.runtime.hosts.records import Part
+    from core.orders.accounting.verify import verify
+    from core.session.hosts.records import Part
 
     session = newest_session(arguments.session, console)
     with gathered(session, (Part.VENUE, Part.LOG, Part.JOURNAL), console, local=arguments.local) as records:

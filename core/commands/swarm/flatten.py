@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command
+from core.commands.launch.loading.phase import finish_loading
 from core.commands.session_argument import add_session_argument, running_session
-from core.launch.loading.phase import finish_loading
-from core.runtime.consoles import remarks
-from core.runtime.settings import ConfigError
+from core.session.process.consoles import remarks
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 CONNECT_TIMEOUT_S = 10.0
 
@@ -53,8 +53,10 @@ def _flatten(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def _connected(session: Session, names: list[str], arguments: argparse.Namespace, console: Console) -> int:
-    from core.client.client import attached
-    from core.client.flatten import (
+    from core.commands.hosts.first_halt import default_reason
+    from core.commands.other_swarms import name_swarm
+    from core.observe.client.client import attached
+    from core.observe.client.flatten import (
         being_closed,
         flatten,
         instruments_named,
@@ -62,9 +64,7 @@ async def _connected(session: Session, names: list[str], arguments: argparse.Nam
         replacement_warning,
         what_remains,
     )
-    from core.commands.hosts.first_halt import default_reason
-    from core.commands.other_swarms import name_swarm
-    from core.runtime.waiting import wait_until
+    from core.session.process.waiting import wait_until
 
     def say(text: str) -> None:
         console.print(text)

@@ -12,13 +12,13 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_reason_flag
 from core.commands.session_argument import add_session_argument, running_session
-from core.runtime.consoles import PlainConsole, print_error, remarks
-from core.runtime.errors import SessionError
-from core.runtime.home import home_directory
+from core.model.errors import SessionError
+from core.session.home import home_directory
+from core.session.process.consoles import PlainConsole, print_error, remarks
 
 if TYPE_CHECKING:
-    from core.runtime.registry.swarms import KnownSwarm
-    from core.runtime.session import Session
+    from core.session.registry.swarms import KnownSwarm
+    from core.session.store import Session
 
 
 def add_kill_command(commands: Commands) -> None:
@@ -62,7 +62,7 @@ async def kill_default(reason: str, console: Console, *, cancels_stops: bool = F
     Raises SessionError.
     """
     from core.commands.other_swarms import name_other_swarms
-    from core.runtime.registry.swarms import swarms_at_exchanges
+    from core.session.registry.swarms import swarms_at_exchanges
 
     swarms = swarms_at_exchanges()
     sessions = [swarm.session for swarm in swarms] or [_newest_session(console)]
@@ -86,7 +86,7 @@ def _newest_session(console: Console) -> Session:
 
 async def kill_all(reason: str, console: Console, *, cancels_stops: bool = False) -> bool:
     """Halt all swarms, and return whether each has halted. Raises SessionError if none is running."""
-    from core.runtime.registry.swarms import active_swarms
+    from core.session.registry.swarms import active_swarms
 
     swarms = active_swarms()
     if not swarms:
@@ -124,9 +124,9 @@ async def _halt(session: Session, reason: str, console: Console, *, cancels_stop
     from core.commands.other_swarms import name_swarm
     from core.commands.swarm.protection import print_stops_after_halt
     from core.commands.swarm.trading import cancel_stops, change_trading
-    from core.runtime.registry.stranded import stop_swarm
-    from core.runtime.session.presence import has_folder
-    from core.state.signed_changes import TradingState
+    from core.model.state.signed_changes import TradingState
+    from core.session.registry.stranded import stop_swarm
+    from core.session.store.presence import has_folder
 
     if has_folder(session):
         has_halted = await change_trading(session, TradingState.HALTED, reason, console)

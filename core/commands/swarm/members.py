@@ -17,13 +17,13 @@ from rich.table import Table
 
 from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import add_session_argument, running_session
-from core.runtime.errors import SessionError
-from core.runtime.waiting import wait_until
+from core.model.errors import SessionError
+from core.session.process.waiting import wait_until
 from net.consensus.membership import Member, Membership, MembershipError
 
 if TYPE_CHECKING:
-    from core.client.client import SwarmClient
-    from core.runtime.session import Session
+    from core.observe.client.client import SwarmClient
+    from core.session.store import Session
     from net.consensus.effects import ReplicaStatus
 
 TIMEOUT_S = 120.0
@@ -66,7 +66,7 @@ def _members(arguments: argparse.Namespace, console: Console) -> int:
 
 async def show_members(session: Session, console: Console) -> None:
     """Print each node's voting status, commit index, reachability and newest supported log version."""
-    from core.client.client import attached, running_epoch
+    from core.observe.client.client import attached, running_epoch
 
     async with attached(session, LEADER_S, read_only=session.is_remote()) as client:
         epoch = await running_epoch(client)
@@ -94,8 +94,8 @@ async def add_node(session: Session, console: Console) -> int:
     A learner left by an earlier call is chosen first, and the id of a former member last. Raises SessionError if no
     node is available, or if a step takes longer than `TIMEOUT_S`.
     """
-    from core.client.client import attached, change_members, running_epoch
-    from core.runtime.session import NODES_MAX
+    from core.observe.client.client import attached, change_members, running_epoch
+    from core.session.store import NODES_MAX
 
     _refuse_if_joined(session, "`tradetui invite`, `join` and `admit` add a host")
     async with attached(session, TIMEOUT_S) as client:
@@ -138,7 +138,7 @@ async def remove_node(session: Session, node: int, console: Console) -> None:
 
     Raises SessionError if the node is neither a member nor running, or if the swarm needs its vote.
     """
-    from core.client.client import attached, change_members, running_epoch
+    from core.observe.client.client import attached, change_members, running_epoch
 
     _refuse_if_joined(session, f"`tradetui revoke node-{node}` removes the node")
     async with attached(session, TIMEOUT_S) as client:

@@ -15,7 +15,7 @@ from core.commands.session_argument import add_session_argument, session_and_cha
 
 if TYPE_CHECKING:
     from core.model.node_status import OwnParameter
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 TIMEOUT_S: Final = 10.0
 
@@ -48,8 +48,8 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
 
     Raises SessionError if the swarm is not running, has no such parameter, or rejects the change.
     """
-    from core.client.client import attached
     from core.model.node_status import own_parameters
+    from core.observe.client.client import attached
 
     async with attached(session, TIMEOUT_S, read_only=not changes and session.is_remote()) as client:
         known = own_parameters(client.snapshot().nodes)
@@ -61,8 +61,8 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
 
 def checked(changes: Sequence[str], known: Sequence[OwnParameter]) -> dict[str, float]:
     """Parse and validate words such as `fast=20`. Raises SessionError that lists the allowed names or values."""
-    from core.runtime.session import SessionError
-    from core.runtime.strategy_source import parse_parameters
+    from core.session.store import SessionError
+    from core.session.strategy_source import parse_parameters
     from core.strategy.load import check_parameters
 
     try:

@@ -8,15 +8,15 @@ from typing import Final
 
 from rich.console import Console
 
-from core.client.client import linked
-from core.client.positions.protection import has_stops_within_bar, protections
 from core.model.orders import FINAL
 from core.model.protection import left_behind
 from core.model.records import SwarmSnapshot, VenueState
-from core.runtime.plain_text import plain
-from core.runtime.session import Session, SessionError
-from core.runtime.waiting import wait_until
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.model.text.plain_text import plain
+from core.observe.client.client import linked
+from core.observe.client.positions.protection import has_stops_within_bar, protections
+from core.session.process.waiting import wait_until
+from core.session.store import Session, SessionError
 
 REPORTS_S: Final = 3.0
 _REMEDY: Final = "`tradetui reduce` lets them act again"

@@ -26,7 +26,7 @@ def add_reduce_command(commands: Commands) -> None:
 def _reduce(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.other_swarms import name_other_swarms
     from core.commands.swarm.trading import change_trading
-    from core.state.signed_changes import TradingState
+    from core.model.state.signed_changes import TradingState
 
     session = running_session(arguments.session)
     try:

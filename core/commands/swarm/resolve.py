@@ -12,15 +12,15 @@ from rich.table import Table
 
 from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import add_session_argument, running_session
-from core.formats import TimeForm, format_time
-from core.runtime.consoles import remarks
-from core.runtime.settings import ConfigError
-from core.runtime.waiting import wait_until
+from core.model.text.formats import TimeForm, format_time
+from core.session.process.consoles import remarks
+from core.session.process.waiting import wait_until
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.client.client import SwarmClient
     from core.model.resolution import OrderInDoubt
-    from core.runtime.session import Session
+    from core.observe.client.client import SwarmClient
+    from core.session.store import Session
 
 CONNECT_TIMEOUT_S = 10.0
 HOW_TO_RESOLVE = (
@@ -72,7 +72,7 @@ def _resolve(arguments: argparse.Namespace, console: Console) -> int:
 
 
 async def _connected(session: Session, arguments: argparse.Namespace, console: Console) -> int:
-    from core.client.client import linked
+    from core.observe.client.client import linked
 
     async with linked(session, read_only=session.is_remote() and not (arguments.order or arguments.all)) as client:
         return await resolve_orders(client, arguments, console)
@@ -80,7 +80,7 @@ async def _connected(session: Session, arguments: argparse.Namespace, console: C
 
 async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, console: Console) -> int:
     """List or settle the orders in doubt; return the exit code. Raises SessionError if the gateway does not respond."""
-    from core.runtime.session import SessionError
+    from core.session.store import SessionError
 
     # A connection is not enough: only the gateways' first reports show which of them is the standby.
     await wait_until(lambda: any(each.state == "active" for each in client.snapshot().gateways), CONNECT_TIMEOUT_S)

@@ -25,7 +25,7 @@ def add_resume_command(commands: Commands) -> None:
 
 def _resume(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.swarm.trading import change_trading
-    from core.state.signed_changes import TradingState
+    from core.model.state.signed_changes import TradingState
 
     session = running_session(arguments.session)
     return 0 if asyncio.run(change_trading(session, TradingState.ACTIVE, arguments.reason, console)) else 1

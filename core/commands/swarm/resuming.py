@@ -10,19 +10,19 @@ from typing import IO, Final
 
 from rich.console import Console
 
+from core.commands.launch import early_supervisor, start
 from core.commands.other_swarms import check_restart
 from core.commands.trust import confirm_trust
-from core.gateway.adapters.live_venue import confirm_live
-from core.launch import early_supervisor, start
-from core.market.errors import MarketDataError
+from core.exchanges.connectors.live_venue import confirm_live
+from core.model.market.errors import MarketDataError
 from core.model.records import OrderState
-from core.runtime.disk_trouble import explained
-from core.runtime.plain_text import plain
-from core.runtime.registry.swarms import KnownSwarm, active_swarms
-from core.runtime.session import Session, SessionError, stop_session
-from core.runtime.session.takeover import must_own_positions
-from core.runtime.settings import Settings
-from core.runtime.settings.editing import change_stored
+from core.model.text.plain_text import plain
+from core.session.process.disk_trouble import explained
+from core.session.registry.swarms import KnownSwarm, active_swarms
+from core.session.settings import Settings
+from core.session.settings.editing import change_stored
+from core.session.store import Session, SessionError, stop_session
+from core.session.store.takeover import must_own_positions
 from net.storage.files import try_lock_file
 
 ENDING_S_MAX: Final = 60.0
@@ -87,7 +87,7 @@ def must_be_stopped(swarm: KnownSwarm, console: Console) -> None:
 
 def _earlier_totals(session: Session) -> start.EarlierTotals:
     # Imported late, because it loads the code of the nodes and the gateway.
-    from core.accounting.orders.sources import order_sources
+    from core.orders.accounting.orders.sources import order_sources
 
     try:
         with order_sources(session) as sources:

@@ -9,9 +9,9 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_fresh_flag, add_live_flag, add_new_session_flag
 from core.commands.settings_flags import add_settings_flags, settings_of
-from core.runtime.consoles import remarks
-from core.runtime.output_file import add_json_flag
-from core.runtime.settings import ConfigError
+from core.session.process.consoles import remarks
+from core.session.process.output_file import add_json_flag
+from core.session.settings import ConfigError
 
 
 def add_run_command(commands: Commands) -> None:
@@ -33,8 +33,8 @@ def add_run_command(commands: Commands) -> None:
 
 
 def _run(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.launch.run import follow_run
     from core.commands.swarm.starting import start_bot
-    from core.launch.run import follow_run
 
     if arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")

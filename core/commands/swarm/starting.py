@@ -15,25 +15,25 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from core.commands.launch import start
+from core.commands.launch.preflight import check_new_session
+from core.commands.launch.readiness import Readiness
 from core.commands.other_swarms import refuse_shared_account
 from core.commands.swarm.resuming import must_be_stopped, resume_session, start_lock
-from core.formats import format_amount
-from core.gateway.adapters.live_venue import confirm_live
-from core.launch import start
-from core.launch.preflight import check_new_session
-from core.launch.readiness import Readiness
+from core.exchanges.connectors.live_venue import confirm_live
 from core.market.live.live_market import parse_market
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 from core.model.records import Severity
-from core.runtime.plain_text import plain
-from core.runtime.registry.account import account_of
-from core.runtime.registry.bots import newest_of_bot
-from core.runtime.registry.stranded import refuse_occupied_folder
-from core.runtime.registry.swarms import KnownSwarm, known_swarms, swarm_of
-from core.runtime.session import Session, SessionError
-from core.runtime.session.request import changes_since, read_request, request_of, write_request
-from core.runtime.session.takeover import read_handed_over
-from core.runtime.settings import Settings
+from core.model.text.formats import format_amount
+from core.model.text.plain_text import plain
+from core.session.registry.account import account_of
+from core.session.registry.bots import newest_of_bot
+from core.session.registry.stranded import refuse_occupied_folder
+from core.session.registry.swarms import KnownSwarm, known_swarms, swarm_of
+from core.session.settings import Settings
+from core.session.store import Session, SessionError
+from core.session.store.request import changes_since, read_request, request_of, write_request
+from core.session.store.takeover import read_handed_over
 from core.strategy.trial.patience import Patience
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ def _find_newest(settings: Settings) -> KnownSwarm | None:
     alike = next((each for each in _swarms_at_venue(settings) if read_request(each.session) == request), None)
     if alike is None or (instruments := alike.session.instruments()) is None:
         return None
-    from core.takeover.recognition import recognise_account
+    from core.orders.takeover.recognition import recognise_account
 
     recognise_account(settings, instruments)
     return newest_of_bot(settings)
@@ -132,8 +132,8 @@ def start_new_swarm(
         if start.reads_account(settings) or predecessor is not None:
             # Imported late, because it loads the code of the nodes and the gateway.
             from core.commands.swarm.successor import create_successor
-            from core.takeover.account import account_lock
-            from core.takeover.recognition import recognise_account
+            from core.orders.takeover.account import account_lock
+            from core.orders.takeover.recognition import recognise_account
 
             if directory is not None:
                 refuse_occupied_folder(directory)
@@ -191,6 +191,6 @@ def _swarms_at_venue(settings: Settings) -> list[KnownSwarm]:
 def _has_waiting_stops(settings: Settings) -> bool:
     if not (swarms := _swarms_at_venue(settings)):
         return False
-    from core.takeover.predecessors import have_left_stops
+    from core.orders.takeover.predecessors import have_left_stops
 
     return have_left_stops(swarms, parse_market(settings.market).symbols if settings.market else ())

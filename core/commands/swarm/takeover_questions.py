@@ -13,11 +13,11 @@ from dataclasses import replace
 from rich.console import Console
 
 from core.commands.asking import can_ask
-from core.gateway.adapters.preflight import ExchangeView
-from core.runtime.consoles import remarks
-from core.runtime.session import SessionError
-from core.runtime.settings import Settings
-from core.takeover.inheritance import Inheritance, Legacy, figure
+from core.exchanges.connectors.preflight import ExchangeView
+from core.orders.takeover.inheritance import Inheritance, Legacy, figure
+from core.session.process.consoles import remarks
+from core.session.settings import Settings
+from core.session.store import SessionError
 
 
 def confirmed_inheritance(

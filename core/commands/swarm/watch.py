@@ -11,11 +11,11 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_number
 from core.commands.session_argument import add_session_argument, running_session
-from core.formats import TimeForm, format_time
-from core.runtime.consoles import remarks
+from core.model.text.formats import TimeForm, format_time
+from core.session.process.consoles import remarks
 
 if TYPE_CHECKING:
-    from core.runtime.session import Session
+    from core.session.store import Session
 
 POLL_S = 0.2
 
@@ -47,7 +47,7 @@ def add_watch_command(commands: Commands) -> None:
 
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
-    from core.runtime.session.attendance import Attendance
+    from core.session.store.attendance import Attendance
 
     session = running_session(arguments.session)
     with Attendance(session).attending():
@@ -60,9 +60,9 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
     Return exit code 1 if the swarm is slower in the last window. Raises SessionError if the swarm is not running or
     stops early.
     """
-    from core.analysis.drift import DriftTracker
-    from core.analysis.statistics import newer_than
-    from core.client.client import SwarmClient
+    from core.observe.analysis.drift import DriftTracker
+    from core.observe.analysis.statistics import newer_than
+    from core.observe.client.client import SwarmClient
 
     session.must_run()
     client = SwarmClient(session, owns_swarm=False, read_only=True)

@@ -13,7 +13,7 @@ from core.commands.arguments import Commands, add_command
 from core.commands.settings_flags import add_settings_flags
 from core.commands.usage.overview import GROUPS, GROUPS_ON_REQUEST, help_row
 from core.commands.usage.setting_groups import HEADINGS_ON_REQUEST, grouped_settings
-from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
+from core.session.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
 
 
 def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None:

@@ -11,8 +11,8 @@ from typing import Any, NoReturn
 
 from core.commands.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP
 from core.commands.usage.overview import help_row, overview
-from core.runtime.masking import mask_text
-from core.runtime.plain_text import without_controls
+from core.model.text.masking import mask_text
+from core.model.text.plain_text import without_controls
 from net.bounded import shorten
 
 

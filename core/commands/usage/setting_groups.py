@@ -5,7 +5,7 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from typing import Final
 
-from core.runtime.settings import RETIRED_SETTINGS, Settings
+from core.session.settings import RETIRED_SETTINGS, Settings
 
 _PATTERNS = {
     "Swarm": "nodes gateways toggles pace cycles restart_delay_ms",

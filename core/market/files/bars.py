@@ -10,11 +10,11 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import MarketDataError
 from core.market.files.calendars import named
 from core.market.files.prices import Prices
 from core.market.files.table import Table
 from core.market.units import PriceRange
+from core.model.market.errors import MarketDataError
 
 BARS: Final = ("open", "high", "low", "volume")
 _ROUNDING: Final = 1e-4

@@ -16,15 +16,15 @@ import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import MarketDataError
 from core.market.events import MarketData, Quotes, TickEvents, Trades
 from core.market.files.capture_depth import FIRST_UPDATE_ID, check_books, depth_in_order
 from core.market.files.limits import check_cells
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, column_names, first_true, read_table
 from core.market.files.ticks import NS_PER_SECOND
-from core.market.spec import lot_size_for
 from core.market.units import PriceRange
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import lot_size_for
 
 _NAME: Final = re.compile(
     r"(?:(?P<venue>[a-z0-9]+)_)?(?P<symbol>[a-z0-9]+)_(?P<part>trades|quotes|depth)", re.IGNORECASE

@@ -13,13 +13,13 @@ from typing import Final
 import numpy as np
 
 from core.market.choices import Choices
-from core.market.errors import MarketDataError, cannot_read
 from core.market.files.calendars import named
 from core.market.files.prices import Prices
 from core.market.files.sheet import FEATHER, data_suffix, is_recording
 from core.market.files.table import FORMATS
 from core.market.files.unpack import open_unpacked
 from core.market.files.zones import NS_PER_DAY
+from core.model.market.errors import MarketDataError, cannot_read
 
 _NEVER_DATA: Final = (
     *("", ".md", ".rst", ".pdf", ".docx", ".html", ".png", ".jpg", ".svg", ".log", ".ini", ".toml", ".yaml", ".yml"),

@@ -15,11 +15,11 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import MarketDataError
 from core.market.files.bars import last_place
 from core.market.files.calendars import day, named
 from core.market.files.names import quote_currency
 from core.market.files.table import Table
+from core.model.market.errors import MarketDataError
 
 _SPLITS: Final = np.array(
     [1.5, 2.5, *range(2, 11), 12, 15, 20, 25, 30, 35, 40, 50, 60, 75, 100, 200, 1e3, 1e4, 1e6, 1e9], dtype=np.float64

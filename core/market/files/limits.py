@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from core.market.errors import MarketDataError, cannot_read
+from core.model.market.errors import MarketDataError, cannot_read
 
 UNPACKED_BYTES_MAX: Final = 2_000_000_000
 """Maximum unpacked size of one compressed text file."""

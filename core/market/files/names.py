@@ -12,12 +12,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Choices
-from core.market.errors import MarketDataError
 from core.market.files.calendars import named
 from core.market.files.limits import check_instruments
 from core.market.files.prices import Prices
 from core.market.files.recognise import plain_name
 from core.market.files.recording import Recording
+from core.model.market.errors import MarketDataError
 
 _CURRENCIES: Final = (
     *("USDT", "USDC", "USD", "DAI", "BTC", "XBT", "ETH", "BNB", "EUR", "GBP", "JPY", "CHF", "CAD", "AUD", "NZD"),

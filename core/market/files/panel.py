@@ -13,7 +13,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Choices
-from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
 from core.market.files.bars import BARS, check_opens, check_ranges, complete_bars
 from core.market.files.calendars import closes_at, named, rows_of_steps, steps_to_play
@@ -29,8 +28,9 @@ from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, first_repeat, first_true, read_table
 from core.market.files.times import TIMEZONE_REMEDY
 from core.market.files.zones import NS_PER_DAY, may_be_clock_change
-from core.market.spec import Instruments
 from core.market.units import PriceRange
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instruments
 
 _OWN: Final = "own "
 """Prefix that keeps the user's own columns apart from the others in a `Table`."""

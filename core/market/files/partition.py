@@ -19,13 +19,13 @@ import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.limits import check_instruments
 from core.market.files.table import Kind, Source, Table, first_true, open_source
 from core.market.layout import STEPS_LEAST, layout_of
-from core.market.spec import scaled
 from core.market.sql import connect, input_file, output_file
 from core.market.units import PriceRange, tick_sizes_for
+from core.model.market.errors import ROW_REMEDY, MarketDataError
+from core.model.market.spec import scaled
 
 SORT_BYTES_MAX: Final = 256_000_000
 """Memory limit of the sort; the excess spills to disk."""

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain
 
-from core.market.errors import MarketDataError
 from core.market.files.sheet import Sheet
 from core.market.files.unpack import open_unpacked
+from core.model.market.errors import MarketDataError
 
 
 def with_quoted_line_breaks(sheet: Sheet) -> Sheet:

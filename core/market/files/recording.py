@@ -9,12 +9,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import NOTHING_WANTED, Wanted
-from core.market.errors import MarketDataError
 from core.market.events import Events, MarketData, QuoteAgreement, steps_per_year
 from core.market.files.limits import check_instruments
 from core.market.layout import STEPS_LEAST, layout_of
-from core.market.spec import Instrument, Instruments, MarketSpec, tick_size_of_parts
 from core.market.units import PriceRange, tick_sizes_for, units_for, with_fine_ticks
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instrument, Instruments, MarketSpec, tick_size_of_parts
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,6 @@ from typing import Any, Final
 
 import duckdb
 
-from core.market.errors import MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, check_readable, long_line
 from core.market.files.recognise import (
     CLOSES,
@@ -33,6 +32,7 @@ from core.market.files.recognise import (
 )
 from core.market.files.unpack import PACKED, extract, feather_as_parquet, member_names, open_unpacked, unpacked_bytes
 from core.market.sql import file_pattern, identifier, literal, with_table
+from core.model.market.errors import MarketDataError, cannot_read
 
 FEATHER: Final = ".feather"
 SUFFIXES: Final = (".parquet", FEATHER, ".csv", ".tsv", ".txt", ".jsonl", ".ndjson", ".json")

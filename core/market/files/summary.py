@@ -7,14 +7,14 @@ from typing import Final
 
 import numpy as np
 
-from core.formats import format_amount, format_time
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import named
 from core.market.files.own_columns import unbooked_dividends
 from core.market.files.panel import step_of
 from core.market.files.prices import Prices
 from core.market.files.recognise import Kind
-from core.market.symbols import sorted_symbols
+from core.model.market.symbols import sorted_symbols
+from core.model.text.formats import format_amount, format_time
 
 _SHARE_MOST: Final = 0.02
 """A minimum order should cost at most this share of the cash, because a position is only a few percent of it."""

@@ -12,11 +12,11 @@ import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import ROW_REMEDY, MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, UnpackBudget, check_columns, check_readable
 from core.market.files.recognise import DUPLICATE_COLUMNS
 from core.market.files.sheet import check_parquet_size
 from core.market.sql import file_pattern, identifier, input_file, with_table
+from core.model.market.errors import ROW_REMEDY, MarketDataError, cannot_read
 
 FORMATS: Final = (".parquet", ".csv")
 _CSV_FORMAT: Final = "delim = ',', quote = '\"', escape = '\"', null_padding = true"

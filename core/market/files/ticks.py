@@ -23,8 +23,8 @@ from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, read_table
 from core.market.files.zones import NS_PER_DAY
-from core.market.spec import lot_size_for
 from core.market.units import PriceRange
+from core.model.market.spec import lot_size_for
 
 NS_PER_SECOND: Final = 1_000_000_000
 

@@ -13,7 +13,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Choices, zone_named
-from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.calendars import day
 from core.market.files.recognise import (
     EARLIEST_S,
@@ -41,6 +40,7 @@ from core.market.files.values import (
 )
 from core.market.files.zones import NS_PER_DAY, may_be_clock_change, offsets_ns, second_pass, zone_of_suffix
 from core.market.sql import file_pattern, index_in
+from core.model.market.errors import ROW_REMEDY, MarketDataError
 
 TIMEZONE_REMEDY: Final = "Name the time zone of the file, as with timezone=America/New_York in data_reading"
 _ZONES_MAX: Final = 100

@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any, Final
 
-from core.market.errors import MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, UnpackBudget, long_line
+from core.model.market.errors import MarketDataError, cannot_read
 from net.extras import install_command
 
 PACKED: Final = {".gz": "gzip", ".zst": "zstd"}

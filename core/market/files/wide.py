@@ -11,10 +11,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Choices
-from core.market.errors import MarketDataError
 from core.market.files.calendars import named
 from core.market.files.prices import Prices
 from core.market.files.recognise import Kind
+from core.model.market.errors import MarketDataError
 
 _SIDES: Final = {"bid", "ask"}
 _FIELD_WORDS: Final = (_SIDES, {"volume"}, {"open", "close"}, {"open", "high", "low"}, {"high", "low", "close"})

@@ -16,7 +16,7 @@ from core.market.live.opening import source_of
 from core.market.live.pause import Pause
 from core.market.live.quiet_period import QUIET
 from core.market.live.source import Listing, MarketSource, SourceError, UnknownSymbolError
-from core.market.symbol_rules import DELISTED
+from core.model.market.symbol_rules import DELISTED
 
 BINANCE_INTERVALS_S: Final = (2.0, 60.0)
 """Seconds between requests for Binance's listings: (minimum, routine)."""

@@ -11,13 +11,13 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import DamagedMarketDataError
 from core.market.events import MarketData
 from core.market.intervals import length_ms
 from core.market.layout import HISTORY, Layout
 from core.market.live.live_bars import UNKNOWN_VOLUME, LiveBars
-from core.market.spec import Instrument, Instruments, MarketSpec
-from core.market.symbols import distinct_symbols, plain_symbol
+from core.model.market.errors import DamagedMarketDataError
+from core.model.market.spec import Instrument, Instruments, MarketSpec
+from core.model.market.symbols import distinct_symbols, plain_symbol
 from net.bounded import MIB, parse_json, read_bytes
 
 HISTORY_ROWS: Final = 1_000

@@ -12,7 +12,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Wanted
-from core.market.errors import MarketDataError
 from core.market.live.history_need import BARS_MIN, BUILT_IN_NEED, HistoryNeed
 from core.market.live.live_bars import UNKNOWN_VOLUME, Bar
 from core.market.live.live_market import (
@@ -26,9 +25,10 @@ from core.market.live.live_market import (
 )
 from core.market.live.pause import Pause
 from core.market.live.source import Listing, MarketSource, Page, SourceError, UnknownSymbolError
-from core.market.spec import Instruments
-from core.market.symbols import sorted_symbols
 from core.market.units import chosen_lots, units_for, with_fine_lots
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instruments
+from core.model.market.symbols import sorted_symbols
 
 Answer = TypeVar("Answer")
 BEHIND_MS: Final = 2_000

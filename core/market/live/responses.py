@@ -11,7 +11,7 @@ from collections.abc import AsyncIterable, Mapping
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
-from core.market.symbol_rules import SymbolRules
+from core.model.market.symbol_rules import SymbolRules
 from net.bounded import MIB, LimitError, size_text
 
 RESPONSE_BYTES_MAX: Final = 64 * MIB

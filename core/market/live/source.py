@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.live_bars import Bar
 from core.market.live.responses import INTEGER_BOUND, MALFORMED
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 from net.bounded import shorten
 
 Level: TypeAlias = tuple[int, int]

@@ -13,7 +13,7 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Final, NamedTuple
 
-from core.market.spec import MarketSpec
+from core.model.market.spec import MarketSpec
 
 STATUS_CHARACTERS_MAX: Final = 100
 _EXPONENT_MAX: Final = 40

@@ -17,6 +17,8 @@ from core.market.live.quiet_period import QUIET
 from core.model.fit_events import Waiting, fit_duration
 from core.model.node_status import FitState
 from core.model.records import Severity
+from core.model.state.entries import Applied
+from core.model.state.plan_messages import FitReport, Objection
 from core.model.verification import Verification
 from core.node.agreement import Agreement
 from core.node.context import NodeContext
@@ -28,8 +30,6 @@ from core.node.followers import LogFollower
 from core.node.prices import Prices
 from core.node.resignation import Resigner
 from core.node.wakeup import Wakeup
-from core.state.entries import Applied
-from core.state.plan_messages import FitReport, Objection
 from core.strategy.trader import Trader
 from net.messages import Application, Committed
 

@@ -1,6 +1,6 @@
 """Decides which gateway a leader appoints, and when. No I/O.
 
-Safety does not depend on these rules: a needless failover only costs time (`core.state.generations`).
+Safety does not depend on these rules: a needless failover only costs time (`core.model.state.generations`).
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from core.model.records import VenueState
-from core.state.generations import Candidacy, Generation
+from core.model.state.generations import Candidacy, Generation
 
 ABSENT_S: Final = 1.0
 """How long the active gateway may be unreachable before a standby replaces it; longer than a brief link failure."""

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from core.market.events import MarketData
 from core.model.proposals import Reason
+from core.model.state.machine import SwarmState
+from core.model.state.stops import WantedStop
+from core.model.state.wanted_stops import wanted_stops, wanted_targets
 from core.model.stop_fills import stop_fill_ticks, target_fill_ticks
-from core.state.machine import SwarmState
-from core.state.stops import WantedStop
-from core.state.wanted_stops import wanted_stops, wanted_targets
 
 
 def is_between_steps(state: SwarmState) -> bool:

@@ -7,15 +7,15 @@ import contextlib
 from decimal import Decimal
 from typing import Final
 
-from core.market.spec import MarketSpec
+from core.model.market.spec import MarketSpec
 from core.model.node_status import RuleNotice
 from core.model.orders.rules import InstrumentRules, differences, grid_of, has_finer_prices, plain, session_steps
 from core.model.records import Severity
+from core.model.state.entries import encode_rules_update
+from core.model.state.machine import SwarmState
+from core.model.state.venue_rules import NoteKind, RuleNote, RulesUpdate, TickStop, decode_update
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.context import NodeContext
-from core.state.entries import encode_rules_update
-from core.state.machine import SwarmState
-from core.state.venue_rules import NoteKind, RuleNote, RulesUpdate, TickStop, decode_update
 
 RETRY_S: Final = 0.1
 NOTICE_MS: Final = 60_000

@@ -1,4 +1,4 @@
-"""A node's messages with the appointed gateway about the stops that act within a bar (`core.state.stops`)."""
+"""A node's messages with the appointed gateway about the stops that act within a bar (`core.model.state.stops`)."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from msgspec.structs import replace
 
 from core.market.events import MarketData
 from core.model.messages import OrderKind
+from core.model.state.machine import SwarmState
+from core.model.state.open_orders import orders_under_way, stops_under_way
+from core.model.state.order_messages import PlayBar, SignStops, StopsDue, StopsSigned, StopsWanted, Wire
+from core.model.state.stops import WantedStop
+from core.model.state.wanted_stops import untraded_instruments, unwanted_stops, wanted_stops, wanted_targets
 from core.node.gateways.next_bar import is_between_steps, reached_stops, stops_for_next_bar
 from core.node.wakeup import Wakeup
-from core.state.machine import SwarmState
-from core.state.open_orders import orders_under_way, stops_under_way
-from core.state.order_messages import PlayBar, SignStops, StopsDue, StopsSigned, StopsWanted, Wire
-from core.state.stops import WantedStop
-from core.state.wanted_stops import untraded_instruments, unwanted_stops, wanted_stops, wanted_targets
 from net.messages import Application
 
 STOP_KINDS: Final = frozenset({OrderKind.STOPS, OrderKind.STOP_ORDERS})

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from core.model.messages import OrderKind, application
+from core.model.state.entries import Applied, encode_limits_change, encode_trading_change
+from core.model.state.order_messages import ConditionReport, Members, OperatorChange
+from core.model.state.signed_changes import ConditionChange, LimitsChange, ToggleChange, TradingChange
 from core.model.toggles import LinkToggles
 from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
-from core.state.entries import Applied, encode_limits_change, encode_trading_change
-from core.state.order_messages import ConditionReport, Members, OperatorChange
-from core.state.signed_changes import ConditionChange, LimitsChange, ToggleChange, TradingChange
 from net.consensus.membership import encode_membership
 from net.consensus.replica.core import Replica
 from net.messages import Application, Channel, Committed, CommittedEntries, Mode

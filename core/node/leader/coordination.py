@@ -12,6 +12,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.records import Fault
+from core.model.state.deadlines import Deadlines
+from core.model.state.entries import DecisionBatch, SignedOpinions, encode_decisions, encode_reports
+from core.model.state.limits import reduces_only
+from core.model.state.plan_messages import PlanRefusedError
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided
 from core.node.context import NodeContext
@@ -20,16 +24,12 @@ from core.node.live.prices import StepMissedError
 from core.node.opinions import Opinions
 from core.node.plans.leading import LeaderPlans
 from core.node.trading_parts import TradingParts
-from core.runtime.settings import Settings
-from core.state.deadlines import Deadlines
-from core.state.entries import DecisionBatch, SignedOpinions, encode_decisions, encode_reports
-from core.state.limits import reduces_only
-from core.state.order_terms import deadlines_of
-from core.state.plan_messages import PlanRefusedError
+from core.session.order_terms import deadlines_of
+from core.session.settings import Settings
 from core.strategy.trader import Trader
-from core.tracing.coordination import with_steps_timed
-from core.tracing.cycle_trace import TraceBuffer
-from core.tracing.tracer import CycleTracer
+from core.timing.coordination import with_steps_timed
+from core.timing.cycle_trace import TraceBuffer
+from core.timing.tracer import CycleTracer
 from net.consensus.batch import Batcher, BatchPolicy
 
 

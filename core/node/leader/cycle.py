@@ -17,6 +17,9 @@ from numpy.typing import NDArray
 from core.model.conditions import Condition
 from core.model.cuts import Cut, TradeCut, cut_masks
 from core.model.records import CycleRecord, Fault
+from core.model.state.entries import OpenDecision
+from core.model.state.open_orders import has_open_orders, orders_of_step
+from core.model.state.snapshot import is_proven
 from core.model.toggles import DtwKernel, Toggles
 from core.node.agreement import Decided, Traffic
 from core.node.context import NodeContext
@@ -30,15 +33,12 @@ from core.node.opinions import Opinions
 from core.node.orders.backlog import hold_entries
 from core.node.plans.leading import LeaderPlans
 from core.node.trading_parts import TradingParts
-from core.state.entries import OpenDecision
-from core.state.open_orders import has_open_orders, orders_of_step
-from core.state.snapshot import is_proven
 from core.strategy.ensemble import Said
 from core.strategy.patterns.library import PatternForecast
 from core.strategy.trader import Trader
-from core.tracing.cycle_trace import TraceBuffer
-from core.tracing.processor_time import ProcessorClock
-from core.tracing.tracer import CycleTracer
+from core.timing.cycle_trace import TraceBuffer
+from core.timing.processor_time import ProcessorClock
+from core.timing.tracer import CycleTracer
 from kernels.readiness import postponed
 
 ANSWER_INTERVAL_S = 0.01

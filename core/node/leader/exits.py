@@ -1,4 +1,5 @@
-"""The leader's part in the exits between two bars (`core.state.exits`): when to try, and what each attempt has met."""
+"""The leader's part in the exits between two bars (`core.model.state.exits`): when to try, and what each attempt has
+met."""
 
 from __future__ import annotations
 
@@ -10,11 +11,11 @@ from typing import Final
 from core.model.node_status import ExitObstacle
 from core.model.orders.exit_pauses import QUOTE_PAUSE_MAX_S, longest_pause_s
 from core.model.proposals import STOP_REASONS, Reason
+from core.model.state.exits import DueExit, without_open_orders
+from core.model.state.order_messages import ExitsPriced, PriceExits
 from core.node.context import NodeContext
 from core.node.execution import Fence
 from core.node.trading_parts import TradingParts
-from core.state.exits import DueExit, without_open_orders
-from core.state.order_messages import ExitsPriced, PriceExits
 
 FIRST_PAUSE_S: Final = 0.25
 OUTDATED_MS: Final = 5_000

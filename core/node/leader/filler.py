@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from core.state.entries import LateOpinions, encode_late_opinions
-from core.state.machine import SwarmState
+from core.model.state.entries import LateOpinions, encode_late_opinions
+from core.model.state.machine import SwarmState
 
 BATCHED_ENTRIES: Final = 6
 """Log entries that a cycle with batching may take: its batches, reports and late opinions."""

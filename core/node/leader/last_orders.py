@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from core.model.state.machine import SwarmState
+from core.model.state.open_orders import orders_under_way
+from core.model.state.signed_changes import TradingState
+from core.model.state.wanted_stops import wanted_stops
 from core.node.leader.loop import LeaderLoop
 from core.node.prices import Prices
-from core.runtime.waiting import wait_until
-from core.state.machine import SwarmState
-from core.state.open_orders import orders_under_way
-from core.state.signed_changes import TradingState
-from core.state.wanted_stops import wanted_stops
+from core.session.process.waiting import wait_until
 
 STEP_WAIT_S: Final = 1.5
 """A supervisor allows a node 5 s, and the stop orders and the model process need time too."""

@@ -17,6 +17,10 @@ from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.model.node_status import PAUSED, Duty, ExitObstacle, done
 from core.model.records import CycleRecord, Severity, VenueState
+from core.model.state.exits import LONG_BAR_MS
+from core.model.state.open_orders import has_open_orders, open_ids, orders_under_way
+from core.model.state.order_messages import ExitsPriced
+from core.model.state.signed_changes import ConditionChange, ToggleChange, TradingState
 from core.model.toggles import Consensus
 from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
@@ -38,14 +42,10 @@ from core.node.leader.toggle_changes import ToggleAnswer, ToggleChanges
 from core.node.live.prices import StepMissedError
 from core.node.opinions import OtherBarsError
 from core.node.trading_parts import TradingParts, needs_lockstep
-from core.runtime.process_care import essential
-from core.runtime.waiting import wait_until
-from core.state.exits import LONG_BAR_MS
-from core.state.open_orders import has_open_orders, open_ids, orders_under_way
-from core.state.order_messages import ExitsPriced
-from core.state.signed_changes import ConditionChange, ToggleChange, TradingState
-from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
-from core.tracing.hangs.leader import LeaderHangs
+from core.session.process.process_care import essential
+from core.session.process.waiting import wait_until
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.hangs.leader import LeaderHangs
 
 CHECK_INTERVAL_S = 0.05
 TROUBLE_AGAIN_S = 1.0

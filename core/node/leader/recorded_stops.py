@@ -15,14 +15,14 @@ from collections.abc import Awaitable, Callable, Hashable
 from typing import Final
 
 from core.model.records import Severity
+from core.model.state.open_orders import open_ids
+from core.model.state.order_messages import StopsSigned
+from core.model.state.wanted_stops import unwanted_stops
 from core.node.context import NodeContext
 from core.node.gateways.next_bar import is_between_steps
 from core.node.leader.reports import ReportCommitter
 from core.node.leader.stops import RESEND_S, StopSender
 from core.node.trading_parts import TradingParts
-from core.state.open_orders import open_ids
-from core.state.order_messages import StopsSigned
-from core.state.wanted_stops import unwanted_stops
 
 NOT_OVER_FIX: Final = (
     "stops and targets act only at the close, so the trades differ from a backtest's: a recording needs stop orders,"

@@ -7,14 +7,14 @@ import time
 
 from core.market.live.quiet_period import QUIET
 from core.model.records import Severity, VenueState
+from core.model.state.entries import (
+    ReportBatch,
+    encode_reports,
+)
 from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.context import NodeContext
 from core.node.execution import GatewayAwayError, outage_cause
 from core.node.trading_parts import TradingParts
-from core.state.entries import (
-    ReportBatch,
-    encode_reports,
-)
 
 REPORTS_TIMEOUT_S = 2.0
 REPORTS_INTERVAL_S = 1.0

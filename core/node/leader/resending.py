@@ -8,17 +8,17 @@ from collections.abc import Callable
 from typing import Final
 
 from core.model.records import Severity
+from core.model.state.cash import sales_first
+from core.model.state.entries import OpenDecision
+from core.model.state.machine import SwarmState
+from core.model.state.open_orders import orders_under_way
+from core.model.state.signed_changes import TradingState
+from core.model.state.snapshot import is_proven
 from core.model.toggles import Consensus, Toggles
 from core.node.checkpoint import NodeCheckpoint
 from core.node.context import NodeContext
 from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError
 from core.node.trading_parts import TradingParts
-from core.state.cash import sales_first
-from core.state.entries import OpenDecision
-from core.state.machine import SwarmState
-from core.state.open_orders import orders_under_way
-from core.state.signed_changes import TradingState
-from core.state.snapshot import is_proven
 
 RESENT_TOGETHER: Final = 256
 """Maximum number of orders that the leader resends before it waits for them to end."""

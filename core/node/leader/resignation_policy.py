@@ -18,14 +18,14 @@ from typing import Final
 from core.market.live.quiet_period import QUIET
 from core.model.node_status import StrategyStatus
 from core.model.proposals import Veto, veto_quorum
+from core.model.state.entries import Applied, DecisionBatch
+from core.model.state.machine import SwarmState
+from core.model.state.signed_changes import TradingChange, TradingState
 from core.node.agreement import Agreement
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.resignation import Resigner
-from core.state.entries import Applied, DecisionBatch
-from core.state.machine import SwarmState
-from core.state.signed_changes import TradingChange, TradingState
 from core.strategy.trader import Trader
 from net.messages import Committed
 

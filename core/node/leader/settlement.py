@@ -8,11 +8,11 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from core.model.records import Severity
+from core.model.state.open_orders import open_ids, orders_under_way
 from core.node.context import NodeContext
 from core.node.execution import OrderFlow
 from core.node.leader.recorded_stops import RecordedStops
 from core.node.leader.reports import ReportCommitter
-from core.state.open_orders import open_ids, orders_under_way
 
 POLL_S: Final = 0.05
 """Interval at which reports are requested from the gateway while it reports no closed order."""

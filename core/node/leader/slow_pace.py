@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from typing import Final
 
+from core.model.state.machine import SwarmState
+from core.model.state.open_orders import has_open_orders
 from core.node.leader.pacer import Pacer
-from core.state.machine import SwarmState
-from core.state.open_orders import has_open_orders
 
 SLOW_PACE_S: Final = 1.0
 """The longest time that the setting `pace` may delay an operator's change."""

@@ -1,4 +1,4 @@
-"""The leader's part in placing stop orders (`core.state.stops`).
+"""The leader's part in placing stop orders (`core.model.state.stops`).
 
 On a live market, this work runs beside the cycles, so that neither waits for the other. That is safe because a stop
 order reserves nothing, and so changes no plan. On a recording, `recorded_stops` does it between two steps.
@@ -12,15 +12,15 @@ import time
 from typing import Final
 
 from core.model.records import Severity
+from core.model.state.open_orders import stops_under_way
+from core.model.state.order_messages import StopsSigned
+from core.model.state.snapshot import is_proven
 from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.context import NodeContext
 from core.node.execution import Fence, GatewayAwayError
 from core.node.leader.reports import ReportCommitter
 from core.node.trading_parts import TradingParts
-from core.runtime.process_care import essential
-from core.state.open_orders import stops_under_way
-from core.state.order_messages import StopsSigned
-from core.state.snapshot import is_proven
+from core.session.process.process_care import essential
 
 RESEND_S: Final = 1.0
 """A stop order without a result goes to the gateway again after this time. It never reaches the venue twice."""

@@ -10,14 +10,14 @@ from dataclasses import dataclass
 
 from core.model.node_status import Duty
 from core.model.records import Severity
-from core.model.toggles import differences, in_words
-from core.node.agreement import Agreement, RefusedError
-from core.node.context import NodeContext
-from core.state.entries import (
+from core.model.state.entries import (
     encode_condition_change,
     encode_toggle_change,
 )
-from core.state.signed_changes import CONSENSUS_OF, ConditionChange, ToggleChange
+from core.model.state.signed_changes import CONSENSUS_OF, ConditionChange, ToggleChange
+from core.model.toggles import differences, in_words
+from core.node.agreement import Agreement, RefusedError
+from core.node.context import NodeContext
 
 CHANGES_QUEUED_MAX = 64
 SWITCH_TIMEOUT_S = 10.0

@@ -1,4 +1,4 @@
-"""Slows a demonstration down while nobody is watching it (`core.runtime.session.attendance`)."""
+"""Slows a demonstration down while nobody is watching it (`core.session.store.attendance`)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 from core.model.node_status import Duty
 from core.model.records import Severity
 from core.node.events import EventLog
-from core.runtime.session.attendance import UNATTENDED_INTERVAL_S, UNATTENDED_PACE, Attendance
+from core.session.store.attendance import UNATTENDED_INTERVAL_S, UNATTENDED_PACE, Attendance
 
 CHECK_INTERVAL_S: Final = 0.25
 CAPTION: Final = f"slowed to {UNATTENDED_PACE} without a monitor"

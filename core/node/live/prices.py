@@ -30,6 +30,9 @@ from core.model.instrument_state import Cause
 from core.model.node_status import MarketStatus
 from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, veto_quorum
 from core.model.records import Fault, Severity
+from core.model.state.agreed_bars import BARS_KEPT, AgreedBars
+from core.model.state.entries import SignedOpinions
+from core.model.state.exits import LONG_BAR_MS
 from core.node.agreement import LeadershipLostError, fail_waiters
 from core.node.context import NodeContext
 from core.node.faults import FaultyWire
@@ -39,11 +42,8 @@ from core.node.live.own_view import LATE_MS_MAX, OwnView
 from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.bar_check import BarCheck
 from core.node.prices import Prices, StepBars
-from core.state.agreed_bars import BARS_KEPT, AgreedBars
-from core.state.entries import SignedOpinions
-from core.state.exits import LONG_BAR_MS
-from core.strategy.step.basis import Basis
-from core.strategy.step.missed_bars import MissedBars, extremes_of
+from core.strategy.plan.basis import Basis
+from core.strategy.plan.missed_bars import MissedBars, extremes_of
 from core.strategy.trader import Trader
 from net.messages import Application, Channel
 

@@ -21,7 +21,7 @@ from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import Severity
 from core.node.context import NodeContext
-from core.node.history import EntryOrders, OrderHistoryWriter, history_files, history_path
+from core.session.order_history import EntryOrders, OrderHistoryWriter, history_files, history_path
 from net.consensus.membership import weak_quorum
 from net.messages import Application, Channel
 from net.storage.compressed import DamagedFileError, write_compressed

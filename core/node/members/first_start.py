@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from core.model.messages import Control
-from core.runtime.session import SessionError
+from core.session.store import SessionError
 from net.messages import Application, Channel
 from net.storage.files import replace_file, sync_folder
 from net.transport.endpoint import Endpoint

@@ -8,8 +8,8 @@ from core.model.records import Severity
 from core.node.context import NodeContext
 from core.node.members.first_start import DiskRegister, lost_disk
 from core.node.operators import ControlClaims
-from core.runtime.hosts.admission import change_text
-from core.runtime.session import Session
+from core.session.hosts.admission import change_text
+from core.session.store import Session
 from net.consensus.replica.core import Replica
 from net.consensus.replica.incarnation import claim_incarnation, first_incarnation
 from net.identity import Identity, Roster

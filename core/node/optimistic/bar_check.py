@@ -22,8 +22,8 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.state.machine import SwarmState
 from core.node.opinions import OpinionKind
-from core.state.machine import SwarmState
 from net.messages import Application, Channel
 
 WAIT_S: Final = 0.05

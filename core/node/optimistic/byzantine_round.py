@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 from core.model.proposals import Veto
 from core.model.records import Severity
+from core.model.state.entries import DecisionBatch
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided, progress_timeout_s
 from core.node.context import NodeContext
@@ -20,8 +21,7 @@ from core.node.optimistic.notices import Notices
 from core.node.optimistic.single_round import Agree, Log, Prepare, SingleRound
 from core.node.optimistic.veto_budget import VetoBudget
 from core.node.optimistic.vote_gate import VoteGate, is_dispute
-from core.state.entries import DecisionBatch
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 
 RETRY_AFTER_S: Final = 60.0
 """How long a node takes two rounds after one of its single rounds has failed, and at most after a slow round."""

@@ -14,14 +14,14 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, NamedTuple, Protocol
 
 from core.model.proposals import Veto, tally
+from core.model.state.entries import DecisionBatch, LateOpinions, OpenDecision, encode_late_opinions
+from core.model.state.late_opinions import late_vetoes
+from core.model.state.machine import SwarmState
+from core.model.state.open_orders import oldest_open_order, orders_under_way
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided
 from core.node.opinions import ASK_AGAIN_S, Opinions
-from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, encode_late_opinions
-from core.state.late_opinions import late_vetoes
-from core.state.machine import SwarmState
-from core.state.open_orders import oldest_open_order, orders_under_way
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 from net.consensus.certificate import Verifier
 from net.consensus.membership import Membership
 from net.consensus.payload_batch import payloads_of

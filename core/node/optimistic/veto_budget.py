@@ -10,7 +10,7 @@ from collections import OrderedDict
 from typing import Final
 
 from core.model.proposals import Veto
-from core.state.entries import Applied, DecisionBatch
+from core.model.state.entries import Applied, DecisionBatch
 
 DRAIN_PER_CYCLE: Final = 0.25
 SPENT_LEVEL: Final = 3.0

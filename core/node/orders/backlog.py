@@ -17,9 +17,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.state.entries import OpenDecision
-from core.state.portfolio import Portfolio
-from core.strategy.step.books import Account
+from core.model.state.entries import OpenDecision
+from core.model.state.portfolio import Portfolio
+from core.strategy.plan.books import Account
 
 TIMER_RESOLUTION_S: Final = 0.001
 """Added to each wait, because a shorter timer may fire at once."""

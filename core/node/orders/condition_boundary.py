@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from core.model.conditions import Condition
 from core.model.records import CycleRecord, Severity
+from core.model.state.entries import Applied
 from core.node.context import NodeContext
 from core.node.followers import LogFollower
 from core.node.orders.fill_timer import FillTimer
-from core.state.entries import Applied
-from core.tracing.order_latency import OrderLatency
+from core.timing.order_latency import OrderLatency
 from net.messages import Committed
 
 

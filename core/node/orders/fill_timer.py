@@ -12,8 +12,8 @@ from typing import Final
 
 from core.model.order_times import OrderTimes
 from core.model.records import CycleRecord
-from core.state.order_messages import Closed, OrderEnd, OrderEnds
-from core.tracing.histogram import Histogram
+from core.model.state.order_messages import Closed, OrderEnd, OrderEnds
+from core.timing.histogram import Histogram
 
 CYCLES_HELD_MAX: Final = 1_024
 BOUNDS_MS: Final = (5, 10, 15, 20, 30, 50, 75, 100, 150, 250, 500, 1_000, 2_500, 5_000, 10_000, inf)

@@ -7,13 +7,13 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Final
 
+from core.model.state.entries import Applied
+from core.model.state.machine import SwarmState
+from core.model.state.recent_exposure import KEPT_INDICES
 from core.model.verification import Verification
 from core.node.followers import LogFollower
 from core.node.prices import Prices
-from core.state.entries import Applied
-from core.state.machine import SwarmState
-from core.state.recent_exposure import KEPT_INDICES
-from core.strategy.step.basis import Basis
+from core.strategy.plan.basis import Basis
 from core.strategy.trader import Trader
 from net.messages import Committed
 

@@ -9,10 +9,11 @@ from enum import Enum, auto
 import numpy as np
 from numpy.typing import NDArray
 
-from core.formats import format_amount
-from core.market.spec import MarketSpec
+from core.model.market.spec import MarketSpec
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, veto_quorum
 from core.model.records import Severity
+from core.model.state.plan_messages import Claim, Objection, Poll, Refusal, StepPlan
+from core.model.text.formats import format_amount
 from core.model.toggles import Consensus
 from core.model.verification import Verification, refusal_prefix
 from core.node.context import NodeContext
@@ -27,7 +28,6 @@ from core.node.plans.poll import Outcome
 from core.node.plans.polling import Polling
 from core.node.plans.standing import Standing
 from core.node.trading_parts import TradingParts
-from core.state.plan_messages import Claim, Objection, Poll, Refusal, StepPlan
 from core.strategy.trader import Trader
 from net.messages import Application
 

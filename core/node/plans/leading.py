@@ -11,6 +11,8 @@ from numpy.typing import NDArray
 
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, veto_quorum
+from core.model.state.entries import DecisionBatch, Withdrawal, encode_withdrawal
+from core.model.state.plan_messages import Objection, PlanRefusedError, StepPlan
 from core.model.toggles import Consensus
 from core.model.verification import Verification
 from core.node.agreement import RefusedError
@@ -23,8 +25,6 @@ from core.node.plans.own_plans import history_checksum
 from core.node.plans.standing import Standing
 from core.node.resignation import Resigner
 from core.node.trading_parts import TradingParts
-from core.state.entries import DecisionBatch, Withdrawal, encode_withdrawal
-from core.state.plan_messages import Objection, PlanRefusedError, StepPlan
 from core.strategy.guarded import QUICK_S
 from core.strategy.trader import Trader
 from net.messages import Application, Channel

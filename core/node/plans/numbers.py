@@ -12,10 +12,10 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.state.remembered import UNCHANGED, unpack
+from core.model.state.remembered import UNCHANGED, unpack
+from core.model.state.remembered_codec import split_floats
 from core.strategy.computation import Computation
 from core.strategy.ensemble import Said
-from core.strategy.remembered.codec import split_floats
 from core.strategy.user.answers import EXIT_FIELDS, Options
 
 RELATIVE_TOLERANCE: Final = 1e-5

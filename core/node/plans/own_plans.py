@@ -15,16 +15,16 @@ from core.model.instrument_state import Cause
 from core.model.node_status import FitState
 from core.model.orders.weights import REBALANCE_REASONS
 from core.model.proposals import STOP_REASONS
+from core.model.state.machine import SwarmState
+from core.model.state.plan_messages import Poll, Stance, StepPlan
 from core.node.agreement import Agreement
 from core.node.orders.backlog import hold_entries
 from core.node.plans.bases import RecentBases
 from core.node.plans.numbers import numbers_of, remembers_alike, with_numbers
 from core.node.prices import Prices, StepBars
-from core.state.machine import SwarmState
-from core.state.plan_messages import Poll, Stance, StepPlan
 from core.strategy.computation import Computation, StepInputs
-from core.strategy.step.missed_bars import extremes_of
-from core.strategy.step.orders import Plan
+from core.strategy.plan.missed_bars import extremes_of
+from core.strategy.plan.orders import Plan
 from core.strategy.trader import Trader
 from net.frozen import dataclass
 

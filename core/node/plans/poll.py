@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from enum import Enum, auto
 
-from core.state.plan_messages import Stance
+from core.model.state.plan_messages import Stance
 from net.consensus.membership import byzantine_faults, byzantine_quorum
 
 

@@ -10,14 +10,14 @@ from typing import Final
 
 import msgspec
 
+from core.model.state.plan_messages import Poll, Stance
 from core.node.context import NodeContext
 from core.node.faults import Wire
 from core.node.opinions import OpinionKind
 from core.node.plans.own_plans import OwnPlans
 from core.node.plans.poll import Outcome, outcome_of, stances_needed
 from core.node.trading_parts import TradingParts
-from core.runtime.endpoints import timer_scale
-from core.state.plan_messages import Poll, Stance
+from core.session.endpoints import timer_scale
 from net.messages import Application, Channel
 
 WAIT_S: Final = 0.3

@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from typing import Final
 
+from core.model.state.machine import SwarmState
 from core.model.verification import Verification
 from core.node.plans.erratic import ErraticResults
-from core.state.machine import SwarmState
 from core.strategy.trader import Trader
 
 SHOWN_S: Final = 30.0

@@ -8,10 +8,10 @@ from numpy.typing import NDArray
 from core.market.events import MarketData
 from core.market.live.live_bars import LiveBars
 from core.model.price_chart import STEPS_MAX, PriceChart
+from core.model.state.entries import Applied
+from core.model.state.machine import SwarmState
 from core.node.followers import LogFollower
 from core.node.reporting.results import NodeResults
-from core.state.entries import Applied
-from core.state.machine import SwarmState
 from core.strategy.trader import Trader
 from net.messages import Committed
 

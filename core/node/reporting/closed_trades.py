@@ -13,11 +13,11 @@ from typing import Final
 import msgspec
 
 from core.market.events import MarketData
+from core.market.market_time import close_time_ns
 from core.model.closed_trades import EXIT_LAYOUT, EXITS_KEPT, order_key
-from core.model.market_time import close_time_ns
-from core.state.entries import Applied, OpenDecision
-from core.state.machine import SwarmState
-from core.state.portfolio import ClosedTrade
+from core.model.state.entries import Applied, OpenDecision
+from core.model.state.machine import SwarmState
+from core.model.state.portfolio import ClosedTrade
 
 QUEUED_MAX: Final = 1_024
 """If no report is requested, the queue is processed once it has this many trades."""

@@ -11,13 +11,13 @@ from typing import Final
 
 import numpy as np
 
-from core.market.spec import MarketSpec
+from core.model.market.spec import MarketSpec
 from core.model.orders import PREFIX, STOP_PREFIX, client_order_id
 from core.model.orders.history import Decision, DeniedDecision, PeerOpinion
 from core.model.orders.weights import WEIGHT_REASONS
 from core.model.proposals import Reason, Side, Veto
-from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, PayloadKind, SignedOpinions, decode
-from core.state.late_opinions import is_genuine
+from core.model.state.entries import DecisionBatch, LateOpinions, OpenDecision, PayloadKind, SignedOpinions, decode
+from core.model.state.late_opinions import is_genuine
 from net.consensus.certificate import Verifier
 from net.consensus.payload_batch import payloads_of
 from net.consensus.replica.history import History

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from core.model.state.entries import Applied
 from core.node.followers import LogFollower
-from core.runtime.process_care import end_process
-from core.state.entries import Applied
+from core.session.process.process_care import end_process
 from net.messages import Committed
 
 TURNS_TO_SEND: Final = 3

@@ -18,8 +18,8 @@ from core.model.messages import NodeReport, plain_number
 from core.model.records import EventRow
 from core.node.events import EventLog
 from core.node.orders.fill_timer import FillTimer
-from core.tracing.histogram import Histogram
-from core.tracing.order_latency import OrderLatency
+from core.timing.histogram import Histogram
+from core.timing.order_latency import OrderLatency
 from net.bounded import KIB, read_text
 from net.storage.files import create_secret
 from net.transport.endpoint import Endpoint

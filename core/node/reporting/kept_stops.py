@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from core.model.records import Severity
+from core.model.state.entries import Applied
 from core.model.stops import is_stop_kept
 from core.node.context import NodeContext
 from core.node.followers import LogFollower
-from core.state.entries import Applied
 from net.messages import Committed
 
 

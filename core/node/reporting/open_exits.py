@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from core.model.node_status import ExitObstacle, WaitingExit
-from core.state.machine import SwarmState
-from core.state.signed_changes import TradingState
+from core.model.state.machine import SwarmState
+from core.model.state.signed_changes import TradingState
 
 NOTABLE_S: Final = 5.0
 """An exit that has made no progress for this long raises an alert."""

@@ -16,10 +16,10 @@ from core.model.proposals import ProposalRow, Reason, Veto
 from core.model.protection import Weakening
 from core.model.records import PositionRow, StopState, Unheld
 from core.model.signals.reasons import why
+from core.model.state.entries import Applied, DecisionBatch
+from core.model.state.machine import SwarmState
 from core.node.followers import LogFollower
-from core.runtime.session.takeover import Opening
-from core.state.entries import Applied, DecisionBatch
-from core.state.machine import SwarmState
+from core.session.store.takeover import Opening
 from net.messages import Committed
 
 FIRED_SHOWN_S: Final = 30.0

@@ -8,9 +8,9 @@ from typing import Final
 from core.market.live.quiet_period import QUIET
 from core.model.closed_trades import reason_word
 from core.model.records import Severity
+from core.model.state.entries import Applied
 from core.node.context import NodeContext
 from core.node.followers import LogFollower
-from core.state.entries import Applied
 from net.messages import Committed
 
 LIVE_DELAY_S: Final = 0.3

@@ -6,8 +6,8 @@ import asyncio
 from typing import Final
 
 from core.model.records import Severity
+from core.model.text.plain_text import without_controls
 from core.node.context import NodeContext
-from core.runtime.plain_text import without_controls
 from core.strategy.trader import Trader
 
 JOIN_AFTER_S: Final = 3.0

@@ -13,11 +13,11 @@ from core.node.context import NodeContext
 from core.node.market import ExchangeAccess
 from core.node.reporting.signals.keeper import SignalKeeper
 from core.node.strategy.lasting_risk import LastingRisk
-from core.runtime.session import Session
-from core.runtime.session.takeover import read_opening
+from core.session.store import Session
+from core.session.store.takeover import read_opening
 from core.strategy.methods.interface import Intent
 from core.strategy.trader import Trader
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 from net.transport.endpoint import Endpoint
 
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Hashable, Iterable
 from enum import Enum
 from typing import Final
 
-from core.state.order_messages import AuditResult
+from core.model.state.order_messages import AuditResult
 
 LATE_CHECKS: Final = 5
 """A leader is replaced once it has been late at this many checks, with the same debt or with different ones."""

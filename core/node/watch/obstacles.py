@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from core.node.context import NodeContext
 from core.node.fits.coordinator import FitCoordinator
 from core.node.leader.loop import LeaderLoop
-from core.tracing.processor_time import ProcessorClock
+from core.timing.processor_time import ProcessorClock
 from net.transport.endpoint import Endpoint
 
 OVERLOAD_SHARE: Final = 0.05

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from core.market.pace import parse_pace
+from core.model.state.machine import SwarmState
 from core.model.toggles import DtwKernel
 from core.node.watch.debts import Account
-from core.runtime.settings import Settings
-from core.state.machine import SwarmState
+from core.session.settings import Settings
 from core.strategy.guarded import START_MAX_S
-from core.strategy.step.missed_bars import FETCH_TIMEOUT_S, RECENT_STEPS
-from core.tracing.hangs.leader import WARM_UP_S
+from core.strategy.plan.missed_bars import FETCH_TIMEOUT_S, RECENT_STEPS
+from core.timing.hangs.leader import WARM_UP_S
 
 STRATEGY_S: Final = 1.0
 """The time per step of a user's strategy that the normal grace covers."""

@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from core.model.proposals import Veto
+from core.model.state.entries import Applied, DecisionBatch, OpenDecision
+from core.model.state.exits import LONG_BAR_MS
+from core.model.state.limits import check, marked
+from core.model.state.machine import SwarmState
+from core.model.state.open_orders import has_open_orders
 from core.node.opinions import Opinions
 from core.node.watch.debts import FORGIVEN_PER_CHECK, LATE_CHECKS
-from core.state.entries import Applied, DecisionBatch, OpenDecision
-from core.state.exits import LONG_BAR_MS
-from core.state.limits import check, marked
-from core.state.machine import SwarmState
-from core.state.open_orders import has_open_orders
 
 AVOIDABLE_VETOES: Final = frozenset(
     {Veto.STALE_STATE, Veto.REPLACED_GATEWAY, Veto.CLOCK_SKEW, Veto.STALE_DATA, Veto.BAR_DIFFERS}

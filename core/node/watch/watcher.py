@@ -12,6 +12,9 @@ from typing import Final
 
 from core.market.live.quiet_period import QUIET
 from core.model.records import Severity
+from core.model.state.entries import Applied
+from core.model.state.open_orders import has_open_orders, open_ids_up_to, orders_of_step
+from core.model.state.order_messages import AUDITED_MAX, Audit, AuditResult
 from core.model.toggles import Consensus, Toggles
 from core.node.context import NodeContext
 from core.node.followers import LogFollower
@@ -23,11 +26,8 @@ from core.node.watch.debts import Lapse, LeaderDebts
 from core.node.watch.obstacles import ObstacleFinder, Obstacles
 from core.node.watch.step_watch import StepWatch
 from core.node.watch.waste import WastedOrders
-from core.runtime.endpoints import timer_scale
-from core.state.entries import Applied
-from core.state.open_orders import has_open_orders, open_ids_up_to, orders_of_step
-from core.state.order_messages import AUDITED_MAX, Audit, AuditResult
-from core.state.order_terms import deadlines_of
+from core.session.endpoints import timer_scale
+from core.session.order_terms import deadlines_of
 from net.consensus.membership import byzantine_faults
 from net.consensus.replica.core import Replica
 from net.messages import Committed

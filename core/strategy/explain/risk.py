@@ -7,14 +7,14 @@ from operator import mul
 
 import numpy as np
 
-from core.market.spec import MarketSpec
+from core.model.market.spec import MarketSpec
 from core.model.signals import Gauge, GaugeKind
 from core.model.signals.stored import VAR_LEVEL
-from core.runtime.settings import Settings
-from core.state.limits import limit_in_money
+from core.model.state.limits import limit_in_money
+from core.session.settings import Settings
 from core.strategy.explain.facts import StepFacts
 from core.strategy.planner import Wishes
-from core.strategy.sizing import value_at_risk_or_floor
+from core.strategy.risk import value_at_risk_or_floor
 
 
 def gauges(facts: StepFacts, spec: MarketSpec, settings: Settings) -> tuple[Gauge, ...]:

@@ -9,23 +9,23 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.cuts import Cut
+from core.model.state.limits import Limits
+from core.model.state.machine import SwarmState
 from core.model.stops import NO_DISTANCES, Distances
-from core.state.limits import Limits
-from core.state.machine import SwarmState
 from core.strategy.agents import AGENTS, all_votes
 from core.strategy.decide import Combined, DecisionConfig, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Said
-from core.strategy.memory import Trajectories, verdict
+from core.strategy.memory.bank import Trajectories, verdict
 from core.strategy.methods.interface import DayAccount, LiveSources
 from core.strategy.patterns.library import PatternForecast
+from core.strategy.plan.basis import Basis
+from core.strategy.plan.books import Books, books_at
+from core.strategy.plan.orders import Plan
 from core.strategy.planner import Planner
-from core.strategy.sizing import RiskConfig, Sizing, position_sizing, var_calculation, within_value_at_risk
-from core.strategy.step.basis import Basis
-from core.strategy.step.books import Books, books_at
-from core.strategy.step.orders import Plan
+from core.strategy.risk import RiskConfig, Sizing, position_sizing, var_calculation, within_value_at_risk
 from core.strategy.step_feed import StepFeed
 from core.strategy.user.answers import constant
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 
 
 class AgentMethod:

@@ -9,21 +9,21 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.state.limits import Limits
+from core.model.state.portfolio import Portfolio
 from core.model.stops import Distances
-from core.state.limits import Limits
-from core.state.portfolio import Portfolio
 from core.strategy.decide import Combined
 from core.strategy.ensemble import Said
 from core.strategy.market_view import Levels
-from core.strategy.memory import Trajectories
+from core.strategy.memory.bank import Trajectories
 from core.strategy.model_process.fitter import LiveWindow
 from core.strategy.patterns.library import PatternForecast
+from core.strategy.plan.basis import Basis
+from core.strategy.plan.books import Books
+from core.strategy.plan.orders import Plan
 from core.strategy.planner import Wishes
-from core.strategy.sizing import Sizing
-from core.strategy.step.basis import Basis
-from core.strategy.step.books import Books
-from core.strategy.step.orders import Plan
-from core.tracing.tracer import CycleTracer
+from core.strategy.risk import Sizing
+from core.timing.tracer import CycleTracer
 
 Targets = TypeVar("Targets")
 Voted = TypeVar("Voted")

@@ -13,25 +13,25 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.instrument_state import InstrumentState
+from core.model.state.limits import Limits
+from core.model.state.machine import SwarmState
 from core.model.stops import Distances
 from core.model.verification import Verification
-from core.runtime.settings import Settings
-from core.state.limits import Limits
-from core.state.machine import SwarmState
+from core.session.settings import Settings
 from core.strategy.computation import Computation, StepInputs
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.market_view import market_at, recorded_book
-from core.strategy.memory import Trajectories, verdict
+from core.strategy.memory.bank import Trajectories, verdict
 from core.strategy.methods.interface import DayAccount, LiveSources
 from core.strategy.pattern_stage import PatternStage
 from core.strategy.patterns.library import PatternForecast
+from core.strategy.plan.basis import Basis
+from core.strategy.plan.books import Books
+from core.strategy.plan.orders import Plan
 from core.strategy.planner import Planner, Wishes
 from core.strategy.runner import Question
-from core.strategy.step.basis import Basis
-from core.strategy.step.books import Books
-from core.strategy.step.orders import Plan
 from core.strategy.step_feed import StepFeed
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 
 
 class ScaledWishes(NamedTuple):

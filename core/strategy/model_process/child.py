@@ -16,13 +16,13 @@ from pathlib import Path
 from types import FrameType
 from typing import Any, Final
 
-from core.probe.agent.stacks import stack_from
-from core.runtime.plain_text import write_plain_errors
+from core.model.text.plain_text import write_plain_errors
 from core.strategy.guarded import COMPILERS
 from core.strategy.model_process.link import INTERRUPT_SIGNAL, PROBE_SIGNAL
 from core.strategy.model_process.messages import HEADER, Activity, Response, decode, encode
 from core.strategy.model_process.server import Interrupt, ModelServer, Shutdown
 from core.strategy.user.process_exit import limited_exit, note_user_code
+from core.timing.probe.agent.stacks import stack_from
 
 UNWIND_MAX_S: Final = 2.0
 """Time that the main thread gets to leave the strategy at a stop. It is below the node's `STOP_MAX_S`."""

@@ -19,8 +19,8 @@ from typing import Any, Final, Protocol
 
 import psutil
 
-from core.runtime.module_command import environment_of, module_command, with_user_threads
-from core.runtime.process_care import processor_s
+from core.session.process.module_command import environment_of, module_command, with_user_threads
+from core.session.process.process_care import processor_s
 from core.strategy.model_process.messages import HEADER, Activity, Ended, Request, Response, decode, encode
 
 PROBE_SIGNAL: Final = signal.SIGUSR1

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from core.model.node_status import FitState, OwnParameter, StrategyStatus
 from core.model.records import Severity
-from core.runtime.strategy_source import StrategySource
+from core.session.strategy_source import StrategySource
 from core.strategy.fits.schedule import FIT_ATTRIBUTES
 from core.strategy.guarded import QUICK_S, GuardedStrategy
 from core.strategy.load import FILE_BYTES_MAX, sentence
@@ -21,7 +21,7 @@ from core.strategy.runner import Question, TimedPart
 from core.strategy.user.answers import Answer
 from core.strategy.user.process_exit import report_exit_problem
 from core.strategy.user.result_watch import HISTORY_CHECK_STEPS
-from core.tracing.thread_sampling import running_profiles
+from core.timing.thread_sampling import running_profiles
 from net.bounded import LimitError, read_bytes
 
 

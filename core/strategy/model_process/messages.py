@@ -16,11 +16,11 @@ from msgspec import Struct
 from core.market.events import MarketData
 from core.model.node_status import OwnParameter
 from core.model.toggles import OwnSwitch, Toggles
-from core.runtime.strategy_source import StrategySource
+from core.session.strategy_source import StrategySource
 from core.strategy.fits.schedule import FitTerms, FitWindow
 from core.strategy.model_process.packing import PackedAnswer, PackedMarket
 from core.strategy.runner import TimedPart
-from core.tracing.thread_sampling import TimedSample
+from core.timing.thread_sampling import TimedSample
 from net.bounded import KIB
 
 HEADER: Final = struct.Struct("<Q?")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TypeVar
 
-from core.runtime.process_care import release_free_memory
+from core.session.process.process_care import release_free_memory
 from core.strategy.fits.window import fit_bars
 from core.strategy.guarded import PRINTED_BYTES_MAX
 from core.strategy.load import FAULT_CHARACTERS_MAX, StrategyError, is_of, load_strategy
@@ -33,7 +33,7 @@ from core.strategy.runner import Question, StrategyRunner
 from core.strategy.user.answers import Answer
 from core.strategy.user.history import BarHistory
 from core.strategy.user.tracebacks import TracebackLog
-from core.tracing.thread_sampling import TimedSample, running_profiles, sampled_thread
+from core.timing.thread_sampling import TimedSample, running_profiles, sampled_thread
 
 Result = TypeVar("Result")
 

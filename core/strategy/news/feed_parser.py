@@ -20,7 +20,7 @@ import zlib
 from dataclasses import dataclass
 from typing import Any, Final
 
-from core.runtime.module_command import environment_of, module_command
+from core.session.process.module_command import environment_of, module_command
 
 TEXT_CHARACTERS_MAX: Final = 300
 DOCUMENT_BYTES_MAX: Final = 4 << 20

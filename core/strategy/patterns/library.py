@@ -12,9 +12,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.formats import format_time
 from core.market.events import MarketData
-from core.runtime.settings import Settings
+from core.model.text.formats import format_time
+from core.session.settings import Settings
 from core.strategy.patterns.library_file import read_arrays
 
 PATTERNS: Final = 1_000

@@ -18,8 +18,8 @@ from core.strategy.patterns.library import (
     PatternLibrary,
     forecast_from_neighbours,
 )
-from core.tracing.thread_sampling import sampled
-from core.tracing.tracer import CycleTracer
+from core.timing.thread_sampling import sampled
+from core.timing.tracer import CycleTracer
 from kernels.dtw import library_distances_python_range, library_distances_scalar
 from kernels.dtw_batch import library_distances_batch
 from kernels.dtw_sliding import SlidingWindows, slide, start_sliding

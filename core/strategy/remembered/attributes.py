@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from core.model.state.remembered_codec import RememberedError, decode_values, encode_values
 from core.strategy.api import Market, Remembered, Strategy
 from core.strategy.load import described
-from core.strategy.remembered.codec import RememberedError, decode_values, encode_values
 
 
 def remembered_names(kind: type[Strategy]) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from core.model.findings import Dependence, Finding
-from core.runtime.module_command import HASH_SEED_VARIABLE, environment_of, with_user_threads
+from core.session.process.module_command import HASH_SEED_VARIABLE, environment_of, with_user_threads
 from core.strategy.child_process import ChildProcess
 from core.strategy.repeat.messages import Failure, Rehearsal, Repetition, Retrial, Subject, Unpicklable, Verdict
 from core.strategy.repeat.replay import change

@@ -9,7 +9,7 @@ import msgspec
 from core.market.events import MarketData
 from core.model.findings import Dependence
 from core.model.toggles import Toggles
-from core.runtime.strategy_source import StrategySource
+from core.session.strategy_source import StrategySource
 from core.strategy.fits.window import FitBars
 from core.strategy.repeat.sample import Call
 

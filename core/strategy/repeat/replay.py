@@ -14,7 +14,7 @@ import numpy as np
 from core.market.events import MarketData
 from core.model.findings import Dependence
 from core.model.instrument_state import Cause
-from core.runtime.project.importing import project_modules
+from core.session.project.importing import project_modules
 from core.strategy.api import Market, Strategy
 from core.strategy.fits.schedule import MODEL_ROUNDING, FitSchedule, FitWindow
 from core.strategy.fits.window import fit_bars

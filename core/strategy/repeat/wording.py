@@ -8,8 +8,8 @@ from typing import Final
 
 from core.market.files.calendars import named
 from core.model.findings import Dependence, Finding
-from core.runtime.masking import mask_text
-from core.runtime.plain_text import without_controls
+from core.model.text.masking import mask_text
+from core.model.text.plain_text import without_controls
 from core.strategy.repeat.messages import Difference
 
 _EXPLANATIONS: Final = {

@@ -11,10 +11,10 @@ import numpy as np
 
 from core.market.layout import HISTORY
 from core.market.live.history_need import HistoryNeed
+from core.model.errors import ConfigError
 from core.model.instrument_state import Cause
 from core.model.toggles import SWITCH_OF_KEY
-from core.runtime.errors import ConfigError
-from core.runtime.strategy_source import parse_parameters, strategy_sources
+from core.session.strategy_source import parse_parameters, strategy_sources
 from core.strategy.api import Market, Strategy
 from core.strategy.checks import check_classes, check_toggle_keys
 from core.strategy.fits.schedule import fit_terms

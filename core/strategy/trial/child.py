@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from core.runtime.project.recorder import FileRecorder
+from core.session.project.recorder import FileRecorder
 from core.strategy.trial.calls import Calls
 from core.strategy.trial.messages import Inputs, Report, Request
 from core.strategy.user.process_exit import HANDLERS_MAX_S, THREADS_MAX_S, limited_exit

@@ -16,8 +16,8 @@ from core.market.feed import BOOK_LEVELS, Feed
 from core.market.live.history_need import HistoryNeed
 from core.market.live.source import SourceError
 from core.model.toggles import parse_toggles
-from core.runtime.settings import Settings
-from core.runtime.strategy_source import strategy_sources
+from core.session.settings import Settings
+from core.session.strategy_source import strategy_sources
 from core.strategy.fits.schedule import FitSchedule, FitTerms, FitWindow
 from core.strategy.fits.window import FitBars, fit_bars
 from core.strategy.trial.messages import Inputs, Report, Sample

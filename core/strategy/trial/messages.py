@@ -14,7 +14,7 @@ import msgspec
 from core.market.events import MarketData
 from core.market.live.history_need import HistoryNeed
 from core.model.toggles import Toggles
-from core.runtime.project.recorder import Usage
+from core.session.project.recorder import Usage
 from core.strategy.fits.window import FitBars
 
 

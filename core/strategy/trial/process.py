@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from core.runtime.module_command import environment_of, with_user_threads
-from core.runtime.strategy_source import StrategySource
+from core.session.process.module_command import environment_of, with_user_threads
+from core.session.strategy_source import StrategySource
 from core.strategy.child_process import POLL_S, ChildProcess
 from core.strategy.trial.messages import Report, Request
 from net.bounded import KIB, MIB

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from core.model.findings import Finding
-from core.runtime.settings import Settings
-from core.runtime.strategy_source import parse_parameters, strategy_sources
+from core.session.settings import Settings
+from core.session.strategy_source import parse_parameters, strategy_sources
 from core.strategy.load import with_prefixes
 from core.strategy.repeat.check import RepeatCheck
 from core.strategy.repeat.messages import Rehearsal, Setup, Subject

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.symbols import resolve_symbol
+from core.model.market.symbols import resolve_symbol
 from core.model.orders.weights import PPM
 from core.strategy.api import Targets, Weights
 from core.strategy.user.tables import tensor_as_array

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from core.own_packages import NAMES
-from core.runtime.project.imports import package_root
-from core.runtime.project.ownership import is_session, own_search_path
+from core.session.project.imports import package_root
+from core.session.project.ownership import is_session, own_search_path
 from net.extras import installer
 
 _DISTRIBUTIONS: Final = {

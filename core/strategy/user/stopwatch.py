@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from core.tracing.processor_time import run_queue_s
+from core.timing.processor_time import run_queue_s
 
 
 class Stopwatch:

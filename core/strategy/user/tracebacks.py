@@ -8,7 +8,7 @@ from collections import Counter
 from contextlib import suppress
 from typing import Final
 
-from core.runtime.plain_text import without_controls
+from core.model.text.plain_text import without_controls
 
 CHARACTERS_MAX: Final = 50_000
 PLACES_MAX: Final = 20

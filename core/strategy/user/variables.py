@@ -11,7 +11,7 @@ from collections.abc import Container, Iterator, Mapping
 from types import CodeType
 from typing import Any, Final
 
-from core.runtime.project.importing import project_modules
+from core.session.project.importing import project_modules
 from core.strategy.api import Strategy
 from net.bounded import KIB
 

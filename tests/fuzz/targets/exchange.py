@@ -18,17 +18,17 @@ from unittest import mock
 
 import aiohttp
 
-from core.gateway.adapters.binance.connection import BinanceWire
-from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.adapters.ccxt.messages import CcxtMessages
-from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.binance.connection import BinanceWire
+from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.exchanges.connectors.ccxt.messages import CcxtMessages
+from core.exchanges.connectors.connector import Answer, ConnectorError, NoAnswer, Refusal
+from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live import ccxt_market
 from core.market.live.binance import BinanceMarket
 from core.market.live.source import SourceError
-from core.market.spec import Instruments
-from core.market.symbol_rules import SymbolRules
-from core.protocols.credentials import Credentials
+from core.model.market.spec import Instruments
+from core.model.market.symbol_rules import SymbolRules
+from core.session.credentials import Credentials
 from tests.fuzz.doubles import ORDER, SCALE, Gateway, assert_storable, run, settle
 from tests.fuzz.mutations import mutate_json
 

@@ -13,17 +13,17 @@ from random import Random
 from typing import Any
 from unittest import mock
 
-from core.gateway.adapters.fix import connector as fix
-from core.gateway.adapters.fix.messages import FixMessages
-from core.gateway.connector import Answer, ConnectorError, Refusal, VenueUpdate
-from core.gateway.settings import GatewaySettings
-from core.protocols.credentials import Credentials
-from core.protocols.fix import rules as fix_rules
-from core.protocols.fix.connection import FixConnection
-from core.protocols.fix.message import FixError, FixMessage, FixParser, encode, timestamp
-from core.protocols.fix.party import SENDER
-from core.protocols.fix.session import COMP_ID, FixSession, SessionIdentity
-from core.protocols.fix.store import MessageStore
+from core.exchanges.connectors.connector import Answer, ConnectorError, Refusal, VenueUpdate
+from core.exchanges.connectors.fix import connector as fix
+from core.exchanges.connectors.fix.messages import FixMessages
+from core.exchanges.connectors.settings import GatewaySettings
+from core.exchanges.protocols.fix import rules as fix_rules
+from core.exchanges.protocols.fix.connection import FixConnection
+from core.exchanges.protocols.fix.message import FixError, FixMessage, FixParser, encode, timestamp
+from core.exchanges.protocols.fix.party import SENDER
+from core.exchanges.protocols.fix.session import COMP_ID, FixSession, SessionIdentity
+from core.exchanges.protocols.fix.store import MessageStore
+from core.session.credentials import Credentials
 from tests.fuzz.doubles import ORDER, SCALE, Gateway, Transport, assert_storable, run, settle
 from tests.fuzz.mutations import ODD_TEXTS
 

@@ -13,8 +13,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from random import Random
 
-from core.market.errors import MarketDataError
 from core.market.load import load_market
+from core.model.market.errors import MarketDataError
 from tests.fuzz.mutations import ODD_TEXTS
 
 _NAMES = ("ko.csv", "ko.txt", "ko.jsonl", "ko.json", "ko.csv.gz")

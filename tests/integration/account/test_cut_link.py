@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from core.venue.events import OrderAccepted, Traded
+from core.exchanges.local.events import OrderAccepted, Traded
 from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
 from tests.support.virtual.account import HISTORY_BARS, write_prices

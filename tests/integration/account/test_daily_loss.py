@@ -6,13 +6,13 @@ from decimal import Decimal
 
 import pytest
 
-from core.accounting.ledger.chain import read_ledger
-from core.accounting.verify import verify
-from core.gateway.connector import HISTORY_LAG_MS_MAX
-from core.gateway.journal import set_aside
-from core.gateway.transfer_prices import TransferPrices
-from core.runtime.session.takeover import read_opening
-from core.state.genesis import session_genesis
+from core.exchanges.connectors.connector import HISTORY_LAG_MS_MAX
+from core.observe.ledger.chain import read_ledger
+from core.orders.accounting.verify import verify
+from core.orders.gateway.journal import set_aside
+from core.orders.gateway.transfer_prices import TransferPrices
+from core.session.genesis import session_genesis
+from core.session.store.takeover import read_opening
 from tests.support.agreement.rig import CASH, LONG_ABOVE_98, STOP_AT_CLOSE, steady, trading
 from tests.support.waiting import until
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from core.client.alerts import alerts
 from core.model.signals.reasons import Idle
+from core.observe.client.alerts import alerts
 from tests.support.status import read_status
 from tests.support.strategy_models import virtual_models
 from tests.support.virtual.account import virtual_account, write_prices

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.accounting.ledger.chain import FOLDER, read_ledger
-from core.accounting.ledger.totals import Ledger
-from core.accounting.round_trips import ROUND_TRIP_COLUMNS
-from core.runtime.home import sessions_root
-from core.runtime.session import Session
+from core.observe.ledger.chain import FOLDER, read_ledger
+from core.observe.ledger.round_trips import ROUND_TRIP_COLUMNS
+from core.observe.ledger.totals import Ledger
+from core.session.home import sessions_root
+from core.session.store import Session
 from tests.support.sessions.past import flip_a_bit
 from tests.support.sessions.pnl import pnl_json, pnl_text
 from tests.support.sessions.stored import stored_account, unpack

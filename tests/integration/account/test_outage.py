@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from core.client.alerts import alerts
-from core.client.flatten import flatten
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.client.alerts import alerts
+from core.observe.client.flatten import flatten
 from tests.support.tiers import sized
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.waiting import until

@@ -5,13 +5,13 @@ from unittest import mock
 
 import pytest
 
+from core.exchanges.local.journal import TRADER
+from core.exchanges.local.process import Venue
+from core.exchanges.local.recorded import ReplayedPrices
+from core.exchanges.local.settings import VenueSettings
 from core.market.load import load_market
 from core.model.scale import MarketScale
-from core.runtime.settings import ConfigError, load_settings
-from core.venue.journal import TRADER
-from core.venue.process import Venue
-from core.venue.recorded import ReplayedPrices
-from core.venue.settings import VenueSettings
+from core.session.settings import ConfigError, load_settings
 from tests.support.processes.swarm import running_swarm
 from tests.support.virtual.account import virtual_account, write_prices
 from tests.support.waiting import until

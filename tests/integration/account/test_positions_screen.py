@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.ledger.chain import read_ledger
-from core.client.flatten import flatten
 from core.model.records import StopState
+from core.observe.client.flatten import flatten
+from core.observe.ledger.chain import read_ledger
 from tests.support.agreement.rig import HOLD_WITH_STOP, RAFT, STOP_AT_CLOSE, trading
 from tests.support.status import read_status
 from tests.support.tui.positions import drawn

@@ -7,14 +7,14 @@ from unittest import mock
 
 import pytest
 
-from core.client.alerts import restriction_remedy
-from core.client.order_checks import Checked, order_checks
-from core.runtime.hosts.invitation import invitation_to
-from core.runtime.session import SessionError
-from core.runtime.session.findings import FINDINGS
-from core.runtime.session.takeover import read_opening
-from core.runtime.settings import ConfigError
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.client.alerts import restriction_remedy
+from core.observe.client.order_checks import Checked, order_checks
+from core.session.hosts.invitation import invitation_to
+from core.session.settings import ConfigError
+from core.session.store import SessionError
+from core.session.store.findings import FINDINGS
+from core.session.store.takeover import read_opening
 from core.strategy.trial.check import Trial
 from tests.support.virtual.account import virtual_account, write_prices
 from tests.support.waiting import until
@@ -72,7 +72,7 @@ def account_for(strategy):
 
 async def start_with_trial(account, strategy, code):
     strategy.write_text(code, encoding="utf-8")
-    with mock.patch("core.launch.preflight.Trial", Trial):
+    with mock.patch("core.commands.launch.preflight.Trial", Trial):
         return await account.start()
 
 

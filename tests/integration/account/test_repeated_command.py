@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.accounting.ledger.chain import read_ledger
-from core.launch.run import follow_run
-from core.runtime.registry.bots import newest_of_bot
-from core.runtime.session import SessionError
-from core.state.signed_changes import TradingState
+from core.commands.launch.run import follow_run
+from core.model.state.signed_changes import TradingState
+from core.observe.ledger.chain import read_ledger
+from core.session.registry.bots import newest_of_bot
+from core.session.store import SessionError
 from tests.support.virtual.account import virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until

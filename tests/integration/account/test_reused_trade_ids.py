@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.verify import verify
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.orders.accounting.verify import verify
 from tests.support.agreement.rig import HEALTHY_BARS, steady, trading
 
 pytestmark = pytest.mark.virtual

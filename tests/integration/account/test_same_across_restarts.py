@@ -17,13 +17,13 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.ledger.chain import read_ledger
-from core.accounting.orders.sources import complete_reports, order_sources
 from core.market.live.live_market import parse_step
 from core.model.orders import STOP_PREFIX
 from core.model.scale import scale_of
-from core.runtime.session import Session
-from core.runtime.session.market import live_market
+from core.observe.ledger.chain import read_ledger
+from core.orders.accounting.orders.sources import complete_reports, order_sources
+from core.session.store import Session
+from core.session.store.market import live_market
 from tests.support.tiers import sized
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.stand_ins import RUNNING_MACHINE

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.verify import verify
 from core.market.live.history_need import HistoryNeed
-from core.runtime.registry.swarms import known_swarms
-from core.runtime.settings import ConfigError
+from core.orders.accounting.verify import verify
+from core.orders.takeover.predecessors import have_left_stops
+from core.session.registry.swarms import known_swarms
+from core.session.settings import ConfigError
 from core.strategy.trial.check import TrialResult
-from core.takeover.predecessors import have_left_stops
 from tests.support.virtual.account import HISTORY_BARS, trial_results, virtual_account, write_prices
 
 pytestmark = pytest.mark.virtual

@@ -16,14 +16,14 @@ from unittest import mock
 import duckdb
 import pytest
 
-from core.accounting.orders.export import export_settled_orders
-from core.accounting.verify import verify
-from core.gateway.adapters.binance.connector import BinanceConnector
-from core.runtime.session import Session
-from core.runtime.session.market import market_spec
-from core.runtime.session.takeover import read_takeover
-from core.runtime.settings import ConfigError
-from core.takeover.settling import OrderLookup
+from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.orders.accounting.orders.export import export_settled_orders
+from core.orders.accounting.verify import verify
+from core.orders.takeover.settling import OrderLookup
+from core.session.settings import ConfigError
+from core.session.store import Session
+from core.session.store.market import market_spec
+from core.session.store.takeover import read_takeover
 from tests.support.sessions.pnl import pnl_text
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.waiting import until

@@ -18,28 +18,28 @@ import duckdb
 import pytest
 from rich.console import Console
 
-from core.accounting.ledger.chain import read_ledger
-from core.accounting.orders.export import export_settled_orders
-from core.accounting.profit import equity_curve
-from core.accounting.verify import verify
 from core.commands.other_swarms import check_restart
-from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.adapters.preflight import ExchangeLook
-from core.gateway.journal import OrderJournal
-from core.gateway.order_desk import OrderDesk
+from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.exchanges.connectors.preflight import ExchangeLook
 from core.model.closed_trades import unpack_exits
-from core.protocols.credentials import load_credentials
-from core.runtime.hosts.invitation import invitation_to
-from core.runtime.registry.account import account_of
-from core.runtime.registry.overlap import find_overlaps
-from core.runtime.session import Session, SessionError
-from core.runtime.session.market import market_data
-from core.runtime.session.takeover import TAKEOVER, read_handed_over
-from core.runtime.settings import ConfigError, parse_holdings
-from core.state.signed_changes import TradingState
-from core.takeover.books import read_books
-from core.takeover.recognition import recognise_account
-from core.takeover.settling import OrderLookup
+from core.model.state.signed_changes import TradingState
+from core.observe.ledger.chain import read_ledger
+from core.observe.ledger.profit import equity_curve
+from core.orders.accounting.orders.export import export_settled_orders
+from core.orders.accounting.verify import verify
+from core.orders.gateway.journal import OrderJournal
+from core.orders.gateway.order_desk import OrderDesk
+from core.orders.takeover.books import read_books
+from core.orders.takeover.recognition import recognise_account
+from core.orders.takeover.settling import OrderLookup
+from core.session.credentials import load_credentials
+from core.session.hosts.invitation import invitation_to
+from core.session.registry.account import account_of
+from core.session.registry.overlap import find_overlaps
+from core.session.settings import ConfigError, parse_holdings
+from core.session.store import Session, SessionError
+from core.session.store.market import market_data
+from core.session.store.takeover import TAKEOVER, read_handed_over
 from net.storage.files import PRIVATE, replace_file
 from net.storage.log import DurableLog
 from net.storage.records import decode_record

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
 from tests.support.agreement.rig import STOP_AT_CLOSE, falling, steady, trading
 from tests.support.waiting import until
 

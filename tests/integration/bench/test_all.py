@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.interleaved import Plan
-from core.bench.harness import collect
-from core.bench.published.comparisons import run_task
-from core.bench.published.plan import Comparison, Task
+from core.lab.bench.harness import collect
+from core.lab.bench.published.comparisons import run_task
+from core.lab.bench.published.plan import Comparison, Task
 from core.model.toggles import OPTIMISED
+from core.observe.analysis.interleaved import Plan
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 

@@ -10,9 +10,9 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.backtest.outcome import BacktestOutcome, FillRule
-from core.bench.backtest.peer import PeerResult, frames_of, run_peer
-from core.bench.backtest.workload import RebalancedCross
+from core.commands.backtest.outcome import BacktestOutcome, FillRule
+from core.lab.bench.backtest.peer import PeerResult, frames_of, run_peer
+from core.lab.bench.backtest.workload import RebalancedCross
 from core.strategy.api import Market, Targets
 from tests.support.command_line import said
 from tests.support.market.backtests import orders_of, run, write_walk
@@ -104,7 +104,7 @@ def test_the_benchmark_compares_and_measures_memory(
 def test_the_benchmark_runs_without_its_peer(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("core.bench.backtest.measure.find_spec", lambda name: None)
+    monkeypatch.setattr("core.lab.bench.backtest.measure.find_spec", lambda name: None)
     file = tmp_path / "bench.json"
     flags = ("--bars", "1000", "--years", "0.01", "--json", str(file))
     assert said(capsys, monkeypatch, "bench", "backtest", *flags)[0] == 0

@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
-from core.bench.probe import cost, overhead
-from core.bench.published.page import sections_of
-from core.profiling.wire import Config
-from core.runtime.session import SessionError
+from core.lab.bench.probe import cost, overhead
+from core.lab.bench.published.page import sections_of
+from core.observe.program.wire import Config
+from core.session.store import SessionError
 
 pytestmark = pytest.mark.slow
 

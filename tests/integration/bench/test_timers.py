@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from rich.console import Console
 
-from core.bench.harness import Run
-from core.bench.overhead.timers import FUNCTIONS, bench_timers
+from core.lab.bench.harness import Run
+from core.lab.bench.overhead.timers import FUNCTIONS, bench_timers
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 

@@ -35,7 +35,7 @@ def bench(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytes
 
 
 def test_idle_reports_the_cpu_time_of_each_process(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.bench.unattended.SETTLE_S", 0.0)
+    monkeypatch.setattr("core.lab.bench.unattended.SETTLE_S", 0.0)
     figures = bench("idle", "--seconds", "1")
     assert "idle.swarm" in figures
     assert sum(figures[f"idle.{process}"] for process in PROCESSES) > 0
@@ -66,7 +66,7 @@ def test_sigterm_stops_the_swarm_of_a_monitor(
         await asyncio.sleep(seconds)
 
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr("core.bench.unattended._memory_readings", terminate)
+    monkeypatch.setattr("core.lab.bench.unattended._memory_readings", terminate)
     code, _, errors = said(capsys, monkeypatch, "bench", "memory", "--pace", "3/s")
     assert code != 0
     assert "stopped by SIGTERM" in errors

@@ -11,8 +11,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.strategy.mining.clustering import MiningSettings, mine
-from core.strategy.mining.workers import DaskCluster, LocalProcesses, WorkersError
+from core.strategy.patterns.mining.clustering import MiningSettings, mine
+from core.strategy.patterns.mining.workers import DaskCluster, LocalProcesses, WorkersError
 from kernels import cache
 from tests.released.ports import free_port
 from tests.support.market.large_panel import LIMITED, write_panel

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from core.launch.sweep import OneAfterAnother, SweepFile, sweep
-from core.launch.sweep_run import Run, execute, read_spec, runs_of
-from core.strategy.mining.workers import DaskCluster
+from core.commands.launch.sweep import OneAfterAnother, SweepFile, sweep
+from core.commands.launch.sweep_run import Run, execute, read_spec, runs_of
+from core.strategy.patterns.mining.workers import DaskCluster
 from tests.support.processes.dask_cluster import dask_cluster
 from tests.support.waiting import block_until
 
@@ -66,12 +66,12 @@ def test_a_run_ends_with_whoever_started_it(tmp_path: Path) -> None:
     path = tmp_path / "spec.toml"
     path.write_text(SPEC.replace("cycles = 10", "cycles = 100000"), encoding="utf-8")
     run: Run = runs_of(read_spec(path))[0]
-    code = f"import sys; from core.launch.sweep_run import Run, execute; execute({run!r})"
+    code = f"import sys; from core.commands.launch.sweep_run import Run, execute; execute({run!r})"
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     starter = subprocess.Popen([sys.executable, "-c", code], env=environment)
     try:
-        block_until(lambda: _processes(tmp_path, "core.launch.process"), 120, "the swarm")
-        assert _processes(tmp_path, "core.launch.sweep_run")
+        block_until(lambda: _processes(tmp_path, "core.commands.launch.process"), 120, "the swarm")
+        assert _processes(tmp_path, "core.commands.launch.sweep_run")
     finally:
         starter.kill()
         starter.wait()

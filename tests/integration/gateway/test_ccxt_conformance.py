@@ -16,7 +16,7 @@ pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
 import ccxt.pro
 
-from core.gateway.adapters.ccxt.order_ids import WAYS
+from core.exchanges.connectors.ccxt.order_ids import WAYS
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
 from tests.support.gateway.ccxt_forms.form import Order

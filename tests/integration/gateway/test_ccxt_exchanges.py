@@ -13,10 +13,10 @@ pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
 import ccxt.pro
 
-from core.gateway.adapters.ccxt import connector as connector_module
-from core.gateway.adapters.ccxt.exchange import read_markets
-from core.gateway.adapters.ccxt.order_ids import WAYS, id_there
-from core.gateway.connector import Answer, NoAnswer, Refusal, VenueUpdate
+from core.exchanges.connectors.ccxt import connector as connector_module
+from core.exchanges.connectors.ccxt.exchange import read_markets
+from core.exchanges.connectors.ccxt.order_ids import WAYS, id_there
+from core.exchanges.connectors.connector import Answer, NoAnswer, Refusal, VenueUpdate
 from core.model.records import OrderState as S
 from tests.support.gateway.ccxt_forms.form import MS
 from tests.support.gateway.ccxt_loopback import Response, StandIn, stand_in

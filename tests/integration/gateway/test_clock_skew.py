@@ -9,20 +9,20 @@ from typing import Any
 
 import pytest
 
-from core.gateway import process as gateway_process
-from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.adapters.ccxt.connector import CcxtConnector
-from core.gateway.adapters.ccxt.exchange import CcxtVenue
-from core.gateway.gateway import OrderGateway
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.exchanges.connectors.ccxt.connector import CcxtConnector
+from core.exchanges.connectors.ccxt.exchange import CcxtVenue
+from core.exchanges.connectors.settings import GatewaySettings
+from core.exchanges.local.process import write_port
 from core.market.live.exchange_address import parse_address
 from core.market.live.opening import source_of
 from core.market.live.timekeeping import keeping_time
 from core.model.orders import OrderRequest, TimeInForce, client_order_id
 from core.model.records import OrderState
-from core.runtime.session import Session
-from core.runtime.settings import load_settings
-from core.venue.process import write_port
+from core.orders.gateway import process as gateway_process
+from core.orders.gateway.gateway import OrderGateway
+from core.session.settings import load_settings
+from core.session.store import Session
 from tests.support.gateway.fake_connector import authority
 from tests.support.gateway.sending import make_gateway, send
 from tests.support.market.live_exchange import market_now
@@ -64,7 +64,7 @@ def test_orders_fill_while_the_clock_is_wrong_and_after_it_jumps(
                     assert await buy(2, -5_000) is OrderState.EXPIRED
                     # The machine's clock is set an hour ahead; the exchange, which shares this process, keeps its own.
                     time_ns = time.time_ns
-                    monkeypatch.setattr("core.venue.clock.unix_ms", lambda: time_ns() // 1_000_000)
+                    monkeypatch.setattr("core.exchanges.local.clock.unix_ms", lambda: time_ns() // 1_000_000)
                     monkeypatch.setattr(time, "time_ns", lambda: time_ns() + 3_600 * 10**9)
                     assert await buy(3, 30_000) is OrderState.FILLED
                 finally:

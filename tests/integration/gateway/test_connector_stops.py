@@ -11,10 +11,10 @@ from unittest import mock
 
 import pytest
 
-from core.gateway.connector import CANNOT_REST, stop_terms_at, would_trigger
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.connector import CANNOT_REST, stop_terms_at, would_trigger
+from core.exchanges.connectors.settings import GatewaySettings
+from core.exchanges.local.journal import TRADER
 from core.model.records import OrderState as S
-from core.venue.journal import TRADER
 from tests.support.gateway.ccxt_offline import answer
 from tests.support.venue.session import make_connector, port_of, request, running_venue
 

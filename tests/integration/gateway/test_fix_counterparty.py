@@ -8,16 +8,16 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from core.gateway.journal import OrderJournal
+from core.exchanges.protocols.fix.connection import FixConnection
+from core.exchanges.protocols.fix.message import FixMessage, timestamp
+from core.exchanges.protocols.fix.party import Counterparty
+from core.exchanges.protocols.fix.session import FixSession, SessionIdentity
+from core.exchanges.protocols.fix.store import MessageStore
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
 from core.model.records import VenueState
-from core.protocols.credentials import load_or_create_credentials
-from core.protocols.fix.connection import FixConnection
-from core.protocols.fix.message import FixMessage, timestamp
-from core.protocols.fix.party import Counterparty
-from core.protocols.fix.session import FixSession, SessionIdentity
-from core.protocols.fix.store import MessageStore
+from core.orders.gateway.journal import OrderJournal
+from core.session.credentials import load_or_create_credentials
 from tests.support.gateway.acceptance import state_of
 from tests.support.gateway.sending import send
 from tests.support.venue.session import HOST, SCALE, Trader, authority, request

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.connector import EncodedOrder
+from core.exchanges.connectors.connector import EncodedOrder
 from core.model.records import OrderState as S
 from tests.support.gateway.sending import send
 from tests.support.tiers import sized

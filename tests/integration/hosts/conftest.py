@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from core.commands.hosts.founding import init_swarm
-from core.runtime.session import Session
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
+from core.session.store import Session
 from tests.support.command_line import said
 from tests.support.processes.joined_hosts import Run
 

@@ -10,13 +10,13 @@ import time
 import aiohttp
 import pytest
 
-from core.client.client import attached
 from core.commands.hosts.admitting import revoke
 from core.commands.hosts.founding import init_swarm
-from core.recorder.process import recording_file
-from core.runtime.session import stop_session
-from core.runtime.settings import load_settings
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.client.client import attached
+from core.observe.recorder.process import recording_file
+from core.session.settings import load_settings
+from core.session.store import stop_session
 from tests.released.ports import free_port
 from tests.support.processes.joined_hosts import PATIENCE_S, THIS_RELEASE, Processes, found_swarm
 from tests.support.processes.swarm import running_swarm

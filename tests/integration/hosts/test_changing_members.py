@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.orders.sources import complete_reports, order_sources
-from core.client.client import attached
 from core.commands.hosts.admitting import admit, move, revoke
 from core.commands.hosts.founding import init_swarm
 from core.commands.swarm.limits import set_limits
-from core.runtime.consoles import PlainConsole
-from core.runtime.session import Session, SessionError
-from core.runtime.settings import load_settings
-from core.venue.events import OrderAccepted
+from core.exchanges.local.events import OrderAccepted
+from core.observe.client.client import attached
+from core.orders.accounting.orders.sources import complete_reports, order_sources
+from core.session.process.consoles import PlainConsole
+from core.session.settings import load_settings
+from core.session.store import Session, SessionError
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,
     check_against_exchange,

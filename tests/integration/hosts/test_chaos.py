@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from core.cores import usable_cores
+from core.model.cores import usable_cores
 from tests.support.chaos.campaign import run_campaign
 from tests.support.chaos.run import Plan
 from tests.support.hosts.sandbox import why_unavailable

@@ -14,8 +14,8 @@ from rich.console import Console
 from core.commands.hosts.founding import init_swarm
 from core.commands.hosts.status import _status
 from core.node.node import Node
-from core.runtime.session import GATEWAY_ID
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
+from core.session.store import GATEWAY_ID
 from tests.support.processes.joined_hosts import FOUNDERS, found_swarm
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
@@ -56,7 +56,9 @@ def test_status_says_when_an_election_has_separated_leader_and_gateway(
         async with virtual_swarm(tmp_path, toggles="optimised,m=bft", pace="1/s") as swarm:
             addresses = {each.id: each.address for each in swarm.session.roster() if each.address}
             names = {port: f"n{member % GATEWAY_ID}.example" for member, (_, port) in addresses.items()}
-            monkeypatch.setattr("core.client.remote.contacts.host_port", lambda host, port: f"{names[port]}:{port}")
+            monkeypatch.setattr(
+                "core.observe.client.remote.contacts.host_port", lambda host, port: f"{names[port]}:{port}"
+            )
 
             async def status() -> tuple[bool | None, bool]:
                 output = io.StringIO()

@@ -10,13 +10,13 @@ import pytest
 
 from core.commands.hosts.founding import init_swarm, invite, operator_of
 from core.commands.hosts.joining import accept
-from core.launch.host import host_processes
-from core.runtime.hosts import invitation as invitations
-from core.runtime.hosts.invitation import decode_invitation, encode_invitation
-from core.runtime.hosts.request import decode_request
-from core.runtime.retention import prune_sessions
-from core.runtime.session import Session, SessionError, sessions_root
-from core.runtime.settings import load_settings
+from core.commands.launch.host import host_processes
+from core.session.hosts import invitation as invitations
+from core.session.hosts.invitation import decode_invitation, encode_invitation
+from core.session.hosts.request import decode_request
+from core.session.retention import prune_sessions
+from core.session.settings import load_settings
+from core.session.store import Session, SessionError, sessions_root
 from tests.support.market.in_turn import STRATEGY, flat_market
 from tests.support.processes.joined_hosts import FOUNDERS, Run, found_swarm, free_address, join, quiet
 

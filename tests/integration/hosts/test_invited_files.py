@@ -12,9 +12,9 @@ import pytest
 from core.commands.hosts.admitting import admit
 from core.commands.hosts.founding import init_swarm, invite
 from core.commands.hosts.joining import accept
-from core.runtime.hosts.invitation import decode_invitation
-from core.runtime.session import Session, SessionError
-from core.runtime.settings import load_settings
+from core.session.hosts.invitation import decode_invitation
+from core.session.settings import load_settings
+from core.session.store import Session, SessionError
 from tests.support.market.in_turn import flat_market
 from tests.support.processes.joined_hosts import FOUNDERS, Run, found_swarm, free_address, join, quiet
 

@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.node_book import replay_node
-from core.accounting.verify import verify
-from core.client.positions.protection import protections
+from core.exchanges.local.events import OrderAccepted, Traded
 from core.model.protection import Cover
 from core.model.rules import NEWEST_RULES
-from core.protocols.credentials import load_credentials
-from core.runtime.session import Session, stop_session
-from core.venue.events import OrderAccepted, Traded
+from core.observe.client.positions.protection import protections
+from core.orders.accounting.node_book import replay_node
+from core.orders.accounting.verify import verify
+from core.session.credentials import load_credentials
+from core.session.store import Session, stop_session
 from tests.support.paths import REPOSITORY
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
 from tests.support.processes.joined_hosts import (

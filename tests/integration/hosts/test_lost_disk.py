@@ -11,11 +11,11 @@ import pytest
 
 from core.commands.hosts.admitting import new_entry
 from core.commands.hosts.founding import init_swarm
-from core.gateway.process import GatewayProcess
 from core.node.node import Node, run_node_process
-from core.runtime.hosts.request import JoinRequest
-from core.runtime.session import Session, SessionError, create_session
-from core.runtime.settings import load_settings
+from core.orders.gateway.process import GatewayProcess
+from core.session.hosts.request import JoinRequest
+from core.session.settings import load_settings
+from core.session.store import Session, SessionError, create_session
 from tests.support.net.rosters import Signatories
 from tests.support.processes.joined_hosts import PATIENCE_S, found_swarm
 from tests.support.waiting import until

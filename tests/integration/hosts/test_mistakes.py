@@ -18,17 +18,17 @@ from core.commands.hosts.admitting import _RosterEditor, admit, new_entry, revok
 from core.commands.hosts.founding import found, init_swarm, invite, known_members, operator_of
 from core.commands.hosts.joining import accept
 from core.commands.hosts.start import absent_members
-from core.launch.host import host_processes
-from core.launch.process import _member_name, _run, run_supervised
-from core.launch.supervisor import in_words
+from core.commands.launch.host import host_processes
+from core.commands.launch.process import _member_name, _run, run_supervised
+from core.commands.launch.supervisor import in_words
 from core.model.toggles import Toggles
-from core.runtime.hosts.admission import admitted
-from core.runtime.hosts.invitation import decode_invitation
-from core.runtime.hosts.own_keys import own_identities
-from core.runtime.hosts.request import JoinRequest
-from core.runtime.session import GATEWAY_ID, ProcessState, Session, SessionError, SupervisorStatus
-from core.runtime.session.use import in_use
-from core.runtime.settings import load_settings
+from core.session.hosts.admission import admitted
+from core.session.hosts.invitation import decode_invitation
+from core.session.hosts.own_keys import own_identities
+from core.session.hosts.request import JoinRequest
+from core.session.settings import load_settings
+from core.session.store import GATEWAY_ID, ProcessState, Session, SessionError, SupervisorStatus
+from core.session.store.use import in_use
 from net.storage.log import LogDamaged
 from net.transport.roster.chain import WitnessedChange, witness
 from tests.support.market.in_turn import STRATEGY, flat_market
@@ -136,7 +136,7 @@ def test_a_process_listens_where_join_was_told(
         used.append(listen)
         raise SessionError("far enough")
 
-    monkeypatch.setattr("core.launch.process._body", body)
+    monkeypatch.setattr("core.commands.launch.process._body", body)
     with pytest.raises(SessionError, match="far enough"):
         asyncio.run(_run("node-0", Session(tmp_path / "host" / "sessions" / "desk"), False, None, None, None))
     assert used == [local]
@@ -217,8 +217,8 @@ def test_start_does_not_run_a_second_copy_of_a_service(
     on: Run, operator: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = asyncio.run(found_swarm(operator, FOUNDERS))["node-0"]
-    monkeypatch.setattr("core.launch.start.LET_GO_S", 0.0)
-    monkeypatch.delattr("core.launch.start.subprocess")
+    monkeypatch.setattr("core.commands.launch.start.LET_GO_S", 0.0)
+    monkeypatch.delattr("core.commands.launch.start.subprocess")
     with in_use(host.directory):
         code, _, err = on("host", "start", str(host.directory), "--trust")
     assert (code, "already run on this host, as services or in the foreground" in err) == (2, True)
@@ -240,7 +240,7 @@ def test_a_revoked_member_is_not_started_again(operator: Session, monkeypatch: p
     assert chain.extend(WitnessedChange(change, witnesses))
     assert host_processes(host, host.settings()) == ()
 
-    monkeypatch.setattr("core.launch.process.run_process", Mock(side_effect=SessionError("revoked")))
+    monkeypatch.setattr("core.commands.launch.process.run_process", Mock(side_effect=SessionError("revoked")))
     with pytest.raises(SystemExit, match="78"):
         run_supervised("recorder", host.directory)
 
@@ -267,7 +267,7 @@ def test_start_warns_if_the_logout_will_end_its_processes(
     (tmp_path / "busctl").chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("XDG_SESSION_ID", "7")
-    monkeypatch.setattr("core.launch.start.start_swarm", Mock())
+    monkeypatch.setattr("core.commands.launch.start.start_swarm", Mock())
     monkeypatch.setattr("core.commands.hosts.start._wait_until_up", Mock(return_value=""))
     code, out, _ = on("laptop", "start", str(host.directory), "--trust")
     assert (code, "KillUserProcesses is on" in out) == (0, is_warned)

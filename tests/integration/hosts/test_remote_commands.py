@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from core.client.client import linked
-from core.runtime.process_care import EXIT_STOPPED
+from core.observe.client.client import linked
+from core.session.process.process_care import EXIT_STOPPED
 from tests.support.chaos import judge
 from tests.support.hosts.host import CommandError, Host
 from tests.support.hosts.network import inside

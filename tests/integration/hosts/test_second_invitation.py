@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from core.commands.hosts.admitting import admit
 from core.commands.hosts.founding import init_swarm, invite, operator_of
 from core.commands.hosts.joining import accept, ask_to_join
-from core.runtime.hosts.invitation import Invitation, Seal, decode_invitation, encode_invitation
-from core.runtime.hosts.own_keys import own_identities
-from core.runtime.hosts.strategy_files import hashes_in
-from core.runtime.session import Session, SessionError
-from core.runtime.session.use import in_use
-from core.runtime.settings import load_settings
+from core.session.hosts.invitation import Invitation, Seal, decode_invitation, encode_invitation
+from core.session.hosts.own_keys import own_identities
+from core.session.hosts.strategy_files import hashes_in
+from core.session.settings import load_settings
+from core.session.store import Session, SessionError
+from core.session.store.use import in_use
 from net.identity import Identity, RosterEntry
 from net.transport.roster.chain import WitnessedChange, witness
 from tests.support.market.in_turn import STRATEGY

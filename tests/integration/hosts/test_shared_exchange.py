@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.adapters.live_venue import needs_leave
-from core.runtime.settings import load_settings, read_toml
+from core.exchanges.connectors.live_venue import needs_leave
+from core.session.settings import load_settings, read_toml
 from tests.support.chaos import judge
 from tests.support.hosts.host import Host
 from tests.support.hosts.manual import documented, documented_settings

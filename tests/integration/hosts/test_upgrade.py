@@ -15,11 +15,11 @@ from typing import Any
 
 import pytest
 
-from core.client.alerts import alerts
-from core.client.client import running_epoch
+from core.exchanges.local.events import OrderAccepted
 from core.model.rules import NEWEST_RULES
-from core.runtime.session import Session
-from core.venue.events import OrderAccepted
+from core.observe.client.alerts import alerts
+from core.observe.client.client import running_epoch
+from core.session.store import Session
 from tests.support.processes.exchange import ExchangeProcess
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,

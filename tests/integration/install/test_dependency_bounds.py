@@ -16,9 +16,9 @@ pytestmark = pytest.mark.prove
 
 LIBRARY_TESTS = (
     "tests/unit/net/transport/test_qh3_connection.py",
-    "tests/unit/core/gateway/adapters/ccxt/test_exchange.py",
-    "tests/unit/core/gateway/adapters/test_preflight_ccxt.py",
-    "tests/unit/core/tracing/test_otlp.py",
+    "tests/unit/core/exchanges/connectors/ccxt/test_exchange.py",
+    "tests/unit/core/exchanges/connectors/test_preflight_ccxt.py",
+    "tests/unit/core/timing/test_otlp.py",
     "tests/integration/market/test_live_ccxt.py",
     "tests/integration/commands/test_mine_dask.py::test_dask_with_a_worker_killed_midway_gives_the_same_library",
     "tests/tui/test_monitor.py::test_the_main_screen_shows_what_it_must",

@@ -67,7 +67,7 @@ def test_make_installs_what_the_locks_pin_whatever_was_released_since(installer,
     index.mkdir()
     for package in ("tui", "core", "net", "kernels"):
         (checkout / package).mkdir(parents=True)
-    for folder in ("core/public", "core/strategy", "core/probe"):  # the package `tradetui` is made of them
+    for folder in ("core/public", "core/strategy", "core/timing/probe"):  # the package `tradetui` is made of them
         shutil.copytree(REPOSITORY / folder, checkout / folder)
     for file in ("Makefile", "pyproject.toml", "README.md", "LICENSE", "core/own_packages.py", "core/own_packages.pth"):
         shutil.copy(REPOSITORY / file, checkout / file)

@@ -90,7 +90,7 @@ def test_a_strategy_file_can_backtest_itself_beside_a_projects_own_core(python: 
 def test_the_probe_is_installed_once_and_imports_without_numpy(python: Path, tmp_path: Path) -> None:
     program = (
         "import sys; from tradetui.probe import span; print('numpy' in sys.modules); "
-        "from core.probe import probe; from core.profiling.wire import AGENT_FOLDER, TRIAL_FILE; "
+        "from core.timing.probe import probe; from core.observe.program.wire import AGENT_FOLDER, TRIAL_FILE; "
         "print(probe.__name__, (AGENT_FOLDER / 'probe.py').is_file(), TRIAL_FILE.is_file())"
     )
     assert run([python, "-c", program], **outside(tmp_path)) == "False\ntradetui.probe True True\n"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.module_command import module_command
+from core.session.process.module_command import module_command
 from tests.support.installing import run
 from tests.support.tiers import sized
 
@@ -54,10 +54,10 @@ fcntl.F_FULLFSYNC, fcntl.fcntl, os.stat = 51, control, stat
 """
 FINDS_ITSELF = """
 import os, sys
-from core.bench.overhead.monitor import resident_mb
+from core.lab.bench.overhead.monitor import resident_mb
 from core.node.operators import process_use
-from core.runtime.process_care import processor_s
-from core.runtime.session import is_alive
+from core.session.process.process_care import processor_s
+from core.session.store import is_alive
 
 pid = os.getpid()
 print(is_alive(pid, "marker"), min(resident_mb(pid), process_use().memory_mb, processor_s(pid)) > 0)

@@ -25,15 +25,15 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
-from core.accounting.node_book import replay_node
-from core.accounting.verify import verify
+from core.exchanges.local.control_client import control_request
 from core.market.live.live_market import LiveMarket
 from core.market.live.market_file import NAME
 from core.model.records import CycleRecord
-from core.runtime.session import Session
-from core.runtime.session.market import live_market
-from core.state.entries import DecisionBatch, decode
-from core.venue.control_client import control_request
+from core.model.state.entries import DecisionBatch, decode
+from core.orders.accounting.node_book import replay_node
+from core.orders.accounting.verify import verify
+from core.session.store import Session
+from core.session.store.market import live_market
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from tests.support.market.drift_alerts import is_true_drift
 from tests.support.processes.exchange import exchange_process

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from core.strategy.memory import ReasoningBank
+from core.strategy.memory.bank import ReasoningBank
 from tests.support.agreement.rig import AUTO, BYZANTINE, HEALTHY_BARS, LONG_ABOVE_98, falling, trading
 
 pytestmark = pytest.mark.virtual

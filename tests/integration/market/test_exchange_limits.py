@@ -14,17 +14,17 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from core.gateway.adapters.ccxt.connector import CcxtConnector
-from core.gateway.adapters.ccxt.exchange import CcxtRequests, CcxtVenue, ccxt_pro, new_exchange, watch_wire
-from core.gateway.adapters.ccxt.messages import CcxtMessages
-from core.gateway.adapters.fix import pending as fix_pending
-from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.ccxt.connector import CcxtConnector
+from core.exchanges.connectors.ccxt.exchange import CcxtRequests, CcxtVenue, ccxt_pro, new_exchange, watch_wire
+from core.exchanges.connectors.ccxt.messages import CcxtMessages
+from core.exchanges.connectors.connector import Answer, ConnectorError, NoAnswer, Refusal
+from core.exchanges.connectors.fix import pending as fix_pending
+from core.exchanges.connectors.settings import GatewaySettings
+from core.exchanges.protocols.fix.message import FixMessage
 from core.market.live.binance import BinanceMarket
 from core.market.live.source import SourceError
-from core.market.spec import Instruments
-from core.protocols.credentials import Credentials
-from core.protocols.fix.message import FixMessage
+from core.model.market.spec import Instruments
+from core.session.credentials import Credentials
 from tests.fuzz.doubles import ORDER, SCALE
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]

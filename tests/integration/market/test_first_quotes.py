@@ -9,7 +9,7 @@ import pytest
 
 from core.market.live.books import LiveBooks
 from core.market.live.opening import source_of
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.waiting import until
 

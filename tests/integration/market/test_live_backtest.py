@@ -19,19 +19,19 @@ import pytest
 import tradetui
 from rich.console import Console
 
-from core.backtest.live.settings import backtest_settings
-from core.backtest.outcome import BacktestOutcome
-from core.backtest.request import Request, carry_out
-from core.client.swarm_facts import has_started
-from core.formats import TimeForm, format_time
+from core.commands.backtest.live.settings import backtest_settings
+from core.commands.backtest.outcome import BacktestOutcome
+from core.commands.backtest.request import Request, carry_out
+from core.exchanges.local.events import OrderAccepted
+from core.exchanges.local.journal import read_events
+from core.exchanges.local.process import Venue, journal_path
 from core.market.live.binance import BinanceMarket
 from core.model.records import VenueState
-from core.runtime.session.market import live_market
-from core.runtime.settings import ConfigError
-from core.runtime.settings.sources import read_toml
-from core.venue.events import OrderAccepted
-from core.venue.journal import read_events
-from core.venue.process import Venue, journal_path
+from core.model.text.formats import TimeForm, format_time
+from core.observe.client.swarm_facts import has_started
+from core.session.settings import ConfigError
+from core.session.settings.sources import read_toml
+from core.session.store.market import live_market
 from tests.support.market.backtests import orders_of
 from tests.support.processes.swarm import attached_to_new_processes, new_session
 from tests.support.venue.exchange_session import running_exchange

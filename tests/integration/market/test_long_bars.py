@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.verify import verify
+from core.orders.accounting.verify import verify
 from tests.support.market.in_turn import flat_market
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm

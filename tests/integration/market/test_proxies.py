@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 import uvloop
 
-from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.adapters.ccxt.exchange import CcxtVenue, new_exchange, said
-from core.gateway.connector import Dialer
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.exchanges.connectors.ccxt.exchange import CcxtVenue, new_exchange, said
+from core.exchanges.connectors.connector import Dialer
+from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live.binance import BinanceMarket
 from core.market.live.source import SourceError
-from core.runtime.web_request import open_request, post_request
+from core.session.process.web_request import open_request, post_request
 from core.strategy.news.headlines import _download
 from tests.support.gateway.ccxt_offline import Heard
 from tests.support.gateway.scripted_exchange import KEYS, SCALE, ScriptedExchange

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from core.client.alerts import UNHEARD_S
 from core.market.live.quiet_period import AWAKE_S, QuietPeriod
 from core.model.records import EventRow, Severity
-from core.recorder.process import recording_file
-from core.recorder.recording import SessionRecording
+from core.observe.client.alerts import UNHEARD_S
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import SessionRecording
 from tests.support.market.in_turn import flat_market
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.virtual.network import VirtualSocket

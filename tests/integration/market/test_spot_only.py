@@ -7,7 +7,7 @@ import contextlib
 
 import pytest
 
-from core.gateway.adapters.ccxt.order_ids import SAME_API, WAYS
+from core.exchanges.connectors.ccxt.order_ids import SAME_API, WAYS
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_market import CcxtMarket
 from core.market.live.source import SourceError
@@ -113,8 +113,8 @@ def test_a_gateway_connects_with_its_old_markets_if_they_cannot_be_read_again(mo
             connector = make()
             await connector.connect(Heard())
             await connector.close()
-            patch.setattr("core.gateway.adapters.ccxt.connector.MARKETS_AGE_S_MAX", -1.0)
-            patch.setattr("core.gateway.adapters.ccxt.connector.read_markets", refuse)
+            patch.setattr("core.exchanges.connectors.ccxt.connector.MARKETS_AGE_S_MAX", -1.0)
+            patch.setattr("core.exchanges.connectors.ccxt.connector.read_markets", refuse)
             await connector.connect(Heard())
             assert connector.rules
             await connector.close()

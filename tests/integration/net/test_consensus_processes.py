@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from core.bench.consensus.cluster import ConsensusCluster, running_cluster
-from core.bench.consensus.measure import bench_consensus
-from core.bench.harness import Run
-from core.bench.worker import ClusterError
-from core.runtime.session import OPERATOR_ID
+from core.lab.bench.consensus.cluster import ConsensusCluster, running_cluster
+from core.lab.bench.consensus.measure import bench_consensus
+from core.lab.bench.harness import Run
+from core.lab.bench.worker import ClusterError
+from core.session.store import OPERATOR_ID
 from net.consensus.epoch import Epoch, make_epoch, sign_change, sign_switch
 from net.consensus.membership import Member, Membership, decode_membership
 from net.messages import Mode

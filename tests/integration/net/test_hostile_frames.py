@@ -15,8 +15,8 @@ from random import Random
 
 import pytest
 
-from core.bench.wire import messages, proposals
-from core.state.entries import PROPOSAL_LAYOUT
+from core.lab.bench.wire import messages, proposals
+from core.model.state.entries import PROPOSAL_LAYOUT
 from net.transport.framing import FrameError, Framer, frame
 from net.transport.settings import TransportSettings
 from net.wire.codec import WireError, decode, encode

@@ -12,11 +12,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.bench.quic.measure import bench_quic
 from core.commands.doctor.machine import CHECKS, DoctorError
-from core.launch.system_warnings import report_small_datagrams
-from core.runtime.session import create_session
-from core.runtime.settings import Settings
+from core.commands.launch.system_warnings import report_small_datagrams
+from core.lab.bench.quic.measure import bench_quic
+from core.session.settings import Settings
+from core.session.store import create_session
 from net.transport.connection import connection_options
 from net.transport.loopback import IPV4
 from net.transport.loopback_probe import delivers, delivers_large_datagrams, fallback_warning

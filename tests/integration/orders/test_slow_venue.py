@@ -8,11 +8,11 @@ from statistics import mean
 
 import pytest
 
-from core.analysis.promptness import summarise_fills, summarise_pace
-from core.launch.run import promptness_lines
+from core.commands.launch.run import promptness_lines
+from core.exchanges.local.events import OrderAccepted
 from core.model.spans import INDEX
-from core.state.signed_changes import TradingState
-from core.venue.events import OrderAccepted
+from core.model.state.signed_changes import TradingState
+from core.observe.analysis.promptness import summarise_fills, summarise_pace
 from tests.support.market.in_turn import SYMBOLS, flat_market
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running

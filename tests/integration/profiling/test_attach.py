@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from core.profiling import attaching
-from core.runtime.session import Session, SessionError
+from core.observe.program import attaching
+from core.session.store import Session, SessionError
 from tests.support.profiling.command import CYCLE, TRADETUI, result_in, write_bot
 from tests.support.profiling.probed import PYTHON, environment
 from tests.support.tui.terminal import Terminal

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from core.profiling.cycles import load_kernel
-from core.profiling.observation import Observation
-from core.profiling.plan import Plan
+from core.observe.program.cycles import load_kernel
+from core.observe.program.observation import Observation
+from core.observe.program.plan import Plan
 from tests.support.profiling.probed import started
 
 pytestmark = pytest.mark.slow

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.finder import Finder
-from core.profiling.messages import Message, Progress
-from core.profiling.wire import Config, Program
+from core.observe.program.finder import Finder
+from core.observe.program.messages import Message, Progress
+from core.observe.program.wire import Config, Program
 from tests.support.profiling import known_split
 from tests.support.profiling.probed import PYTHON, Probed, started, write
 

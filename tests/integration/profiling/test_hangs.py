@@ -12,13 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from core.client.alerts import alerts
-from core.client.hangs.description import hang_text
 from core.model.hangs import HangState
-from core.profiling.messages import Sightings
-from core.profiling.monitors.source import ProgramSource
-from core.runtime.session import Session
-from core.runtime.waiting import wait_until
+from core.observe.client.alerts import alerts
+from core.observe.client.hangs.description import hang_text
+from core.observe.program.messages import Sightings
+from core.observe.program.monitors.source import ProgramSource
+from core.session.process.waiting import wait_until
+from core.session.store import Session
 from tests.support.profiling.command import TRADETUI, result_in
 from tests.support.profiling.hanging import TIMEOUT_S, WatchedBot, hanging_bot, place_of, watched_bot
 

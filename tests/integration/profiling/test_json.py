@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from core.runtime.session import sessions_root
+from core.session.store import sessions_root
 from tests.support.command_line import said
 from tests.support.installing import uv
 from tests.support.profiling.command import CYCLE, result_in, write_bot
@@ -58,7 +58,9 @@ if __name__ == "__main__":
 
 def test_a_brief_stall_is_in_the_result_but_not_in_a_redirected_stderr(profile, tmp_path, monkeypatch):
     monkeypatch.setattr("core.model.hangs.SERIOUS_MS", float("inf"))
-    monkeypatch.setattr("core.profiling.collector.hang_text", lambda hang: (tmp_path / "seen").touch() or "a hang")
+    monkeypatch.setattr(
+        "core.observe.program.collector.hang_text", lambda hang: (tmp_path / "seen").touch() or "a hang"
+    )
     ending = "def step(n):\n    while n == 3 and not os.path.exists('seen'): time.sleep(0.05)\n"
     ending += "for n in range(5): step(n)"
     assert profile("--cycle", "bot:step", "--", *write_bot(tmp_path, ending)) == (0, "", "")

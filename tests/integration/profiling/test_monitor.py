@@ -13,12 +13,12 @@ from pyinstrument.session import Session as ProfileSession
 
 from core.model.program import ProgramState
 from core.model.toggles import Toggles
-from core.profiling.collector import Collector
-from core.profiling.monitors.source import ProgramSource
-from core.profiling.plan import Plan
-from core.profiling.session import ProgramFile, create_program_session, log_file
-from core.report.program.findings import make_program_report
-from core.runtime.session import Session, SessionError, find_session, running_sessions
+from core.observe.program.collector import Collector
+from core.observe.program.monitors.source import ProgramSource
+from core.observe.program.plan import Plan
+from core.observe.program.session import ProgramFile, create_program_session, log_file
+from core.observe.report.program.findings import make_program_report
+from core.session.store import Session, SessionError, find_session, running_sessions
 from net.storage.rotation import LOG_BYTES_MAX, older
 from tests.support.profiling.command import CYCLE, TRADETUI, write_bot
 from tests.support.tiers import sized

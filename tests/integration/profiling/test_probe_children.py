@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Hello
-from core.profiling.wire import Config
+from core.observe.program.messages import Hello
+from core.observe.program.wire import Config
 from tests.support.profiling.probed import MARKS_FILE, Probed, run_plain, started, write
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Candidates, Notice
-from core.profiling.wire import Config
+from core.observe.program.messages import Candidates, Notice
+from core.observe.program.wire import Config
 from tests.support.profiling.probed import MARKS_FILE, PYTHON, Probed, run_plain, started, write
 
 pytestmark = pytest.mark.slow

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Cycles, Hello, Notice
-from core.profiling.wire import Config, Listener
+from core.observe.program.messages import Cycles, Hello, Notice
+from core.observe.program.wire import Config, Listener
 from tests.support.paths import REPOSITORY
 from tests.support.profiling.probed import (
     MARKS_FILE,
@@ -350,8 +350,8 @@ def test_a_listener_that_reads_nothing_blocks_nothing_and_drops_are_counted(tmp_
 
 LISTENER = f"""
 import pathlib, sys, time
-from core.profiling.messages import Cycles
-from core.profiling.wire import Config, Listener
+from core.observe.program.messages import Cycles
+from core.observe.program.wire import Config, Listener
 listener = Listener(pathlib.Path(sys.argv[1]), {STEP})
 while not any(isinstance(message, Cycles) for _, message in listener.poll()):
     time.sleep(0.01)

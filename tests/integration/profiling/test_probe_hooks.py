@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Notice
-from core.profiling.wire import Config
+from core.observe.program.messages import Notice
+from core.observe.program.wire import Config
 from tests.support.profiling.probed import PYTHON, python_version, run, run_plain, started, write
 
 pytestmark = pytest.mark.slow

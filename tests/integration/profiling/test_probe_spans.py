@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.explanations import name_delays
-from core.profiling.messages import Cycles, Notice, Progress, Samples, Span, Switches
-from core.profiling.plan import Plan
-from core.profiling.wire import Config
+from core.observe.program.explanations import name_delays
+from core.observe.program.messages import Cycles, Notice, Progress, Samples, Span, Switches
+from core.observe.program.plan import Plan
+from core.observe.program.wire import Config
 from tests.support.profiling.probed import MARKS_FILE, PYTHON, run, run_plain, started, write
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Notice
+from core.observe.program.messages import Notice
 from tests.support.profiling.probed import PYTHON, run, write
 
 pytestmark = pytest.mark.slow

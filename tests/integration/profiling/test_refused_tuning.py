@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Try
-from core.profiling.wire import Config
+from core.observe.program.messages import Try
+from core.observe.program.wire import Config
 from tests.support.paths import REPOSITORY
 from tests.support.profiling.probed import PYTHON, run, started
 
@@ -51,5 +51,5 @@ while True:
 
 
 def test_the_command_still_dies_of_the_programs_signal() -> None:
-    source = f"{NO_CORE_LIMIT}from core.profiling.signals import end_like\nend_like({-signal.SIGTERM})"
+    source = f"{NO_CORE_LIMIT}from core.observe.program.signals import end_like\nend_like({-signal.SIGTERM})"
     assert subprocess.run([sys.executable, "-c", source], cwd=REPOSITORY).returncode == -signal.SIGTERM

@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pytest
 
-from core.recorder.recording import SessionRecording
+from core.observe.recorder.recording import SessionRecording
 from tests.support.causes.hidden_proc import hiding
 from tests.support.causes.outcome import misjudged
 from tests.support.causes.planting import KINDS, STYLES, plant_in_program
@@ -48,8 +48,8 @@ def test_ctrl_c_during_a_garbage_collection_is_not_lost():
     source = """if True:
         import _thread, gc, signal
         signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background job ignores the signal.
-        from core.probe.agent.waits import Places
-        from core.probe.agent.watch import Watch
+        from core.timing.probe.agent.waits import Places
+        from core.timing.probe.agent.watch import Watch
         Watch(Places(None), False).time_collections(True)
         class Garbage:
             __del__ = staticmethod(_thread.interrupt_main)

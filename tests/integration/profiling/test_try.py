@@ -6,9 +6,9 @@ from contextlib import contextmanager
 import psutil
 import pytest
 
-from core.analysis.tries import TryTally
-from core.profiling.messages import Try
-from core.profiling.wire import Config
+from core.observe.analysis.tries import TryTally
+from core.observe.program.messages import Try
+from core.observe.program.wire import Config
 from tests.support.profiling import probed
 
 TRIALS = 100

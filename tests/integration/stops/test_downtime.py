@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.client.positions.outcomes import fired_stops
+from core.observe.client.positions.outcomes import fired_stops
 from tests.support.agreement.rig import HEALTHY_BARS, PATIENCE_S, steady, trading
 from tests.support.waiting import until
 

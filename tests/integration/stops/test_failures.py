@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from core.venue.rejects import injected_reject
+from core.exchanges.local.rejects import injected_reject
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, RESTS, SOLD, Stage, at_100
 from tests.support.tiers import sized
 from tests.support.waiting import until

@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from core.venue.settings import Injection
+from core.exchanges.local.settings import Injection
 from tests.support.stops.exchange import CANCEL
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, PROMPT_S, RESTS, Situation, Stage
 

@@ -8,11 +8,11 @@ from collections import Counter
 
 import pytest
 
-from core.gateway.doubts import SETTLE_MS
-from core.gateway.placement import Placement
-from core.gateway.sending.kept_first import READING_TIMEOUT_S
-from core.gateway.stops.policy import OWNER_PAUSE_S
-from core.runtime.session.takeover import read_opening
+from core.orders.gateway.doubts import SETTLE_MS
+from core.orders.gateway.placement import Placement
+from core.orders.gateway.sending.kept_first import READING_TIMEOUT_S
+from core.orders.gateway.stops.policy import OWNER_PAUSE_S
+from core.session.store.takeover import read_opening
 from tests.support.stops.exchange import AMEND, CANCEL, PLACE
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, RESTS, SOLD, Situation, Stage, at_100
 from tests.support.waiting import until

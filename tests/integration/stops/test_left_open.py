@@ -10,10 +10,10 @@ from unittest.mock import AsyncMock
 import pytest
 from rich.console import Console
 
-from core.client.link import SwarmLink
 from core.commands.hosts.stop import stop
-from core.runtime.left_stops import read_left_open
-from core.runtime.session import Session
+from core.observe.client.link import SwarmLink
+from core.session.left_stops import read_left_open
+from core.session.store import Session
 from tests.support.agreement.rig import LONG_ABOVE_98, falling, trading
 from tests.support.stops.situation import Stage
 from tests.support.waiting import until
@@ -29,7 +29,7 @@ def stop_as_if_on_several_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
         return []
 
     monkeypatch.setattr(Session, "is_remote", lambda session: True)
-    monkeypatch.setattr("core.client.remote.stop.stop_members", hear_members)
+    monkeypatch.setattr("core.observe.client.remote.stop.stop_members", hear_members)
 
 
 @pytest.mark.parametrize("position", ["open", "closed", "dust"])
@@ -93,7 +93,7 @@ def test_stopping_one_host_says_what_protects_each_position(
             with monkeypatch.context() as patch:
                 patch.setattr(Session, "is_remote", lambda session: True)
                 if others == "run":
-                    patch.setattr("core.runtime.session.stop_session", AsyncMock(return_value=True))
+                    patch.setattr("core.session.store.stop_session", AsyncMock(return_value=True))
                 await stop(swarm.rig.swarm.session, Console(file=output, width=200), local=True)
             printed = capsys.readouterr().err + output.getvalue()
             assert "AAAUSDT: a stop order for 100 at 95 rests at the venue" in printed

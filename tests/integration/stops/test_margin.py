@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from core.gateway.sending.cancel_first import CancelFirst
+from core.orders.gateway.sending.cancel_first import CancelFirst
 from tests.support.stops.situation import BOUGHT, FIRED, Stage
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]

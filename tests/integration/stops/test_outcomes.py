@@ -7,7 +7,7 @@ import math
 
 import pytest
 
-from core.client.stop_notices import stops_at_start
+from core.observe.client.stop_notices import stops_at_start
 from tests.support.status import read_status
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, RESTS, SOLD, Stage, at_100
 from tests.support.waiting import until

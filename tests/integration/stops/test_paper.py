@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from core.client.positions.outcomes import lost_protection
-from core.client.positions.protection import protections
 from core.model.protection import Cover
 from core.model.records import Severity
+from core.observe.client.positions.outcomes import lost_protection
+from core.observe.client.positions.protection import protections
 from tests.support.virtual import daily_swarm as daily
 from tests.support.waiting import until
 

@@ -9,10 +9,10 @@ import asyncio
 
 import pytest
 
-from core.gateway.stops.policy import COUNT_PAUSE_MAX_S
+from core.exchanges.local.order_book import OrderBook
+from core.exchanges.local.stop_orders import match_at_market
 from core.model.protection import StopCause
-from core.venue.order_book import OrderBook
-from core.venue.stop_orders import match_at_market
+from core.orders.gateway.stops.policy import COUNT_PAUSE_MAX_S
 from tests.support.stops.exchange import CANCEL, PLACE, TEST
 from tests.support.stops.situation import BOUGHT, CANCELLED, KEPT, RESTS, SOLD, Situation, Stage, at_100
 from tests.support.waiting import until
@@ -240,7 +240,7 @@ def test_a_stop_order_that_is_triggered_but_cannot_trade_has_fired(stage: Stage)
             await swarm.enter()
             swarm.exchange.position().level_touched()
             stage.patch.setattr(
-                "core.venue.exchange.match_at_market", lambda stop, _: match_at_market(stop, OrderBook())
+                "core.exchanges.local.exchange.match_at_market", lambda stop, _: match_at_market(stop, OrderBook())
             )
             swarm.exchange.move(94, 100)
             await swarm.expect(BOUGHT, "stop 100 at 95: filled 0", SOLD)

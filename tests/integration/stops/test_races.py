@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-from core.gateway.order_desk import OrderDesk
-from core.venue.settings import Injection
+from core.exchanges.local.settings import Injection
+from core.orders.gateway.order_desk import OrderDesk
 from tests.support.stops.exchange import CANCEL, PLACE
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, RESTS, SOLD, Situation, Stage
 

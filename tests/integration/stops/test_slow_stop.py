@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from core.runtime.left_stops import read_left_stops
+from core.session.left_stops import read_left_stops
 from tests.support.agreement.rig import steady, trading
 from tests.support.waiting import until
 

@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
-from core.gateway.doubts import SETTLE_MS
+from core.exchanges.local.rejects import filter_failure
 from core.market.live.quiet_period import AWAKE_S
 from core.model.control_requests import SampleRequest, SampleStep
-from core.runtime.session import GATEWAY_ID
-from core.venue.rejects import filter_failure
+from core.orders.gateway.doubts import SETTLE_MS
+from core.session.store import GATEWAY_ID
 from tests.support.stops.exchange import CANCEL, PLACE
 from tests.support.stops.situation import BOUGHT, CANCELLED, PROMPT_S, RESTS, SOLD, Situation, Stage
 from tests.support.tiers import sized

@@ -11,16 +11,16 @@ from typing import Any
 
 import pytest
 
-from core.accounting.node_book import NodeBook, replay_node
-from core.accounting.verify import verify
+from core.exchanges.local.process import Venue
 from core.model.records import CycleRecord
 from core.node.leader.cycle import CycleRunner
 from core.node.optimistic.byzantine_round import QUICK_CYCLES
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.plans.check import PlanCheck
-from core.runtime.session import Session
+from core.orders.accounting.node_book import NodeBook, replay_node
+from core.orders.accounting.verify import verify
+from core.session.store import Session
 from core.strategy.trader import Trader
-from core.venue.process import Venue
 from tests.support.market.in_turn import flat_market
 from tests.support.paths import REPOSITORY
 from tests.support.processes.books import check_books

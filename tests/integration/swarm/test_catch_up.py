@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.accounting.verify import verify
 from core.commands.swarm.members import add_node, remove_node
 from core.model.node_status import NodeStatus
 from core.model.toggles import Consensus
-from core.runtime.session import Session
+from core.orders.accounting.verify import verify
+from core.session.store import Session
 from tests.support.processes.swarm import RunningSwarm, running, running_swarm
 from tests.support.tiers import sized
 from tests.support.virtual.plugin import real_case

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from core.client.client import attached
 from core.model.conditions import Condition
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
-from core.recorder.process import recording_file
-from core.recorder.recording import SessionRecording
-from core.report.evidence import read_evidence
-from core.runtime.session import SessionError
+from core.observe.client.client import attached
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import SessionRecording
+from core.observe.report.evidence import read_evidence
+from core.session.store import SessionError
 from tests.support.processes.swarm import RunningSwarm, running_session
 from tests.support.status import read_status
 from tests.support.tiers import sized

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from core.client.alerts import alerts
 from core.model.records import VenueState
-from core.runtime.session import Session
+from core.observe.client.alerts import alerts
+from core.session.store import Session
 from tests.support.processes.books import check_books
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until

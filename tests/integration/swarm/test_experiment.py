@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.designs import toggle_design
-from core.analysis.experiment_run import run_experiment
-from core.analysis.interleaved import InterleavedExperiment
-from core.analysis.rhythm import swarm_plan
+from core.observe.analysis.designs import toggle_design
+from core.observe.analysis.experiment_run import run_experiment
+from core.observe.analysis.interleaved import InterleavedExperiment
+from core.observe.analysis.rhythm import swarm_plan
 from tests.support.virtual.swarm import virtual_swarm
 
 WEEKLY = """

@@ -69,7 +69,7 @@ def test_the_swarm_survives_many_seeds(scenario, tmp_path, monkeypatch):
 @pytest.mark.parametrize("behaviour", [ForgesOpinions, ReservesInVain])
 @pytest.mark.full
 def test_the_oracle_notices_a_gateway_that_ignores_opinions(behaviour, tmp_path, monkeypatch):
-    monkeypatch.setattr("core.gateway.order_desk.veto_denials", lambda *arguments, **keywords: {})
+    monkeypatch.setattr("core.orders.gateway.order_desk.veto_denials", lambda *arguments, **keywords: {})
     scenario = Scenario(seed=0, behaviour=behaviour, market=Market.LOCKSTEP, delay_ms=0)
     with pytest.raises(AssertionError, match=LACKS_OPINIONS):
         run_scenario(scenario, tmp_path, monkeypatch)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from core.client.alerts import accused, alerts
-from core.runtime.session import Session
-from core.state.entries import DecisionBatch, decode
+from core.model.state.entries import DecisionBatch, decode
+from core.observe.client.alerts import accused, alerts
+from core.session.store import Session
 from net.messages import EntryKind
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm

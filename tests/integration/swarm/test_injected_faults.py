@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from core.model.records import Fault
-from core.runtime.session import SessionError
+from core.session.store import SessionError
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.module_command import module_command
+from core.session.process.module_command import module_command
 from net.identity import Roster
 
 SETUP = 'ip link set lo up && ip address del 127.0.0.1/8 dev lo && ip -6 address show lo | grep -q ::1 && exec "$@"'

@@ -14,12 +14,12 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.verify import verify
-from core.client.alerts import alerts
 from core.commands.hosts.status import query_status
 from core.model.records import Fault
-from core.runtime.session import sessions_root
-from core.state.signed_changes import FOLDER_LOST, TradingState
+from core.model.state.signed_changes import FOLDER_LOST, TradingState
+from core.observe.client.alerts import alerts
+from core.orders.accounting.verify import verify
+from core.session.store import sessions_root
 from tests.support.market.in_turn import flat_market
 from tests.support.processes.swarm import is_paused, running
 from tests.support.venue.exchange_session import running_exchange

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from core.client.alerts import alerts
-from core.client.margin import margin_of
 from core.model.records import Fault
+from core.observe.client.alerts import alerts
+from core.observe.client.margin import margin_of
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 

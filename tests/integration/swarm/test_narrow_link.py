@@ -7,13 +7,13 @@ from statistics import fmean
 
 import pytest
 
-from core.analysis.adviser import Goal, estimate_gains
-from core.analysis.link_bytes import slowest_link
-from core.analysis.statistics import span_table, under
-from core.analysis.what_if import what_if
 from core.model.conditions import Condition
 from core.model.spans import INDEX
-from core.state import record_timing
+from core.model.state import record_timing
+from core.observe.analysis.adviser import Goal, estimate_gains
+from core.observe.analysis.link_bytes import slowest_link
+from core.observe.analysis.statistics import span_table, under
+from core.observe.analysis.what_if import what_if
 from tests.support.tiers import sized
 from tests.support.virtual.swarm import virtual_swarm
 

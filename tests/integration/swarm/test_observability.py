@@ -16,10 +16,10 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from rich.console import Console
 
-from core.client.otlp_export import export
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import OPTIMISED, Consensus
-from core.tracing.otlp import SpanKind, trace_id
+from core.observe.client.otlp_export import export
+from core.timing.otlp import SpanKind, trace_id
 from tests.released.ports import free_port
 from tests.support.paths import REPOSITORY
 from tests.support.processes.otlp_receiver import Received, otlp_receiver
@@ -68,7 +68,7 @@ async def export_across_a_switch(swarm: RunningSwarm, received: Received) -> int
     def cycles_received() -> int:
         return sum(span.name == ROOT for _, span in received.spans())
 
-    with mock.patch("core.client.otlp_export.time", wraps=time) as clock:
+    with mock.patch("core.observe.client.otlp_export.time", wraps=time) as clock:
         clock.monotonic.return_value = 0.0
         exporting = asyncio.create_task(export(swarm.session, received.url, 4.0, Console(quiet=True)))
         await until(lambda: received.requests["/v1/traces"], 60, "the first traces arrive")

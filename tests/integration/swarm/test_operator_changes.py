@@ -12,9 +12,9 @@ from rich.console import Console
 
 from core.commands.swarm.limits import set_limits, show_limits
 from core.commands.swarm.members import add_node
+from core.model.state.signed_changes import CONSENSUS_OF
 from core.model.toggles import Consensus, Toggles
-from core.runtime.session import Session, SessionError
-from core.state.signed_changes import CONSENSUS_OF
+from core.session.store import Session, SessionError
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.tiers import sized

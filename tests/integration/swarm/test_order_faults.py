@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.verify import verify
-from core.runtime.session import Session
+from core.orders.accounting.verify import verify
+from core.session.store import Session
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 

@@ -10,14 +10,14 @@ from pathlib import Path
 import duckdb
 import pytest
 
-from core.accounting.verify import Finding, verify
-from core.client.client import SwarmClient
-from core.gateway.journal import OrderJournal
-from core.launch.start import StartedSwarm, start_swarm
+from core.commands.launch.start import StartedSwarm, start_swarm
 from core.model.records import OrderState
-from core.recorder.process import recording_file
-from core.runtime.session import Session, create_session, stop_session
-from core.runtime.settings import load_settings
+from core.observe.client.client import SwarmClient
+from core.observe.recorder.process import recording_file
+from core.orders.accounting.verify import Finding, verify
+from core.orders.gateway.journal import OrderJournal
+from core.session.settings import load_settings
+from core.session.store import Session, create_session, stop_session
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import is_paused, process_ids, running
 from tests.support.virtual.plugin import ALSO_REAL

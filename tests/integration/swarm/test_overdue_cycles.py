@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from core.client.alerts import alerts
 from core.model.hangs import HangState
+from core.observe.client.alerts import alerts
 from core.strategy.trader import Trader
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until

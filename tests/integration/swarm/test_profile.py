@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from pyinstrument.session import Session as ProfileSession
 
-from core.analysis.stages import STAGES, plain_name
 from core.model.toggles import BASELINE, OPTIMISED
-from core.tracing.stacks import flame_of_session
+from core.observe.analysis.stages import STAGES, plain_name
+from core.timing.stacks import flame_of_session
 from tests.support.causes import profile_hook
 from tests.support.cycle_profile import times_ms
 from tests.support.processes.swarm import running_swarm

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.session import Session
+from core.session.store import Session
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.client.profile_snapshot import write_spans
 from core.commands.hosts.gather import _gather
-from core.recorder.process import recording_file
-from core.recorder.recording import SessionRecording
-from core.recorder.replay import Replay, write_csv
-from core.report.slow_causes import read_slow_causes
-from core.runtime.hosts.records import Part
-from core.runtime.session import Session
+from core.observe.client.profile_snapshot import write_spans
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import SessionRecording
+from core.observe.recorder.replay import Replay, write_csv
+from core.observe.report.slow_causes import read_slow_causes
+from core.session.hosts.records import Part
+from core.session.store import Session
 from tests.support.processes.swarm import running_swarm
 from tests.support.virtual.stand_ins import RUNNING_MACHINE
 from tests.support.waiting import until

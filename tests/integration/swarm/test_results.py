@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.profit import equity_curve
-from core.launch.run import trading_lines
+from core.commands.launch.run import trading_lines
 from core.model.records import SwarmSnapshot
-from core.report.evidence import read_evidence
-from core.runtime.session import Session
+from core.observe.ledger.profit import equity_curve
+from core.observe.report.evidence import read_evidence
+from core.session.store import Session
 from tests.support.processes.swarm import running_swarm
 from tests.support.virtual.plugin import real_case
 from tests.support.waiting import until

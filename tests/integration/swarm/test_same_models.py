@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from core.model.verification import Verification, refused_leader
-from core.runtime.session import Session
+from core.session.store import Session
 from tests.support.paths import REPOSITORY
 from tests.support.processes.books import check_books
 from tests.support.processes.same_orders import backtest_orders, venue_orders

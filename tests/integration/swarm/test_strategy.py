@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.accounting.verify import verify
 from core.commands.swarm.parameters import parameters_command
-from core.runtime.session import Session, SessionError
+from core.orders.accounting.verify import verify
+from core.session.store import Session, SessionError
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running_swarm
 from tests.support.virtual.plugin import ALSO_REAL

@@ -14,7 +14,7 @@ import pytest
 
 from core.model.records import OrderState, VenueState
 from core.model.toggles import FIELD_OF_KEY, Consensus, differences, in_words, pressed
-from core.runtime.session import Session, running_sessions
+from core.session.store import Session, running_sessions
 from tests.support.market.recordings import closes
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm

@@ -19,16 +19,16 @@ from statistics import median
 import duckdb
 import pytest
 
-from core.accounting.ledger.chain import read_ledger
-from core.accounting.node_book import replay_node
-from core.accounting.verify import verify
 from core.commands.results.export import export_recording
 from core.commands.swarm.trading import is_obeyed
+from core.exchanges.local.events import OrderAccepted, Traded, VenueEvent
 from core.model.records import GatewayRow, OrderState, VenueState
-from core.runtime.consoles import PlainConsole
-from core.runtime.session import Session
-from core.state.signed_changes import TradingState
-from core.venue.events import OrderAccepted, Traded, VenueEvent
+from core.model.state.signed_changes import TradingState
+from core.observe.ledger.chain import read_ledger
+from core.orders.accounting.node_book import replay_node
+from core.orders.accounting.verify import verify
+from core.session.process.consoles import PlainConsole
+from core.session.store import Session
 from tests.support.market.in_turn import EXCHANGE_FLAGS, ROUND_STEPS, STRATEGY, SYMBOLS, flat_market
 from tests.support.processes.books import check_books
 from tests.support.processes.exchange import exchange_process

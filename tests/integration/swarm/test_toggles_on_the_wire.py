@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from core.client.client import SwarmClient
 from core.model.messages import OrderKind, unpack
 from core.model.records import CycleRecord
 from core.model.toggles import OPTIMISED, Consensus, DtwKernel, Serialization, Toggles
 from core.node.opinions import OpinionKind, unwrapped
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID
+from core.observe.client.client import SwarmClient
+from core.session.store import GATEWAY_ID, OPERATOR_ID
 from net.messages import AppendEntries, Application, Channel, Message, Vote
 from net.transport.endpoint import Endpoint
 from net.transport.link import CONTROL_STREAM, ROUND_STREAMS, Link, StreamKind

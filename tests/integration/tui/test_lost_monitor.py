@@ -10,8 +10,8 @@ import sys
 import pytest
 
 from core.node.leader.unattended import CAPTION
-from core.runtime.session import Session, stop_session
-from core.runtime.session.attendance import Attendance
+from core.session.store import Session, stop_session
+from core.session.store.attendance import Attendance
 from tests.support.paths import REPOSITORY
 from tests.support.tui.installed import BOT
 from tests.support.tui.terminal import Terminal

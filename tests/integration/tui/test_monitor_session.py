@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from core.client.client import SwarmClient
 from core.model.toggles import BASELINE, Toggles, pressed
-from core.runtime.session import Session, running_sessions, stop_session
+from core.observe.client.client import SwarmClient
+from core.session.store import Session, running_sessions, stop_session
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import process_ids
 from tests.support.tui.terminal import Terminal

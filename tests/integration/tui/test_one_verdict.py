@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from core.recorder.notify.watch import STANDS_LOOKS, AlertWatch
+from core.observe.recorder.notify.watch import STANDS_LOOKS, AlertWatch
 from tests.support.status import read_status
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until

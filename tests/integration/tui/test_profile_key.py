@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from core.client.profile.files import profile_files
-from core.client.profile.gathered import Gathered
 from core.model.toggles import Consensus
+from core.observe.client.profile.files import profile_files
+from core.observe.client.profile.gathered import Gathered
 from tests.support.tiers import sized
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
@@ -27,8 +27,8 @@ def profiles_begun(monkeypatch: pytest.MonkeyPatch) -> list[object]:
     async def analyse_here(gathered: Gathered) -> dict[str, bytes]:
         return profile_files(gathered)
 
-    monkeypatch.setattr("core.tracing.profile.sampler.get_stack_sampler", lambda: stack_sampler)
-    monkeypatch.setattr("core.client.profile_rendering.analyse_in_child", analyse_here)
+    monkeypatch.setattr("core.timing.profile.sampler.get_stack_sampler", lambda: stack_sampler)
+    monkeypatch.setattr("core.observe.client.profile_rendering.analyse_in_child", analyse_here)
     return begun
 
 

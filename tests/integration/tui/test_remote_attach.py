@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from core.client.client import SwarmClient
-from core.client.place import RemotePlace
 from core.model.messages import Control
 from core.model.records import Fault
+from core.model.state.signed_changes import TradingState
 from core.model.toggles import OPTIMISED
-from core.runtime.session import GATEWAY_ID, SessionError
-from core.state.signed_changes import TradingState
+from core.observe.client.client import SwarmClient
+from core.observe.client.place import RemotePlace
+from core.session.store import GATEWAY_ID, SessionError
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import RunningSwarm, running_swarm

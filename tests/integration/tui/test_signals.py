@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from core.recorder.process import recording_file
-from core.recorder.recording import SessionRecording
-from core.recorder.replay import Replay
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import SessionRecording
+from core.observe.recorder.replay import Replay
 from tests.support.tui.pilot import SIZES, screen_text
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until

@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from core.analysis.results.change import Context
-from core.analysis.results.measures import Figures
-from core.analysis.statistics import by_toggles
-from core.analysis.tour import STEPS, Tour
 from core.model.conditions import Condition
 from core.model.toggles import parse_toggles
+from core.observe.analysis.results.change import Context
+from core.observe.analysis.results.measures import Figures
+from core.observe.analysis.statistics import by_toggles
+from core.observe.analysis.tour import STEPS, Tour
 from tests.support.processes.swarm import running_swarm
 from tests.support.tiers import sized
 from tui.results import ResultTracker

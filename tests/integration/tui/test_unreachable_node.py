@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from core.client.pushes import STALE_AFTER_S
 from core.model.records import Fault
-from core.runtime.endpoints import monitor_transport_settings
-from core.runtime.push_schedule import PUSH_INTERVAL_S
+from core.observe.client.pushes import STALE_AFTER_S
+from core.session.endpoints import monitor_transport_settings
+from core.session.process.push_schedule import PUSH_INTERVAL_S
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import running_swarm
 from tests.support.tiers import sized

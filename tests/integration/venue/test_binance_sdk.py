@@ -12,8 +12,8 @@ import re
 
 import pytest
 
-from core.protocols.websocket import WebSocketConnection
-from core.venue.binance.api import SpotApi
+from core.exchanges.local.binance.api import SpotApi
+from core.exchanges.protocols.websocket import WebSocketConnection
 from tests.support.stops.situation import Stage
 
 pytestmark = [pytest.mark.prove, pytest.mark.peers, pytest.mark.virtual]

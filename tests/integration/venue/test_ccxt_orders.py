@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from core.exchanges.local.process import Venue
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_local import LocalExchange
 from core.market.live.exchange_address import ExchangeAddress
-from core.protocols.credentials import load_credentials
-from core.venue.process import Venue
+from core.session.credentials import load_credentials
 from tests.support.venue.session import running_venue, venue_settings
 from tests.support.waiting import until
 

@@ -13,16 +13,16 @@ from aiohttp.test_utils import RawTestServer
 from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
-from core.gateway.adapters.ccxt.exchange import new_exchange
-from core.gateway.adapters.live_venue import needs_leave, venue_address
-from core.gateway.adapters.preflight_ccxt import ccxt_venue
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.ccxt.exchange import new_exchange
+from core.exchanges.connectors.live_venue import needs_leave, venue_address
+from core.exchanges.connectors.preflight_ccxt import ccxt_venue
+from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live.listing_watch import watch_listings
 from core.market.live.opening import source_for, source_of
 from core.market.live.source import SourceError
-from core.protocols.credentials import Credentials
-from core.runtime.registry.account import account_of
-from core.runtime.settings import ConfigError, load_settings
+from core.session.credentials import Credentials
+from core.session.registry.account import account_of
+from core.session.settings import ConfigError, load_settings
 from tests.support.market.scripted_market import following
 from tests.support.venue.exchange_session import ccxt_client, refuse_other_addresses, running_exchange
 

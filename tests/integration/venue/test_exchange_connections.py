@@ -13,8 +13,8 @@ import pytest
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from core.protocols.credentials import signature
-from core.venue.process import Venue
+from core.exchanges.local.process import Venue
+from core.session.credentials import signature
 from tests.support.venue.exchange_session import keys_of, running_exchange
 
 Work = Callable[[Venue, str], Awaitable[None]]

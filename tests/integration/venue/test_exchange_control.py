@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 from rich.console import Console
 
-from core.runtime.settings import ConfigError
+from core.session.settings import ConfigError
 from tests.support.venue.exchange_session import ccxt_client, keys_of, running_exchange
 from tui.cli.commands import build_parser
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from core.protocols.credentials import load_credentials
-from core.venue.journal import TRADER
-from core.venue.process import Venue
+from core.exchanges.local.journal import TRADER
+from core.exchanges.local.process import Venue
+from core.session.credentials import load_credentials
 from tests.support.processes.own_process import in_own_process
 from tests.support.venue.session import running_venue, venue_settings
 from tests.support.waiting import block_until

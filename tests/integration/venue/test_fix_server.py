@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from core.protocols.credentials import load_credentials
-from core.protocols.fix import connection as fix_connection
-from core.protocols.fix.connection import FixConnection
-from core.protocols.fix.message import Fields, FixMessage
-from core.protocols.fix.session import COMP_ID, FixSession, SessionIdentity, logon_signature
-from core.protocols.fix.store import MessageStore
-from core.venue.journal import TRADER
-from core.venue.process import Venue
+from core.exchanges.local.journal import TRADER
+from core.exchanges.local.process import Venue
+from core.exchanges.protocols.fix import connection as fix_connection
+from core.exchanges.protocols.fix.connection import FixConnection
+from core.exchanges.protocols.fix.message import Fields, FixMessage
+from core.exchanges.protocols.fix.session import COMP_ID, FixSession, SessionIdentity, logon_signature
+from core.exchanges.protocols.fix.store import MessageStore
+from core.session.credentials import load_credentials
 from tests.support.venue.session import HOST, running_venue, venue_settings
 from tests.support.waiting import until
 

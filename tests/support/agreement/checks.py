@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 import pytest
 
+from core.model.state.plan_messages import Objection
 from core.model.verification import Verification
 from core.node.opinions import Opinions
 from core.node.plans.own_plans import OwnPlans
 from core.node.plans.standing import Standing
-from core.state.plan_messages import Objection
 from tests.support.virtual.stand_ins import RUNNING_MACHINE
 
 

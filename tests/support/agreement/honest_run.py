@@ -14,12 +14,12 @@ from random import Random
 
 import pytest
 
+from core.exchanges.local.liquidity import ladder_side
 from core.model.cuts import Cut, cuts_in
 from core.model.instrument_state import Cause
-from core.state.entries import DecisionBatch, ExitBatch, decode
-from core.state.plan_messages import Objection
-from core.state.signed_changes import ParametersChange
-from core.venue.liquidity import ladder_side
+from core.model.state.entries import DecisionBatch, ExitBatch, decode
+from core.model.state.plan_messages import Objection
+from core.model.state.signed_changes import ParametersChange
 from net.consensus.payload_batch import payloads_of
 from tests.support.agreement.checks import PlanChecks, Refused
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, DELIVERY_S, PATIENCE_S, RAFT, Rig, trading
@@ -86,7 +86,7 @@ def run_scenario(scenario: Scenario, folder: Path, patch: pytest.MonkeyPatch, *,
     async def trade() -> None:
         checks = PlanChecks(patch)
         async with trading(folder, patch, closes, STRATEGIES[scenario.strategy], **flags) as rig:
-            patch.setattr("core.venue.exchange.ladder_side", _thin_ladder)
+            patch.setattr("core.exchanges.local.exchange.ladder_side", _thin_ladder)
             await _Trial(scenario, rig, checks).run(bars)
 
     asyncio.run(trade())

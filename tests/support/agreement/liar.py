@@ -17,14 +17,14 @@ import msgspec
 import numpy as np
 import pytest
 
+from core.model.state import entries
+from core.model.state.entries import DecisionBatch, ExitBatch, LateOpinions, OpenDecision, ReportBatch
+from core.model.state.order_messages import Execute, Prepare, PriceExits, ReportsSince
+from core.model.state.plan_messages import StepPlan
 from core.model.toggles import Toggles
 from core.node.agreement import Decided, LeadershipLostError
 from core.node.execution import Fence, GatewayAwayError
 from core.node.node import Node
-from core.state import entries
-from core.state.entries import DecisionBatch, ExitBatch, LateOpinions, OpenDecision, ReportBatch
-from core.state.order_messages import Execute, Prepare, PriceExits, ReportsSince
-from core.state.plan_messages import StepPlan
 from net.consensus.payload_batch import payloads_of
 from net.messages import Application, Channel, ConsensusMessage, Message
 from tests.support.agreement.mutation import mutate

@@ -11,7 +11,7 @@ from random import Random
 import numpy as np
 import pytest
 
-from core.strategy.remembered.codec import decode_values
+from core.model.state.remembered_codec import decode_values
 from tests.support.agreement.checks import PlanChecks
 from tests.support.agreement.liar import Liar, Stage, Trick
 from tests.support.agreement.remembering import write_strategy

@@ -12,10 +12,10 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
+from core.exchanges.local.journal import journal_path
 from core.node.node import Node
-from core.recorder.notify.sender import Alerter
-from core.runtime.session.market import live_market
-from core.venue.journal import journal_path
+from core.observe.recorder.notify.sender import Alerter
+from core.session.store.market import live_market
 from tests.support.chaos.judge import Account, Order, read_accounts, read_orders
 from tests.support.faulty_leader.evidence import Evidence
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices

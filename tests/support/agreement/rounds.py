@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from core.market.live.live_bars import Bar
+from core.model.state.entries import DecisionBatch
 from core.node.node import Node
 from core.node.step_order import batch_in
-from core.state.entries import DecisionBatch
 from net.consensus.payload_batch import payloads_of
 from tests.support.agreement.rig import Rig, steady, trading
 

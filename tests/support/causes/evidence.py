@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from core.probe.agent.waits import Wait
-from core.tracing.causes.critical_path import ProcessRecord
-from core.tracing.causes.evidence import EVENT, EventKind, Excerpt, Interval, Reading
+from core.timing.causes.critical_path import ProcessRecord
+from core.timing.causes.evidence import EVENT, EventKind, Excerpt, Interval, Reading
+from core.timing.probe.agent.waits import Wait
 
 MS = 1_000_000
 

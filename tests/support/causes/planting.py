@@ -22,7 +22,7 @@ from unittest import mock
 
 from core.model.records import Fault, SwarmSnapshot
 from core.model.traced_cycles import CycleCause
-from core.recorder.recording import SessionRecording
+from core.observe.recorder.recording import SessionRecording
 from tests.support.causes.outcome import Outcome
 from tests.support.causes.stalls import Stalls
 from tests.support.processes.swarm import RunningSwarm, running_swarm

@@ -27,12 +27,12 @@ def _before(owner, name, flag, act):
 
 
 def install(folder):
-    import core.launch.process
-    from core.gateway.guard import OrderGuard
+    import core.commands.launch.process
+    from core.orders.gateway.guard import OrderGuard
     from core.strategy.trader import Trader
-    from core.tracing.causes.flight_recorder import FlightRecorder
+    from core.timing.causes.flight_recorder import FlightRecorder
 
-    run = core.launch.process._run
+    run = core.commands.launch.process._run
 
     def run_with_hooks(process, *arguments):
         prefix = os.path.join(folder, process)
@@ -41,4 +41,4 @@ def install(folder):
         _before(FlightRecorder, "synced", f"{prefix}.sync", lambda: time.sleep(COST_S))
         return run(process, *arguments)
 
-    core.launch.process._run = run_with_hooks
+    core.commands.launch.process._run = run_with_hooks

@@ -58,10 +58,10 @@ def before(owner, name, act):
 
 
 def install(folder):
-    import core.launch.process
-    from core.gateway.gateway import OrderGateway
+    import core.commands.launch.process
+    from core.exchanges.local.order_times import OrderTimes
+    from core.orders.gateway.gateway import OrderGateway
     from core.strategy.trader import Trader
-    from core.venue.order_times import OrderTimes
 
     with open(os.path.join(folder, "plan.json"), encoding="utf-8") as file:
         processes = json.load(file)
@@ -76,4 +76,4 @@ def install(folder):
         before(OrderGateway, "send", lambda *_: planter.stall_if_requested("gateway"))
         before(OrderTimes, "order", lambda *_: planter.stall_if_requested("venue"))
 
-    before(core.launch.process, "_run", hook)
+    before(core.commands.launch.process, "_run", hook)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from core.runtime.kernel_compiling import all_compiled
+from core.session.process.kernel_compiling import all_compiled
 from tests.support.chaos.run import Outcome, Plan, run
 from tests.support.hosts.sandbox import in_sandbox
 

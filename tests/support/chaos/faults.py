@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import replace
 
-from core.client.client import SwarmClient
 from core.model.records import Fault as Lie
 from core.model.toggles import Consensus
-from core.runtime.session import SessionError
+from core.observe.client.client import SwarmClient
+from core.session.store import SessionError
 from tests.support.chaos.judge import can_trade
 from tests.support.chaos.schedule import EXCHANGE, GATEWAYS, NODES, Fault, Kind
 from tests.support.hosts.host import EXIT_DAMAGED, RESTART_S, CommandError, Host

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import psutil
 
-from core.accounting.orders.sources import FINAL_STATES, complete_reports, order_sources
-from core.client.alerts import alerts
-from core.client.client import SwarmClient
+from core.observe.client.alerts import alerts
+from core.observe.client.client import SwarmClient
+from core.orders.accounting.orders.sources import FINAL_STATES, complete_reports, order_sources
 from tests.support.chaos import account, judge
 from tests.support.chaos.faults import Faults
 from tests.support.chaos.schedule import Action, Deed, Fault, Kind, action, actions, schedule

@@ -8,14 +8,14 @@ import signal
 from dataclasses import replace
 
 from core.model.messages import OrderKind
+from core.model.state.entries import DecisionBatch, SignedOpinions, decode, encode_late_opinions
+from core.model.state.order_messages import PriceExits
+from core.model.state.plan_messages import Claim
+from core.model.state.remembered import UNCHANGED, digest_of, pack
+from core.model.state.remembered_codec import encode_values
 from core.model.toggles import Toggles
 from core.node.faults import beyond_limits
 from core.node.opinions import OpinionKind
-from core.state.entries import DecisionBatch, SignedOpinions, decode, encode_late_opinions
-from core.state.order_messages import PriceExits
-from core.state.plan_messages import Claim
-from core.state.remembered import UNCHANGED, digest_of, pack
-from core.strategy.remembered.codec import encode_values
 from net.consensus.certificate import entry_digest, signed_bytes
 from net.consensus.payload_batch import contents_of
 from net.messages import Application, CertificateNotice, Channel, Entry, EntryKind, Phase, Propose, Vote

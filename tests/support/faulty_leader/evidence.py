@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from core.gateway.order_desk import OrderDesk
+from core.exchanges.local.journal import journal_path
+from core.model.state.entries import Applied
 from core.node.followers import LogFollower
 from core.node.node import Node
-from core.state.entries import Applied
-from core.venue.journal import journal_path
+from core.orders.gateway.order_desk import OrderDesk
 from net.messages import Committed
 from tests.support.chaos.judge import Order, read_orders
 

@@ -9,11 +9,11 @@ from random import Random
 
 from core.model.messages import OrderKind
 from core.model.proposals import Veto
+from core.model.state.entries import DecisionBatch, SignedOpinions, encode_decisions, opinion_bytes
+from core.model.state.order_messages import Execute
 from core.node.agreement import Decided
 from core.node.faults import Wire
 from core.node.node import Node
-from core.state.entries import DecisionBatch, SignedOpinions, encode_decisions, opinion_bytes
-from core.state.order_messages import Execute
 from net.messages import Application, Channel, Message
 
 OWN_CHECKS = ("_validate", "_may_follow")

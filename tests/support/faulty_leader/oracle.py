@@ -17,8 +17,8 @@ from typing import NamedTuple
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from core.state.entries import DecisionBatch, ExitBatch, SignedOpinions, decode
-from core.state.limits import Limits
+from core.model.state.entries import DecisionBatch, ExitBatch, SignedOpinions, decode
+from core.model.state.limits import Limits
 from net.consensus.payload_batch import payloads_of
 from net.messages import Committed, Mode, Phase
 from tests.support.chaos.judge import Order

@@ -14,8 +14,8 @@ from random import Random
 import pytest
 
 from core.model.proposals import Reason
-from core.state.entries import ExitBatch
-from core.strategy.remembered.codec import decode_values
+from core.model.state.entries import ExitBatch
+from core.model.state.remembered_codec import decode_values
 from net.consensus.payload_batch import payloads_of
 from net.messages import Committed
 from tests.support.chaos import judge

@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable
 from pathlib import Path
 
+from core.exchanges.local.process import Venue
 from core.model.orders import OrderRequest
 from core.model.records import OrderState as S
-from core.venue.process import Venue
 from tests.support.venue.session import (
     Trader,
     port_of,

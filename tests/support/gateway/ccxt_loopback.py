@@ -17,10 +17,10 @@ from unittest import mock
 import ccxt.pro
 from aiohttp import web
 
-from core.gateway.adapters.ccxt import connector as connector_module
-from core.gateway.adapters.ccxt.connector import CcxtConnector
-from core.gateway.adapters.ccxt.exchange import new_exchange
-from core.gateway.connector import Answer, VenueUpdate
+from core.exchanges.connectors.ccxt import connector as connector_module
+from core.exchanges.connectors.ccxt.connector import CcxtConnector
+from core.exchanges.connectors.ccxt.exchange import new_exchange
+from core.exchanges.connectors.connector import Answer, VenueUpdate
 from core.model.orders import OrderRequest
 from tests.support.gateway.ccxt_offline import Heard, Offline, answer, offline, request
 

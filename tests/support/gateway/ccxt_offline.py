@@ -23,15 +23,15 @@ from urllib.parse import parse_qsl, urlsplit
 
 import aiohttp
 
-from core.gateway.adapters.ccxt import connector as connector_module
-from core.gateway.adapters.ccxt.connector import CcxtConnector
-from core.gateway.adapters.ccxt.exchange import CcxtVenue, new_exchange
-from core.gateway.adapters.ccxt.order_ids import SAME_API, WAYS, id_there
-from core.gateway.connector import Answer, VenueUpdate
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.ccxt import connector as connector_module
+from core.exchanges.connectors.ccxt.connector import CcxtConnector
+from core.exchanges.connectors.ccxt.exchange import CcxtVenue, new_exchange
+from core.exchanges.connectors.ccxt.order_ids import SAME_API, WAYS, id_there
+from core.exchanges.connectors.connector import Answer, VenueUpdate
+from core.exchanges.connectors.settings import GatewaySettings
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.scale import MarketScale
-from core.protocols.credentials import Credentials
+from core.session.credentials import Credentials
 from tests.support.gateway.ccxt_forms import EXCHANGES
 from tests.support.gateway.ccxt_forms.form import Fill, Form, Holding, Order, Row, Selection
 from tests.support.gateway.ccxt_pages import page_of

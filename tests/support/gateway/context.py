@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from core.gateway.context import GatewayContext
-from core.gateway.monitors import MonitorFeed
-from core.market.spec import MarketSpec
-from core.state.cash import USUAL_FEE_PPM
+from core.model.market.spec import MarketSpec
+from core.model.state.cash import USUAL_FEE_PPM
+from core.orders.gateway.context import GatewayContext
+from core.orders.gateway.monitors import MonitorFeed
 
 
 def make_feed(wire: Any, spec: MarketSpec, market_ns: Callable[[int], int] = lambda step: 0) -> MonitorFeed:

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from nacl.signing import SigningKey
 
-from core.gateway.guard import OrderGuard
-from core.market.spec import Instrument, MarketSpec
+from core.model.market.spec import Instrument, MarketSpec
 from core.model.proposals import Side, Veto
 from core.model.scale import MarketScale
+from core.model.state.entries import DecisionBatch, encode_decisions
 from core.model.toggles import Serialization
-from core.state.entries import DecisionBatch, encode_decisions
+from core.orders.gateway.guard import OrderGuard
 from net.consensus.certificate import entry_digest, epoch_context, leader_word_bytes, signed_bytes
 from net.consensus.membership import all_voters
 from net.messages import Certificate, Committed, Entry, EntryKind, Mode, Phase

@@ -7,13 +7,13 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
 
-from core.gateway.context import SwarmLink
-from core.gateway.in_force import LimitsGate, TradingGate
-from core.gateway.kill_switch import KillSwitch
 from core.model.messages import Control, application, unpack
 from core.model.records import Severity
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID
-from core.state.signed_changes import LimitsChange, TradingChange, encode_change, sign_limits
+from core.model.state.signed_changes import LimitsChange, TradingChange, encode_change, sign_limits
+from core.orders.gateway.context import SwarmLink
+from core.orders.gateway.in_force import LimitsGate, TradingGate
+from core.orders.gateway.kill_switch import KillSwitch
+from core.session.store import GATEWAY_ID, OPERATOR_ID
 from net.consensus.payload_batch import encode_payloads
 from net.messages import Application, Channel, Committed, CommittedEntries, EntryKind, Mode
 from net.wire.codec import encode

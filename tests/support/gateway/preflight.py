@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.settings import Settings, load_settings
+from core.session.settings import Settings, load_settings
 from tests.support.gateway.scripted_exchange import KEYS, ScriptedExchange
 
 

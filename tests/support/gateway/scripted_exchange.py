@@ -15,9 +15,9 @@ from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.datastructures import Headers
 from websockets.http11 import Request, Response
 
-from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.settings import GatewaySettings
-from core.protocols.credentials import Credentials
+from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.exchanges.connectors.settings import GatewaySettings
+from core.session.credentials import Credentials
 from tests.support.gateway.fake_connector import INSTRUMENTS, SCALE
 
 HOST = "127.0.0.1"

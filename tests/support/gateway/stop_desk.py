@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from core.gateway.connector import (
+from core.exchanges.connectors.connector import (
     Answer,
     Balances,
     ConnectorError,
@@ -22,8 +22,8 @@ from core.gateway.connector import (
 from core.model.orders import Order, OrderRequest
 from core.model.proposals import Side
 from core.model.records import OrderState
+from core.model.state.entries import ExitBatch, encode_decisions, encode_exits
 from core.model.toggles import Serialization
-from core.state.entries import ExitBatch, encode_decisions, encode_exits
 from tests.support.gateway.fake_connector import FakeConnector, run_gateway
 from tests.support.gateway.guard import byzantine
 from tests.support.gateway.order_desk import LEADER, Desk

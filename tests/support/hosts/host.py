@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 from platformdirs import user_cache_path
 
-from core.runtime.module_command import ONE_THREAD
-from core.runtime.process_care import EXIT_STOPPED
+from core.session.process.module_command import ONE_THREAD
+from core.session.process.process_care import EXIT_STOPPED
 from tests.support.hosts import launcher
 from tests.support.hosts.network import Network, run
 from tests.support.hosts.sandbox import libfaketime

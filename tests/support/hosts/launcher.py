@@ -19,20 +19,20 @@ CLONE_NEWUTS = 0x04000000
 CLONE_NEWNET = 0x40000000
 PRELOADED = (
     "tui.cli.commands",
-    "core.launch.process",
-    "core.client.client",
-    "core.recorder.process",
-    "core.gateway.process",
-    "core.gateway.adapters.binance.connector",
+    "core.commands.launch.process",
+    "core.observe.client.client",
+    "core.observe.recorder.process",
+    "core.orders.gateway.process",
+    "core.exchanges.connectors.binance.connector",
     "core.node.node",
-    "core.venue.process",
+    "core.exchanges.local.process",
 )
 
 
 def preload() -> None:
     """Prepare the fork server."""
-    from core.runtime.kernel_compiling import KernelSwitch, all_compiled
-    from core.runtime.process_care import tune_garbage_collection
+    from core.session.process.kernel_compiling import KernelSwitch, all_compiled
+    from core.session.process.process_care import tune_garbage_collection
 
     # Under libfaketime 0.9.10, the system call behind `time.sleep` fails with EINVAL.
     time.sleep = lambda seconds: select.select([], [], [], seconds)

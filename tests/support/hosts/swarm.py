@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
 
-from core.runtime.session import Session
+from core.session.store import Session
 from tests.support.hosts.host import CommandError, Host
 from tests.support.hosts.market import Exchange
 from tests.support.hosts.network import Network

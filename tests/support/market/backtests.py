@@ -8,9 +8,9 @@ from typing import Any
 
 import numpy as np
 
-from core.backtest.engine import Backtester
-from core.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
-from core.runtime.settings import load_settings
+from core.commands.backtest.engine import Backtester
+from core.commands.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
+from core.session.settings import load_settings
 from core.strategy.api import Market, Strategy
 
 FIRST_DAY = np.datetime64("2020-01-01")

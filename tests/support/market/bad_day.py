@@ -15,7 +15,7 @@ from core.market.live.listing_watch import ListingWatch, read_listings
 from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.source import BarTeller, Listing, OpenedBar, Page, SourceError, UnknownSymbolError
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 
 SYMBOLS = ("AAA", "BBB")
 HISTORY_ROWS = 400

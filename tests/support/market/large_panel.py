@@ -18,7 +18,7 @@ LIMITED: Final = f"""
 import resource
 from pathlib import Path
 from core.market.files import partition
-from core.strategy.mining import clustering, partitions
+from core.strategy.patterns.mining import clustering, partitions
 from kernels.warm import KERNELS
 for kernel in KERNELS:
     if kernel.name in ("dtw_batch", "dtw_topk", "dtw_topk_short"):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from core.market.live.live_market import LiveMarket
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 
 TRADED = Instruments(("AAA", "BBB"), 0.0, 0.0, (0.01, 0.0001), (0.001, 0.1), (1, 1))
 START_MS = 1_800_000_000_000

@@ -10,7 +10,7 @@ from typing import Any
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.live_market import LiveMarket
 from core.market.live.source import BarTeller, BookTeller, Listing, OpenedBar, Page, SourceError
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 
 TRADED = Instruments(("AAA", "BBB"), 1.0, 1.0)
 STEP_MS = 1_000

@@ -11,7 +11,7 @@ from core.market.depth import DepthEvents
 from core.market.events import Bars, Events, MarketData, PanelEvents, Quotes, TickEvents, Trades
 from core.market.feed import Feed
 from core.market.layout import layout_of
-from core.market.spec import Instrument, MarketSpec
+from core.model.market.spec import Instrument, MarketSpec
 
 Observation = dict[str, NDArray[np.float64]]
 

@@ -17,7 +17,7 @@ from core.market.live.fits.windows import FitWindows
 from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.source import MarketSource, SourceError
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 
 TRADED = Instruments(("AAA", "BBB"), 0.01, 1.0)
 NOWHERE = "http://127.0.0.1:1"

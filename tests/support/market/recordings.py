@@ -13,8 +13,8 @@ from typing import Any
 import duckdb
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.load import load_market
+from core.model.market.errors import MarketDataError
 from tests.support.paths import REPOSITORY
 
 CAPTURE_DIRECTORY = REPOSITORY.parent / "shared" / "data" / "tests-only"

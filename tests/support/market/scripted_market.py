@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from aiohttp import web
 
 from core.market.live.source import OpenedBar
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 from tests.support.waiting import until
 
 TRADED = Instruments(("BTCUSDT",), 0.01, 0.001)

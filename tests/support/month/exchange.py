@@ -5,9 +5,9 @@ from __future__ import annotations
 import socket
 from decimal import Decimal
 
-from core.protocols.credentials import load_or_create_credentials
-from core.venue.journal import TRADER
-from core.venue.process import Venue
+from core.exchanges.local.journal import TRADER
+from core.exchanges.local.process import Venue
+from core.session.credentials import load_or_create_credentials
 from tests.support.month.judge import Fill, StopOrder
 from tests.support.virtual.network import Network, StreamServer, VirtualSocket
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial
 
-from core.client.flatten import flatten, what_remains
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.client.flatten import flatten, what_remains
 from tests.support.month.judge import LOT, SALE_S_MAX, Stops
 from tests.support.month.owner import Owner
 from tests.support.month.prices import ASSETS, Move

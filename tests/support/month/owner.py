@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.session.market import live_market
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.session.store.market import live_market
 from tests.support.month.exchange import ExchangeSide
 from tests.support.month.judge import SALE_S_MAX, PositionJudge, Stops
 from tests.support.month.prices import ASSETS, Prices

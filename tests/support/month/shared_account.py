@@ -19,12 +19,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from core.client.alerts import Alert
-from core.gateway.connector import ConnectorError
-from core.recorder.notify.sender import Alerter
-from core.runtime.waiting import wait_until
-from core.state.signed_changes import TradingState
-from core.venue.journal import journal_path
+from core.exchanges.connectors.connector import ConnectorError
+from core.exchanges.local.journal import journal_path
+from core.model.state.signed_changes import TradingState
+from core.observe.client.alerts import Alert
+from core.observe.recorder.notify.sender import Alerter
+from core.session.process.waiting import wait_until
 from tests.support.agreement.rig import BYZANTINE, HEALTHY_BARS, RAFT, Rig, steady, trading
 from tests.support.month.shared_judge import SharedAccountJudge
 from tests.support.stops.exchange import Requests
@@ -276,7 +276,7 @@ class SharedAccount:
 async def play_month(folder: Path, patch: pytest.MonkeyPatch, *, seed: int, rounds: int) -> SharedAccountJudge:
     """Play the rounds, and return the judge. A broken promise raises AssertionError, with the story."""
     # The pauses between stop orders must pass during a leap in time, as they would in a real minute.
-    patch.setattr("core.gateway.stops.keeper.time", SimpleNamespace(monotonic=time.time))
+    patch.setattr("core.orders.gateway.stops.keeper.time", SimpleNamespace(monotonic=time.time))
     chance = random.Random(seed)
     closes = write_closes(chance, rounds)
     targets = folder / "targets.json"

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from core.model.protection import Cover
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
 from tests.support.month.incidents import (
     Incident,
     lose_power_during_a_cycle,

@@ -6,12 +6,12 @@ from collections import Counter
 from contextlib import suppress
 from itertools import chain
 
-from core.accounting.node_book import NodeBook, replay_node
-from core.accounting.verify import verify
-from core.gateway.guard import GuardError, requests_in
-from core.runtime.session import Session
-from core.venue.events import OrderAccepted, Traded
-from core.venue.journal import journal_path, read_events
+from core.exchanges.local.events import OrderAccepted, Traded
+from core.exchanges.local.journal import journal_path, read_events
+from core.orders.accounting.node_book import NodeBook, replay_node
+from core.orders.accounting.verify import verify
+from core.orders.gateway.guard import GuardError, requests_in
+from core.session.store import Session
 from net.consensus.membership import majority
 from net.consensus.payload_batch import payloads_of
 

@@ -12,8 +12,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from core.venue.events import VenueEvent
-from core.venue.journal import journal_path, read_events
+from core.exchanges.local.events import VenueEvent
+from core.exchanges.local.journal import journal_path, read_events
 
 
 @dataclass(frozen=True)

@@ -11,16 +11,16 @@ from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
-from core.accounting.node_book import replay_node
-from core.client.client import SwarmClient
 from core.commands.hosts.admitting import admit
 from core.commands.hosts.founding import found, invite
 from core.commands.hosts.joining import accept, ask_to_join, own_names
-from core.runtime.hosts.invitation import decode_invitation
-from core.runtime.hosts.request import JoinRequest, decode_request
-from core.runtime.session import Session, free_udp_ports
-from core.state.signed_changes import TradingState
-from core.venue.events import OrderAccepted, Traded, VenueEvent
+from core.exchanges.local.events import OrderAccepted, Traded, VenueEvent
+from core.model.state.signed_changes import TradingState
+from core.observe.client.client import SwarmClient
+from core.orders.accounting.node_book import replay_node
+from core.session.hosts.invitation import decode_invitation
+from core.session.hosts.request import JoinRequest, decode_request
+from core.session.store import Session, free_udp_ports
 from tests.support.market.in_turn import EXCHANGE_FLAGS, STRATEGY, flat_market
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
 from tests.support.tiers import sized

@@ -10,9 +10,9 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from core.market.spec import Instruments
-from core.runtime.session import Session, create_session
-from core.runtime.settings import Settings
+from core.model.market.spec import Instruments
+from core.session.settings import Settings
+from core.session.store import Session, create_session
 from net.storage.files import PRIVATE, replace_file
 
 
@@ -45,4 +45,4 @@ def idle_process(*words: object, is_leader: bool = False, **environment: str) ->
 
 
 def idle_member(directory: Path, **environment: str) -> contextlib.AbstractContextManager[subprocess.Popen[bytes]]:
-    return idle_process("-m", "core.launch.process", "gateway", directory, **environment)
+    return idle_process("-m", "core.commands.launch.process", "gateway", directory, **environment)

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from core.runtime.session import Session
+from core.session.store import Session
 from tests.support.paths import REPOSITORY
 
 COMMITS = {5: "36c91ca0", 6: "d9ad9309", 7: "32748b16"}

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from core.backtest.engine import Backtester
-from core.backtest.outcome import FillRule
-from core.backtest.period import Period
+from core.commands.backtest.engine import Backtester
+from core.commands.backtest.outcome import FillRule
+from core.commands.backtest.period import Period
+from core.exchanges.local.events import OrderAccepted, StepAdvanced, Traded
+from core.exchanges.local.journal import journal_path, read_events
 from core.model.proposals import Reason
-from core.runtime.session import Session
-from core.runtime.settings import load_settings
-from core.venue.events import OrderAccepted, StepAdvanced, Traded
-from core.venue.journal import journal_path, read_events
+from core.session.settings import load_settings
+from core.session.store import Session
 
 TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_lots", "value_quanta", "fee_quanta")
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from core.launch.supervisor import Supervisor
-from core.runtime.session import Session, SupervisorStatus
-from core.runtime.settings import load_settings, write_settings
+from core.commands.launch.supervisor import Supervisor
+from core.session.settings import load_settings, write_settings
+from core.session.store import Session, SupervisorStatus
 
 NODE = """#!/bin/sh
-# python -m core.launch.process NAME DIRECTORY
+# python -m core.commands.launch.process NAME DIRECTORY
 {body}
 """
 OBEYS = "echo ready; exec cat"
@@ -25,8 +25,8 @@ def supervised(folder: Path, monkeypatch: pytest.MonkeyPatch, body: str) -> tupl
     script = folder / "node.sh"
     script.write_text(NODE.format(body=body), encoding="utf-8")
     script.chmod(0o700)
-    monkeypatch.setattr("core.launch.supervisor.sys.executable", str(script))
-    monkeypatch.setattr("core.launch.supervisor.GATEWAY_BACK_S", 0.0)
+    monkeypatch.setattr("core.commands.launch.supervisor.sys.executable", str(script))
+    monkeypatch.setattr("core.commands.launch.supervisor.GATEWAY_BACK_S", 0.0)
     supervisor = Supervisor(session, settings)
     supervisor._ready = True
     return session, supervisor

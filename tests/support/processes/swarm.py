@@ -15,16 +15,16 @@ from pathlib import Path
 
 import psutil
 
-from core.client.client import SwarmClient
-from core.launch.start import start_swarm
-from core.launch.supervisor import QUICK_DEATH_S, QUICK_DEATHS_MAX
+from core.commands.launch.start import start_swarm
+from core.commands.launch.supervisor import QUICK_DEATH_S, QUICK_DEATHS_MAX
 from core.model.phase import RunState
 from core.model.records import SwarmSnapshot
+from core.model.state.signed_changes import TradingState
 from core.model.toggles import FIELD_OF_KEY
-from core.runtime.kernel_compiling import all_compiled, compile_in_subprocess
-from core.runtime.session import Session, create_session, stop_session
-from core.runtime.settings import load_settings
-from core.state.signed_changes import TradingState
+from core.observe.client.client import SwarmClient
+from core.session.process.kernel_compiling import all_compiled, compile_in_subprocess
+from core.session.settings import load_settings
+from core.session.store import Session, create_session, stop_session
 from tests.support.waiting import until
 
 BACK = ["d", "d", "d", *(key for key in reversed(FIELD_OF_KEY) if key != "d")]

@@ -68,7 +68,7 @@ def _virtual_webhook() -> Iterator[Webhook]:
         hook.requests.append(Request(request.get_method(), request.selector, Message(), body, 200, time.monotonic()))
         return io.BytesIO()
 
-    with mock.patch("core.recorder.notify.webhooks.open_request", accept):
+    with mock.patch("core.observe.recorder.notify.webhooks.open_request", accept):
         yield hook
 
 

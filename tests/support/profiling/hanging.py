@@ -12,9 +12,9 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from core.profiling import wire
-from core.profiling.observation import Observation
-from core.profiling.plan import Plan
+from core.observe.program import wire
+from core.observe.program.observation import Observation
+from core.observe.program.plan import Plan
 
 TIMEOUT_S = 60.0
 _HEAD = """\

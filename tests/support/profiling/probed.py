@@ -15,9 +15,9 @@ from functools import cache
 from pathlib import Path
 from typing import TypeVar
 
-from core.probe import probe
-from core.profiling.messages import Closed, Cycle, Cycles, Message, Span
-from core.profiling.wire import Config, Listener, Program
+from core.observe.program.messages import Closed, Cycle, Cycles, Message, Span
+from core.observe.program.wire import Config, Listener, Program
+from core.timing.probe import probe
 from tests.support.waiting import block_until
 
 PYTHON = os.environ.get("TRADETUI_TEST_PYTHON", sys.executable)

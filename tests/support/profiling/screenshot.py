@@ -12,10 +12,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from core.profiling.collector import Collector
-from core.profiling.monitors.source import ProgramSource
-from core.profiling.plan import Plan
-from core.profiling.session import create_program_session, log_file, log_tail
+from core.observe.program.collector import Collector
+from core.observe.program.monitors.source import ProgramSource
+from core.observe.program.plan import Plan
+from core.observe.program.session import create_program_session, log_file, log_tail
 from tests.support.hosts.sandbox import in_sandbox
 from tests.support.paths import REPOSITORY
 from tests.support.profiling.known_programs import FREQTRADE, FREQTRADE_TRY, environment_of, freqtrade_market

@@ -12,8 +12,8 @@ from core.model.loop import Span, SpanTree
 from core.model.program import Slowdown
 from core.model.records import program_cycle
 from core.model.toggles import BASELINE, Toggles
-from core.profiling.slowdowns.gauges import Gauges
-from core.profiling.slowdowns.stages import SlowdownWatch
+from core.observe.program.slowdowns.gauges import Gauges
+from core.observe.program.slowdowns.stages import SlowdownWatch
 
 TREE = SpanTree((Span("step"), Span("fetch", "step"), Span("signals", "step"), Span("score", "signals")))
 

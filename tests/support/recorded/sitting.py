@@ -20,7 +20,7 @@ from core.model.messages import cycle_from_dict, cycle_to_dict
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import NAMES
-from core.recorder.recording import pack_snapshot, snapshot_from_dict
+from core.observe.recorder.recording import pack_snapshot, snapshot_from_dict
 from tests.support.processes.swarm import running_swarm
 
 ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")

@@ -9,14 +9,14 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from core.report.comparison import CYCLES_KEPT, ROWS, load_series
+from core.observe.report.comparison import CYCLES_KEPT, ROWS, load_series
 
 RECORDING = Path(__file__).with_name("spans.npz")
 STRETCH_CYCLES = 10
 
 
 def recorded_own_ms() -> NDArray[np.float64]:
-    """float64 (cycles, rows), ms, in the order of `core.report.comparison.ROWS`, in time order."""
+    """float64 (cycles, rows), ms, in the order of `core.observe.report.comparison.ROWS`, in time order."""
     with np.load(RECORDING) as recording:
         own_ms = np.asarray(recording["own_ms"], np.float64)
     # Spans that are newer than the recording took no time. They come before the last row, `untimed`.

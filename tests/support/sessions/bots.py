@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from core.market.live.live_market import parse_market
-from core.market.spec import Instruments
-from core.runtime.registry.index import register
-from core.runtime.session import Session, create_session, sessions_root
-from core.runtime.session.request import write_request
-from core.runtime.settings import load_settings
+from core.model.market.spec import Instruments
+from core.session.registry.index import register
+from core.session.settings import load_settings
+from core.session.store import Session, create_session, sessions_root
+from core.session.store.request import write_request
 
 
 def bot_session(name: str, **flags: object) -> Session:

@@ -7,16 +7,16 @@ from dataclasses import replace
 
 import numpy as np
 
-from core.analysis.designs import pair_design
-from core.analysis.experiment_log import ExperimentState, state_of
-from core.analysis.interleaved import (
-    InterleavedExperiment,
-)
-from core.analysis.what_if import Projection
 from core.model.order_times import OrderTimes
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, NAMES
 from core.model.toggles import BASELINE, Toggles
+from core.observe.analysis.designs import pair_design
+from core.observe.analysis.experiment_log import ExperimentState, state_of
+from core.observe.analysis.interleaved import (
+    InterleavedExperiment,
+)
+from core.observe.analysis.what_if import Projection
 
 BATCHED = replace(BASELINE, batching=True)
 DESIGN = pair_design(BASELINE, BATCHED)

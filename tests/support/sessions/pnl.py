@@ -8,7 +8,7 @@ from typing import Any
 
 from rich.console import Console
 
-from core.runtime.session import Session
+from core.session.store import Session
 from tui.cli.commands import build_parser
 
 

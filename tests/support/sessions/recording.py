@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from core.model.records import OrderRow, SwarmSnapshot
-from core.recorder.process import Recorder
-from core.recorder.recording import (
+from core.observe.recorder.process import Recorder
+from core.observe.recorder.recording import (
     SessionRecording,
 )
 from tests.support.tui.fixtures import FakeSession

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.session import Session, SupervisorStatus
+from core.session.store import Session, SupervisorStatus
 
 
 def session_that_runs(directory: Path, monkeypatch: pytest.MonkeyPatch, looks: int | None = None) -> Session:
@@ -15,5 +15,5 @@ def session_that_runs(directory: Path, monkeypatch: pytest.MonkeyPatch, looks: i
     directory.mkdir(exist_ok=True)
     session, looked = Session(directory), count(1)
     session.write_swarm(SupervisorStatus(1, 0, "running", True))
-    monkeypatch.setattr("core.runtime.session.directory.is_alive", lambda *_: looks is None or next(looked) <= looks)
+    monkeypatch.setattr("core.session.store.directory.is_alive", lambda *_: looks is None or next(looked) <= looks)
     return session

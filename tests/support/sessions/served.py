@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from core.model.messages import Control, GatewayReport, Telemetry, application, report_message
-from core.runtime.hosts.service import MemberService
-from core.runtime.session import GATEWAY_ID, Session
+from core.session.hosts.service import MemberService
+from core.session.store import GATEWAY_ID, Session
 from net.identity import Identity
 from net.messages import Application, Channel, Message
 from net.transport.endpoint import Endpoint
@@ -89,7 +89,7 @@ def served(
 ) -> Iterator[ServedSwarm]:
     """Run these members in a thread. Every session then counts as spread, although all addresses are loopback."""
     monkeypatch.setattr(Session, "is_spread", lambda self: True)
-    monkeypatch.setattr("core.client.link.REACH_S", 4.0 if names == MEMBERS else 1.0)
+    monkeypatch.setattr("core.observe.client.link.REACH_S", 4.0 if names == MEMBERS else 1.0)
     swarm, loop = ServedSwarm(), asyncio.new_event_loop()
     for name in names:
         swarm.members[name] = ServedMember(host_of(session, name), name, swarm.stopped)

@@ -19,8 +19,8 @@ from urllib.parse import urlsplit
 
 from rich.console import Console
 
-from core.client.client import SwarmClient
-from core.runtime.session import Session, stop_session
+from core.observe.client.client import SwarmClient
+from core.session.store import Session, stop_session
 from core.strategy.trial.check import TrialResult
 from tests.released.write_resumable import EXCHANGE_ARGUMENTS, FOLDER, ORIGIN
 from tests.support.venue.exchange_session import running_exchange

@@ -9,7 +9,7 @@ from pathlib import Path
 import duckdb
 
 from core.model.traced_cycles import PROGRAM, CycleCause, Segment, StageCall, TracedCycle, Verdict
-from core.recorder.recording import SessionRecording
+from core.observe.recorder.recording import SessionRecording
 from tests.support.program import FakeProgram
 
 USUAL_MS = 10.0

@@ -11,9 +11,7 @@ from nacl.signing import SigningKey
 from core.model.proposals import Side
 from core.model.records import OrderState
 from core.model.rules import NEWEST_RULES
-from core.model.toggles import Serialization
-from core.runtime.session import GATEWAY_ID
-from core.state.entries import (
+from core.model.state.entries import (
     REPORT_DTYPE,
     REPORT_STATES,
     Applied,
@@ -23,8 +21,10 @@ from core.state.entries import (
     opinion_bytes,
     report_bytes,
 )
-from core.state.generations import NONCE_BYTES, sign_candidacy
-from core.state.handover import Handover, decode_handover, encode_handover
+from core.model.state.generations import NONCE_BYTES, sign_candidacy
+from core.model.state.handover import Handover, decode_handover, encode_handover
+from core.model.toggles import Serialization
+from core.session.store import GATEWAY_ID
 from tests.support.state.machine import KEYS, committed, encoded, judged, make_state, proposals
 
 STANDBY_ID = GATEWAY_ID + 1

@@ -9,9 +9,9 @@ import numpy as np
 
 from core.model.proposals import Side, Veto
 from core.model.records import OrderState
+from core.model.state.entries import REPORT_DTYPE, REPORT_STATES, ReportBatch, encode_decisions, encode_reports
+from core.model.state.machine import SwarmState
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization
-from core.state.entries import REPORT_DTYPE, REPORT_STATES, ReportBatch, encode_decisions, encode_reports
-from core.state.machine import SwarmState
 from net.consensus.certificate import entry_digest, signed_bytes
 from net.consensus.epoch import SwitchOrder, encode_switch
 from net.consensus.membership import Member, Membership

@@ -9,22 +9,22 @@ import numpy as np
 from nacl.signing import SigningKey
 from numpy.typing import NDArray
 
-from core.market.spec import Instrument, MarketSpec
+from core.model.market.spec import Instrument, MarketSpec
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Reason, Side, Veto
 from core.model.rules import NEWEST_RULES
-from core.model.toggles import Serialization, Toggles
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID
-from core.runtime.settings import Settings
-from core.state.entries import (
+from core.model.state.entries import (
     DecisionBatch,
     SignedOpinions,
     encode_decisions,
     encode_toggle_change,
     opinion_bytes,
 )
-from core.state.genesis import genesis_state
-from core.state.machine import SwarmState
-from core.state.signed_changes import sign_toggles
+from core.model.state.machine import SwarmState
+from core.model.state.signed_changes import sign_toggles
+from core.model.toggles import Serialization, Toggles
+from core.session.genesis import genesis_state
+from core.session.settings import Settings
+from core.session.store import GATEWAY_ID, OPERATOR_ID
 from net.consensus.epoch import first_epoch, sign_change
 from net.consensus.membership import Membership
 from net.identity import Roster, RosterEntry

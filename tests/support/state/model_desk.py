@@ -14,8 +14,8 @@ import numpy as np
 from core.market.events import MarketData
 from core.market.live.live_bars import LiveBars
 from core.model.node_status import FitStatus, StrategyStatus
-from core.runtime.settings import Settings
-from core.runtime.strategy_source import strategy_source
+from core.session.settings import Settings
+from core.session.strategy_source import strategy_source
 from core.strategy.computation import Computation
 from core.strategy.trader import Trader
 from tests.support.state.trader import DATA, consult_at, state_of

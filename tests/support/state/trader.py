@@ -9,19 +9,19 @@ import numpy as np
 
 from core.market.load import load_market
 from core.model.rules import NEWEST_RULES
+from core.model.state.generations import Generations
+from core.model.state.limits import limits_for_equity
+from core.model.state.portfolio import Portfolio
+from core.model.state.position_tracks import PositionTracks
+from core.model.state.remembered import RememberedValues
+from core.model.state.shortfalls import Shortfalls
+from core.model.state.signed_changes import TradingState
+from core.model.state.stops import StopOrders
+from core.model.state.venue_rules import VenueRules
 from core.model.toggles import BASELINE, DtwKernel
-from core.runtime.settings import Settings
-from core.state.generations import Generations
-from core.state.limits import limits_for_equity
-from core.state.portfolio import Portfolio
-from core.state.position_tracks import PositionTracks
-from core.state.remembered import RememberedValues
-from core.state.shortfalls import Shortfalls
-from core.state.signed_changes import TradingState
-from core.state.stops import StopOrders
-from core.state.venue_rules import VenueRules
+from core.session.settings import Settings
 from core.strategy.trader import Trader
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 
 DATA = load_market("us-stocks")
 CASH = 10**12

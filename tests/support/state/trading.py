@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from nacl.signing import SigningKey
 
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID
-from core.state.machine import SwarmState
-from core.state.signed_changes import TradingChange, TradingState, sign_trading
+from core.model.state.machine import SwarmState
+from core.model.state.signed_changes import TradingChange, TradingState, sign_trading
+from core.session.store import GATEWAY_ID, OPERATOR_ID
 from tests.support.state.machine import KEYS, make_state
 
 ACTIVE, REDUCING, HALTED = TradingState.ACTIVE, TradingState.REDUCING, TradingState.HALTED

@@ -1,7 +1,7 @@
 """Checks an encoded payload against a state."""
 
-from core.state.entries import PayloadError, decode
-from core.state.machine import SwarmState
+from core.model.state.entries import PayloadError, decode
+from core.model.state.machine import SwarmState
 
 
 def content_is_valid(state: SwarmState, payload: bytes, *, signatures: bool) -> bool:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from decimal import Decimal
 
 from core.model.orders.rules import InstrumentRules
-from core.runtime.session import GATEWAY_ID
-from core.state.entries import Applied, encode_rules_update
-from core.state.machine import SwarmState
-from core.state.venue_rules import RulesUpdate
+from core.model.state.entries import Applied, encode_rules_update
+from core.model.state.machine import SwarmState
+from core.model.state.venue_rules import RulesUpdate
+from core.session.store import GATEWAY_ID
 from tests.support.state.generations import signer
 from tests.support.state.machine import committed
 

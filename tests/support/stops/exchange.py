@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from core.venue.binance.api import SpotApi
-from core.venue.process import Venue
-from core.venue.rejects import VenueReject
+from core.exchanges.local.binance.api import SpotApi
+from core.exchanges.local.process import Venue
+from core.exchanges.local.rejects import VenueReject
 from tests.support.stops.judge import Order, Position, StopJudge
 
 PLACE = "order.place"

@@ -19,9 +19,9 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from core.accounting.verify import verify
-from core.runtime.session import Session
-from core.venue.journal import journal_path
+from core.exchanges.local.journal import journal_path
+from core.orders.accounting.verify import verify
+from core.session.store import Session
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, RAFT, Closes, Rig, trading
 from tests.support.status import read_status
 from tests.support.stops.exchange import JudgedExchange, Requests
@@ -187,7 +187,7 @@ class Stage:
 
     def move_stops_at_once(self) -> None:
         """Let a tighter stop replace the resting order without the usual interval, which would be costly idle time."""
-        self.patch.setattr("core.gateway.stops.policy.MOVE_INTERVAL_S", 0.0)
+        self.patch.setattr("core.orders.gateway.stops.policy.MOVE_INTERVAL_S", 0.0)
 
     @contextlib.asynccontextmanager
     async def situation(

@@ -5,7 +5,7 @@ import importlib.util
 import sys
 from pathlib import Path
 
-_FILE = Path(__file__).parents[3] / "core" / "probe" / "trial.py"
+_FILE = Path(__file__).parents[3] / "core" / "timing" / "probe" / "trial.py"
 _spec = importlib.util.spec_from_file_location("_tradetui_trial", _FILE, submodule_search_locations=[str(_FILE.parent)])
 trial = sys.modules[_spec.name] = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(trial)

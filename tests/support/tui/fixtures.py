@@ -15,8 +15,6 @@ from pathlib import Path
 
 import numpy as np
 
-from core.client.client import TradingAnswer
-from core.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
 from core.model.book_ladder import BookLadder, LadderLevel
 from core.model.conditions import Condition
 from core.model.node_status import Accusation, LogEnd, NodeStatus, PeerLink, PeerNews
@@ -38,12 +36,14 @@ from core.model.records import (
     VenueState,
 )
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
+from core.model.state.signed_changes import TradingState
 from core.model.toggles import BASELINE, FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.model.trade_changes import ChangeCount
 from core.model.verification import Verification
-from core.state.signed_changes import TradingState
-from core.tracing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
-from core.tracing.rounds.model import MeasuredRounds
+from core.observe.client.client import TradingAnswer
+from core.observe.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
+from core.timing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
+from core.timing.rounds.model import MeasuredRounds
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
 from tests.support.cycle_profile import files_of

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from core.model.records import GatewayRow, SwarmSnapshot
-from core.runtime.session import GATEWAY_ID
+from core.session.store import GATEWAY_ID
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tui.app import MonitorApp
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from rich.cells import cell_len
 
-from core.analysis.interleaved import InterleavedExperiment
+from core.observe.analysis.interleaved import InterleavedExperiment
 from tests.support.tui import fixtures
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tui.app import MonitorApp

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from core.model.toggles import Consensus, Toggles
-from core.tracing.rounds.model import Lane, LaneState, MessageKind, Quorum, Round, RoundMessage, RoundWork, WorkKind
+from core.timing.rounds.model import Lane, LaneState, MessageKind, Quorum, Round, RoundMessage, RoundWork, WorkKind
 from net.consensus.membership import byzantine_quorum
 
 _CHECK = (MessageKind.CHECK_REQUEST, WorkKind.CHECK, MessageKind.OPINION)

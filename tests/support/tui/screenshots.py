@@ -27,11 +27,11 @@ import resvg_py
 from PIL import Image
 from textual.pilot import Pilot
 
-from core.accounting.bot_results import LedgerReader
-from core.analysis.tour import STEPS
-from core.client.alerts import Topic
 from core.model.traced_cycles import slowest
-from core.runtime.session import Session
+from core.observe.analysis.tour import STEPS
+from core.observe.client.alerts import Topic
+from core.observe.ledger.bot_results import LedgerReader
+from core.session.store import Session
 from tests.support.pages import SCREENSHOTS, used_screenshots
 from tests.support.processes.browser import browser_page
 from tests.support.processes.swarm import process_ids, running_swarm

@@ -6,9 +6,9 @@ from collections import Counter, deque
 from collections.abc import Sequence
 from statistics import median
 
-from core.analysis.statistics import newer_than
 from core.model.records import CycleRecord
 from core.model.traced_cycles import PROGRAM, CycleCause, Segment, StageCall, TracedCycle, Verdict, worth_keeping
+from core.observe.analysis.statistics import newer_than
 
 MS = 1_000_000
 USUAL_INTERVAL_NS = 2_000 * MS

@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from core.exchanges.local.binance.api import ApiSession, SpotApi
+from core.exchanges.local.exchange import Exchange
+from core.exchanges.local.settings import ExchangeSettings
 from core.model.scale import MarketScale
-from core.protocols.credentials import (
+from core.session.credentials import (
     Credentials,
     signature,
 )
-from core.venue.binance.api import ApiSession, SpotApi
-from core.venue.exchange import Exchange
-from core.venue.settings import ExchangeSettings
 
 NOW = 1_700_000_000_000
 KEYS = Credentials("key", "secret")

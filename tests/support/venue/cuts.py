@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from core.gateway.release import VenueUnavailable
 from core.model.records import OrderState as S
+from core.orders.gateway.release import VenueUnavailable
 from tests.support.gateway.sending import send
 from tests.support.venue.session import HOST, Trader, authority, entry
 

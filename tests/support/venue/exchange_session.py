@@ -10,11 +10,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from core.commands.exchange import load_exchange_market, open_exchange
+from core.exchanges.local.process import Venue
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_local import LocalExchange
 from core.market.live.exchange_address import parse_address
-from core.protocols.credentials import Credentials, load_credentials
-from core.venue.process import Venue
+from core.session.credentials import Credentials, load_credentials
 from tui.cli.commands import build_parser
 
 

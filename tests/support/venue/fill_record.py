@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from core.exchanges.local.events import OrderAccepted, Traded
+from core.exchanges.local.journal import journal_path, read_events
 from core.model.records import CycleRecord
-from core.runtime.session import Session
-from core.venue.events import OrderAccepted, Traded
-from core.venue.journal import journal_path, read_events
+from core.session.store import Session
 
 
 def venue_events(session: Session) -> list:

@@ -14,7 +14,7 @@ import pytest
 
 quickfix = pytest.importorskip("quickfix", reason="quickfix-py has wheels for Linux up to Python 3.12 only")
 
-from core.protocols.fix.session import COMP_ID, logon_signature  # noqa: E402
+from core.exchanges.protocols.fix.session import COMP_ID, logon_signature  # noqa: E402
 from tests.support.waiting import block_until  # noqa: E402
 
 TIMEOUT_S = 15.0

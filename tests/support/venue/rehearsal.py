@@ -11,9 +11,9 @@ from urllib.parse import urlencode
 import pytest
 
 from core.commands.exchange import open_exchange
+from core.exchanges.local import clock
+from core.exchanges.local.binance.rest import RestRequest
 from core.market.events import MarketData
-from core.venue import clock
-from core.venue.binance.rest import RestRequest
 from tests.support.market.tape import NOW, panel
 from tests.support.venue.exchange_session import keys_of
 from tui.cli.commands import build_parser

@@ -16,14 +16,14 @@ from unittest import mock
 
 from rich.console import Console
 
-from core.client.client import SwarmClient
+from core.commands.launch.start import StartedSwarm, start_swarm
 from core.commands.swarm.starting import start_bot
-from core.gateway.adapters.preflight import ExchangeLook
-from core.launch.start import StartedSwarm, start_swarm
-from core.runtime.session import Session, stop_session
-from core.runtime.settings import Settings, load_settings
+from core.exchanges.connectors.preflight import ExchangeLook
+from core.exchanges.local.process import Venue
+from core.observe.client.client import SwarmClient
+from core.session.settings import Settings, load_settings
+from core.session.store import Session, stop_session
 from core.strategy.trial.check import TrialResult
-from core.venue.process import Venue
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.virtual.stand_ins import RUNNING_MACHINE
 from tests.support.virtual.swarm import VirtualSwarm
@@ -66,7 +66,7 @@ class VirtualAccount:
 
     async def create(self, **flags: object) -> Session:
         """Create a session as `start` does, but let its swarm never come up."""
-        with mock.patch("core.launch.start.start_swarm"):
+        with mock.patch("core.commands.launch.start.start_swarm"):
             return await self._new_session(flags)
 
     async def repeat(self, *, fresh: bool = False, **flags: object) -> VirtualSwarm:
@@ -152,7 +152,9 @@ class VirtualAccount:
 
 def trial_results(results: Iterable[TrialResult]) -> contextlib.AbstractContextManager[object]:
     """Within the block, each trial of a strategy starts no process, and has the next of `results`."""
-    return mock.patch("core.launch.preflight.Trial", return_value=mock.Mock(finish=mock.Mock(side_effect=results)))
+    return mock.patch(
+        "core.commands.launch.preflight.Trial", return_value=mock.Mock(finish=mock.Mock(side_effect=results))
+    )
 
 
 def overlaps_allowed() -> contextlib.AbstractContextManager[object]:

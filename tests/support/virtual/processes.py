@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, TextIO
 
 from core.market.live.quiet_period import QUIET, QuietPeriod
-from core.runtime.hosts.health import HEALTH, Health
+from core.session.hosts.health import HEALTH, Health
 from net.known_signatures import KNOWN_SIGNATURES, KnownSignatures
 
 

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
-from core.client.client import SwarmClient
-from core.runtime.session import Session
-from core.runtime.session.market import live_market
+from core.observe.client.client import SwarmClient
+from core.session.store import Session
+from core.session.store.market import live_market
 from tests.support.processes.swarm import RunningSwarm, attached_to_new_processes, new_session, process_ids
 from tests.support.virtual.machine import VirtualMachine
 from tests.support.virtual.stand_ins import RUNNING_MACHINE

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.designs import chosen_design
 from core.model.toggles import BASELINE, OPTIMISED, DtwKernel, pressed
+from core.observe.analysis.designs import chosen_design
 from tests.support.sessions.interleaved import BATCHED, ended, record, with_late_fills
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.dialogs.new_code import PlainPythonDialog

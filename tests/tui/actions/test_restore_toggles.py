@@ -9,11 +9,11 @@ from typing import NoReturn
 
 import pytest
 
-import core.analysis.experiment_run
+import core.observe.analysis.experiment_run
 import tui.app
-from core.analysis.experiment_run import put_back
-from core.client.profile_snapshot import PairDiff
 from core.model.toggles import BASELINE, OPTIMISED, Toggles, pressed
+from core.observe.analysis.experiment_run import put_back
+from core.observe.client.profile_snapshot import PairDiff
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import SIZES, play, settle
 from tui.app import MonitorApp
@@ -82,8 +82,8 @@ async def start(app: MonitorApp, client: Swarm, pilot, keys: tuple[str, ...]) ->
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(core.analysis.experiment_run, "PUT_BACK_S", 0.1)
-    monkeypatch.setattr(core.analysis.experiment_run, "PUT_BACK_AGAIN_S", 0.05)
+    monkeypatch.setattr(core.observe.analysis.experiment_run, "PUT_BACK_S", 0.1)
+    monkeypatch.setattr(core.observe.analysis.experiment_run, "PUT_BACK_AGAIN_S", 0.05)
 
 
 EXPERIMENT, PAIR = ("a", "b", "enter"), ("2", "e")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import tui
-from core.probe import probe
 from core.public import tradetui
+from core.timing.probe import probe
 from tui.cli.api_reference import api_page
 
 

@@ -21,9 +21,9 @@ from core.commands import keys
 from core.commands.research.risk import market_of
 from core.commands.session_argument import named_session, newest_session, running_session, session_directory
 from core.commands.usage.completion import SHELLS, script
-from core.runtime.consoles import ResultsConsole, print_error, remarks
-from core.runtime.session import Session, SessionError, create_session
-from core.runtime.settings import load_settings
+from core.session.process.consoles import ResultsConsole, print_error, remarks
+from core.session.settings import load_settings
+from core.session.store import Session, SessionError, create_session
 from net.identity import ROLES
 from tests.support.command_line import said
 from tests.support.sessions.running import session_that_runs
@@ -148,7 +148,7 @@ def test_text_from_outside_is_shown_as_it_is(
 
 def test_what_a_process_writes_to_its_log_is_plain() -> None:
     program = (
-        "import sys; from core.runtime.plain_text import write_plain_errors as plain; plain(); plain();"
+        "import sys; from core.model.text.plain_text import write_plain_errors as plain; plain(); plain();"
         "print('a\\x1b[2Jb', file=sys.stderr); raise ValueError('c\\x1b]0;d\\x07')"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
@@ -287,7 +287,7 @@ def test_the_version_is_that_of_the_installed_package(
 def test_of_several_swarms_the_one_that_is_taken_is_named(
     sessions: list[Session], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("core.runtime.session.finding.running_sessions", lambda: sessions[::-1])
+    monkeypatch.setattr("core.session.store.finding.running_sessions", lambda: sessions[::-1])
     assert running_session(None) == sessions[1]
     assert f"session {sessions[1].directory.name}, the newest of 2" in capsys.readouterr().err
 

@@ -9,9 +9,9 @@ import sys
 
 import pytest
 
+from core.commands.launch import early_supervisor
 from core.commands.usage.overview import COMMANDS, overview
-from core.launch import early_supervisor
-from core.runtime.session import Session, stop_session
+from core.session.store import Session, stop_session
 from tests.support.paths import REPOSITORY
 from tests.support.processes.diarist import complete_diaries, write_diarist
 from tests.support.processes.hash_seed import hash_of
@@ -38,7 +38,7 @@ main()
         pytest.param(
             "backtest --strategy docs/examples/moving_averages.py --from 2022-01-01",
             "textual aioquic aiohttp websockets qh3 uvloop pyinstrument cryptography.x509 "
-            "core.node core.gateway core.client core.recorder",
+            "core.node core.orders.gateway core.observe.client core.observe.recorder",
             marks=pytest.mark.slow,
         ),
         pytest.param("run --cycles 1", "textual numba aiohttp", marks=pytest.mark.swarm),
@@ -80,7 +80,8 @@ def test_the_monitor_draws_its_first_frame_without_the_code_of_the_members(tmp_p
     collects_garbage, *imported = (tmp_path / "first_frame.txt").read_text(encoding="utf-8").split()
     unwanted = (
         "numba llvmlite aiohttp websockets ccxt pyinstrument feedparser textual_serve "
-        "core.node core.gateway.process core.venue.process core.recorder.process core.backtest core.bench"
+        "core.node core.orders.gateway.process core.exchanges.local.process"
+        " core.observe.recorder.process core.commands.backtest core.lab.bench"
     )
     assert "textual" in imported
     assert set(imported) & set(unwanted.split()) == set()

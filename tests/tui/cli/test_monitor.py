@@ -12,14 +12,14 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from rich.console import Console
 
-import core.launch.start
+import core.commands.launch.start
 import tui.cli.commands
 import tui.cli.monitor
 import tui.cli.serve
-from core.client.place import RemotePlace
 from core.model.records import Severity
-from core.runtime.session import GATEWAY_ID, Session, SessionError, create_session
-from core.runtime.settings import load_settings
+from core.observe.client.place import RemotePlace
+from core.session.settings import load_settings
+from core.session.store import GATEWAY_ID, Session, SessionError, create_session
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.sessions.bots import bot_session
 from tests.support.sessions.running import session_that_runs
@@ -46,15 +46,15 @@ def shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
     shown = Shown()
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
 
-    def start(settings: object, *, session: Session, **_: object) -> core.launch.start.StartedSwarm:
+    def start(settings: object, *, session: Session, **_: object) -> core.commands.launch.start.StartedSwarm:
         shown.started.append(session.directory)
-        return core.launch.start.StartedSwarm(session, Mock())
+        return core.commands.launch.start.StartedSwarm(session, Mock())
 
     async def show(session: Session, opening: Any) -> tuple[bool, None]:
         shown.monitor = asdict(opening) | {"directory": session.directory}
         return False, None
 
-    monkeypatch.setattr(core.launch.start, "start_swarm", start)
+    monkeypatch.setattr(core.commands.launch.start, "start_swarm", start)
     monkeypatch.setattr(tui.cli.monitor, "_show", show)
     return shown
 
@@ -158,7 +158,7 @@ def test_who_leaves_is_told_how_to_come_back(
     shown.command("--session", elsewhere.directory)
     place = f"'{elsewhere.directory}'"
     assert f"`tradetui attach {place}` shows it again, `tradetui stop {place}` ends it" in shown.said.getvalue()
-    monkeypatch.setattr("core.runtime.session.directory.is_alive", lambda *_: False)
+    monkeypatch.setattr("core.session.store.directory.is_alive", lambda *_: False)
     shown.command("attach", elsewhere.directory)
     assert shown.said.getvalue().endswith(f"a place is no longer running; `tradetui attach {place}` starts it again\n")
 
@@ -235,7 +235,7 @@ def test_a_stopped_session_whose_recording_is_gone_is_not_started(
 
 def test_ctrl_c_during_the_start_stops_the_swarm(shown: Shown, session: Session, monkeypatch) -> None:
     stop = AsyncMock()
-    monkeypatch.setattr("core.runtime.registry.stranded.stop_swarm", stop)
+    monkeypatch.setattr("core.session.registry.stranded.stop_swarm", stop)
     monkeypatch.setattr(tui.cli.monitor, "_show", Mock(side_effect=KeyboardInterrupt))
     shown.command("attach", "--session", session.directory)
     stop.assert_awaited_once()

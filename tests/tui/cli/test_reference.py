@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from core.commands.settings_flags import SETTINGS_FLAGS, flags_of
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser
 from tui.cli.reference import bench_page, monitor_page, reference

@@ -14,10 +14,10 @@ from aiohttp.test_utils import TestClient, TestServer
 from rich.console import Console
 from textual_serve.server import Server
 
-from core.client.place import LocalPlace
-from core.runtime.session import create_session
-from core.runtime.settings import ConfigError, load_settings
-from core.runtime.settings.editing import write_changes
+from core.observe.client.place import LocalPlace
+from core.session.settings import ConfigError, load_settings
+from core.session.settings.editing import write_changes
+from core.session.store import create_session
 from tests.support.sessions.running import session_that_runs
 from tui.cli.commands import build_parser
 

@@ -11,9 +11,9 @@ from textual import events
 from textual.widgets import Input
 
 from core.commands.usage.setting_groups import grouped_settings
-from core.runtime.settings import Settings, load_settings, read_settings, write_settings
-from core.runtime.settings.editing import settings_of
-from core.runtime.settings.sources import read_toml
+from core.session.settings import Settings, load_settings, read_settings, write_settings
+from core.session.settings.editing import settings_of
+from core.session.settings.sources import read_toml
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp

@@ -9,10 +9,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from core.analysis.stages import plain_name
 from core.model.orders.history import DeniedDecision
 from core.model.records import EventRow, OrderState, Severity
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.analysis.stages import plain_name
 from tests.support.tui.fixtures import HISTORY, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, screen_text, settle
 from tui.dialogs.experiment import ExperimentDialog

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from core.runtime.web_origin import parse_proxies
+from core.session.process.web_origin import parse_proxies
 from tui.web.access import Access
 
 LOOPBACK, ALL = "127.0.0.1", "0.0.0.0"

@@ -9,7 +9,7 @@ import pytest
 from textual.widgets import OptionList, Static
 
 from core.model.records import EventRow, Severity
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tui.app import MonitorApp
 from tui.web.privacy import PAGE_SETTINGS

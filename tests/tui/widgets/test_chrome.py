@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.client.alerts import Alert
-from core.client.place import LocalPlace
 from core.model.conditions import Condition
 from core.model.node_status import StrategyStatus
 from core.model.records import Severity
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.client.alerts import Alert
+from core.observe.client.place import LocalPlace
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.view import ViewBuilder
@@ -92,9 +92,9 @@ def test_banners_keep_their_remedy_at_80_columns(count):
 
 @pytest.mark.parametrize("others", [0, 3])
 def test_the_banner_of_a_crash_says_that_positions_stay_open_whatever_the_path(monkeypatch, others):
-    monkeypatch.setattr("core.client.place.is_alive", lambda *arguments: False)
-    monkeypatch.setattr("core.client.place.full_disk", lambda folder: "")
-    monkeypatch.setattr("core.client.place.SUPERVISOR_START_S", 0.0)
+    monkeypatch.setattr("core.observe.client.place.is_alive", lambda *arguments: False)
+    monkeypatch.setattr("core.observe.client.place.full_disk", lambda folder: "")
+    monkeypatch.setattr("core.observe.client.place.SUPERVISOR_START_S", 0.0)
     for length in (5, 17, 18, 28, 70):
         session = Mock(directory=Path("s" * length), is_remote=lambda: False, read_events=lambda offset: ([], 0))
         view = view_with(phase=LocalPlace(session, read_only=True).read_news().phase)

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.designs import chosen_design, default_sides
-from core.analysis.experiment_log import from_dict, to_dict
-from core.analysis.interleaved import InterleavedExperiment
-from core.analysis.overload import OVERLOAD_CAPTION
 from core.model.loop import swarm_loop
 from core.model.spans import NAMES, PARENT, ROOT
 from core.model.toggles import OPTIMISED
+from core.observe.analysis.designs import chosen_design, default_sides
+from core.observe.analysis.experiment_log import from_dict, to_dict
+from core.observe.analysis.interleaved import InterleavedExperiment
+from core.observe.analysis.overload import OVERLOAD_CAPTION
 from tests.support.sessions.interleaved import DESIGN, ended, record
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle

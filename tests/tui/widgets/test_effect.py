@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.verdict.means import SideTimes, compare
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.spans import INDEX
 from core.model.toggles import parse_toggles
+from core.observe.analysis.verdict.means import SideTimes, compare
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode

@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.adviser import Goal, Suggestion
-from core.analysis.order_path import path_of
-from core.analysis.stages import Group
 from core.model.hangs import Hang
 from core.model.toggles import OPTIMISED, parse_toggles
 from core.model.traced_cycles import CycleCause
+from core.observe.analysis.adviser import Goal, Suggestion
+from core.observe.analysis.order_path import path_of
+from core.observe.analysis.stages import Group
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode

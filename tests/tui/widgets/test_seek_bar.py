@@ -9,9 +9,9 @@ import pytest
 
 from core.model.records import EventRow, Severity
 from core.model.toggles import OPTIMISED
-from core.recorder.process import recording_file
-from core.recorder.recording import Moment, SessionRecording
-from core.recorder.replay import Replay
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import Moment, SessionRecording
+from core.observe.recorder.replay import Replay
 from tests.support.recorded.sitting import load
 from tests.support.sessions.recorded import recorded_session
 from tests.support.tui.pilot import SIZES, settle

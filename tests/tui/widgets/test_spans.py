@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from core.analysis.stages import plain_name
 from core.model.loop import UNTIMED, Span, SpanTree
 from core.model.spans import INDEX, NAMES
+from core.observe.analysis.stages import plain_name
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.spans import SpansPanel

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.model.node_status import MarketStatus
-from core.tracing.profile.messages import profiled_cycles_text
+from core.timing.profile.messages import profiled_cycles_text
 from tests.support.tui.fixtures import FakeSession
 from tui.trackers import History, _missing_cycles
 from tui.view import ViewBuilder

@@ -99,9 +99,9 @@ def test_a_starting_swarm_reports_damage_that_another_process_found(tmp_path: Pa
     python("from kernels import cache; cache.remove_damaged()", tmp_path)
     start = f"""
 from pathlib import Path
-from core.launch.system_warnings import report_damaged_cache
-from core.runtime.session import create_session
-from core.runtime.settings import Settings
+from core.commands.launch.system_warnings import report_damaged_cache
+from core.session.store import create_session
+from core.session.settings import Settings
 from kernels.warm import compile_all
 session = create_session(Settings(), Path({str(tmp_path / "session")!r}))
 report_damaged_cache(session)

@@ -14,7 +14,7 @@ from rich.console import Console
 
 from core.commands.research.risk import show_risk
 from core.market.load import load_market
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 from core.strategy.pattern_stage import GPU_CAPTION
 from core.strategy.trader import Trader
 from kernels.dtw_batch import library_distances_batch, pack_patterns
@@ -40,9 +40,9 @@ TRADED = """
 import asyncio
 from pathlib import Path
 import numpy as np
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 from core.market.load import load_market
-from core.tracing.tracer import CycleTracer
+from core.timing.tracer import CycleTracer
 from core.model.toggles import DtwKernel
 from core.strategy.pattern_stage import GPU_CAPTION
 from core.strategy.trader import Trader

@@ -10,7 +10,7 @@ import pytest
 from core.strategy.agents import all_votes, channel_place, price_votes, situation_vectors
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import agent_inputs
-from core.strategy.memory import Trajectories, record_of_side, verdict
+from core.strategy.memory.bank import Trajectories, record_of_side, verdict
 from core.strategy.patterns.library import forecast_from_neighbours
 from kernels import readiness
 from kernels.indicator_table import Column, indicator_table

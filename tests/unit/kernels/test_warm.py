@@ -60,7 +60,7 @@ def test_every_kernel_is_compiled_and_reported(kernels: tuple[Kernel, ...]) -> N
 def test_their_names_are_known_without_loading_numba(home: Path) -> None:
     assert tuple(kernel.name for kernel in KERNELS) == TRADING
     code = (
-        "import sys, core.launch.supervisor; from core.runtime.kernel_compiling import all_compiled;"
+        "import sys, core.commands.launch.supervisor; from core.session.process.kernel_compiling import all_compiled;"
         "print(all_compiled(), 'numba' in sys.modules)"
     )
     assert python(code, environment(home)) == "False False"
@@ -68,7 +68,8 @@ def test_their_names_are_known_without_loading_numba(home: Path) -> None:
 
 @pytest.mark.slow
 def test_the_command_that_starts_a_swarm_does_not_load_numba(home: Path) -> None:
-    code = "import sys, core.launch.run; from core.launch.start import check_data; from core.runtime.settings import *;"
+    code = "import sys, core.commands.launch.run; from core.commands.launch.start import check_data;"
+    code += " from core.session.settings import *;"
     code += "check_data(load_settings()); print('numba' in sys.modules)"
     assert python(code, environment(home)) == "False"
 

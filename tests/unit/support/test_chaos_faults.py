@@ -6,7 +6,7 @@ import asyncio
 from types import SimpleNamespace
 
 from core.model.records import Fault as Lie
-from core.runtime.session import SessionError
+from core.session.store import SessionError
 from tests.support.chaos.faults import Faults
 from tests.support.chaos.schedule import Fault, Kind
 from tests.support.simulation.virtual_network import run_virtually

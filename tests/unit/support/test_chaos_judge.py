@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from core.venue.events import AccountOpened, CashMoved, Credited, OrderAccepted, Traded
-from core.venue.journal import VenueJournal
+from core.exchanges.local.events import AccountOpened, CashMoved, Credited, OrderAccepted, Traded
+from core.exchanges.local.journal import VenueJournal
 from tests.support.chaos import judge
 from tests.support.chaos.judge import Account, Books, Limits, Order
 

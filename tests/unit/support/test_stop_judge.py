@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from core.venue.events import AccountOpened, OrderAccepted, OrderEnded, Traded, VenueEvent
-from core.venue.journal import VenueJournal
+from core.exchanges.local.events import AccountOpened, OrderAccepted, OrderEnded, Traded, VenueEvent
+from core.exchanges.local.journal import VenueJournal
 from tests.support.stops.judge import StopJudge
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rich.cells import cell_len
 
-from core.runtime.plain_text import duration
+from core.model.text.plain_text import duration
 from tui.widgets.panel import Part, Row, fit
 
 _TIME_CELLS = 11

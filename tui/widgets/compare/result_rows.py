@@ -9,12 +9,12 @@ from typing import Final
 
 from rich.cells import cell_len
 
-from core.analysis.results.table import ResultRow
-from core.analysis.stages import Group
 from core.model.loop import function_of
-from core.report.results.document import row_values
-from core.report.results.row_text import ResultWords, basis_text, gain_text, harm_of, is_overloaded, times_text
-from core.runtime.plain_text import plain
+from core.model.text.plain_text import plain
+from core.observe.analysis.results.table import ResultRow
+from core.observe.analysis.stages import Group
+from core.observe.report.results.document import row_values
+from core.observe.report.results.row_text import ResultWords, basis_text, gain_text, harm_of, is_overloaded, times_text
 from tui.widgets.columns import DrawnColumn, drawn_only, item_row, saved_only
 from tui.widgets.panel import EMPTY, Part, Row, fit, row_cells
 from tui.widgets.table import Value

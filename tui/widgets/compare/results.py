@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
-from core.analysis.adviser import untried
-from core.analysis.results.change import UNDISTURBED
-from core.analysis.results.measures import Basis
-from core.analysis.results.table import ResultRow, Results, ResultTable
-from core.report.results.row_text import FACTORIAL_NOTE, TITLE, ResultWords, context_text
+from core.observe.analysis.adviser import untried
+from core.observe.analysis.results.change import UNDISTURBED
+from core.observe.analysis.results.measures import Basis
+from core.observe.analysis.results.table import ResultRow, Results, ResultTable
+from core.observe.report.results.row_text import FACTORIAL_NOTE, TITLE, ResultWords, context_text
 from tui.view import View
 from tui.widgets.columns import header_row, set_columns
 from tui.widgets.compare.result_rows import ResultRows

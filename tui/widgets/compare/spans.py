@@ -7,16 +7,16 @@ from functools import partial
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from core.analysis.changed_spans import changed_spans, main_changes
-from core.analysis.interleaved import Result, SpanResult
-from core.analysis.ratios import ratio_text
-from core.analysis.statistics import OWN_PARENT
-from core.analysis.what_if import amdahl, is_sequential
 from core.model.loop import UNTIMED, Loop, SpanTree
 from core.model.spans import DEPTH, INDEX
+from core.model.text.plain_text import duration
 from core.model.toggles import Toggles, differences
-from core.report.experiment_words import interval_line, reach_of
-from core.runtime.plain_text import duration
+from core.observe.analysis.changed_spans import changed_spans, main_changes
+from core.observe.analysis.interleaved import Result, SpanResult
+from core.observe.analysis.ratios import ratio_text
+from core.observe.analysis.statistics import OWN_PARENT
+from core.observe.analysis.what_if import amdahl, is_sequential
+from core.observe.report.experiment_words import interval_line, reach_of
 from tui.figures import milliseconds, shortened
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, item_row, saved_only, set_columns, table_rows

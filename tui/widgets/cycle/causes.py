@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from core.analysis.slow_cycles import CAUSE_NAMES, sentence, untraced_sentence
+from core.model.text.plain_text import duration
 from core.model.traced_cycles import CycleCause
-from core.runtime.plain_text import duration
+from core.observe.analysis.slow_cycles import CAUSE_NAMES, sentence, untraced_sentence
 from tui.figures import clock
 from tui.view import View
 from tui.widgets.cycle.lanes import STYLE_CLASSES, needs_letters, symbol

@@ -9,8 +9,8 @@ from typing import Final
 
 from textual.widget import Widget
 
-from core.analysis.slow_cycles import CAUSE_NAMES
 from core.model.traced_cycles import CycleCause, Segment
+from core.observe.analysis.slow_cycles import CAUSE_NAMES
 from tui.widgets.panel import Part, Row
 
 SYMBOLS: Final = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import Final, NamedTuple
 
-from core.analysis.order_path import OrderPath, path_of
-from core.analysis.slow_cycles import detection_limits, record_of
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.traced_cycles import TracedCycle
+from core.observe.analysis.order_path import OrderPath, path_of
+from core.observe.analysis.slow_cycles import detection_limits, record_of
 
 WINDOW_NS_MIN: Final = 20_000
 

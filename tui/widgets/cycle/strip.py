@@ -9,9 +9,9 @@ from typing import Final
 
 from textual import events
 
-from core.client.hangs.description import hang_headline
 from core.model.hangs import HangState
-from core.runtime.plain_text import duration
+from core.model.text.plain_text import duration
+from core.observe.client.hangs.description import hang_headline
 from tui.figures import sparkline
 from tui.view import View
 from tui.widgets.cycle.selection import CycleSelection

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from core.accounting.bot_results import BotResults
-from core.formats import format_amount
-from core.runtime.plain_text import plain
+from core.model.text.formats import format_amount
+from core.model.text.plain_text import plain
+from core.observe.ledger.bot_results import BotResults
 from tui.view import View
 from tui.widgets.orders.trading import figure_rows, sign_style
 from tui.widgets.panel import Part, Row, fold

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from core.client.profile_snapshot import PairDiff
-from core.runtime.plain_text import counted
+from core.model.text.plain_text import counted
+from core.observe.client.profile_snapshot import PairDiff
 from tui.figures import milliseconds
 from tui.flame_graph import Box, FlameGraph, qualified_name
 from tui.widgets.panel import Part, Row, first_fitting

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from core.analysis.percentiles import BUCKETS, SpanHeat, bucket_ms
-from core.analysis.stages import plain_name
+from core.observe.analysis.percentiles import BUCKETS, SpanHeat, bucket_ms
+from core.observe.analysis.stages import plain_name
 from tui.figures import milliseconds
 from tui.view import View
 from tui.widgets.panel import EMPTY, Panel, Part, Row, row_of

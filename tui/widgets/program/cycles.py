@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from core.analysis.statistics import cycle_parts
 from core.model.loop import function_of
 from core.model.records import CycleRecord
-from core.runtime.plain_text import duration
+from core.model.text.plain_text import duration
+from core.observe.analysis.statistics import cycle_parts
 from tui.figures import clock, percent
 from tui.view import View
 from tui.widgets.panel import Part, Row, row_of

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from core.model.program import RunKind, RunPart
-from core.runtime.plain_text import duration
+from core.model.text.plain_text import duration
 from tui.figures import percent
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part

@@ -10,10 +10,10 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Final
 
-from core.analysis.statistics import SpanRow, SpanTable
-from core.analysis.what_if import amdahl, is_sequential, shares
 from core.model.loop import UNTIMED, function_of
-from core.runtime.plain_text import duration
+from core.model.text.plain_text import duration
+from core.observe.analysis.statistics import SpanRow, SpanTable
+from core.observe.analysis.what_if import amdahl, is_sequential, shares
 from tui.figures import percent
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from core.tracing.rounds.model import Lane, LaneState, MessageKind, Purpose, Round, RoundMessage, WorkKind
+from core.timing.rounds.model import Lane, LaneState, MessageKind, Purpose, Round, RoundMessage, WorkKind
 from tui.widgets.panel import Part, Row, fit, row_cells
 from tui.widgets.vote.canvas import Canvas, Point
 from tui.widgets.vote.round_text import lane_notes, troubles

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple, Protocol
 
-from core.tracing.rounds.model import MeasuredRounds
+from core.timing.rounds.model import MeasuredRounds
 from tui.view import View
 
 HOLD_NS: Final = 5_000_000_000

@@ -12,9 +12,9 @@ from core.commands.arguments import ROUNDS_MIN, Commands, add_command, add_numbe
 from core.commands.session_argument import add_session_argument, running_session, session_directory
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.model.toggles import ANY_FIELD_OF_KEY
-from core.runtime.consoles import remarks
-from core.runtime.output_file import add_json_flag
-from core.runtime.settings import ConfigError
+from core.session.process.consoles import remarks
+from core.session.process.output_file import add_json_flag
+from core.session.settings import ConfigError
 
 
 def add_experiment_command(commands: Commands) -> None:
@@ -49,8 +49,8 @@ def add_experiment_command(commands: Commands) -> None:
 
 
 def _experiment(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.launch.preflight import check_new_session
     from core.commands.research.experiment.running import experiment_keys, run_experiments
-    from core.launch.preflight import check_new_session
     from core.strategy.trial.patience import Patience
 
     keys, directory = list(arguments.keys), arguments.session

@@ -13,24 +13,25 @@ from typing import Any
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn
 
-from core.analysis.designs import Design, pair_design, toggle_design
-from core.analysis.direction import from_off_to_on
-from core.analysis.experiment_log import ExperimentState, state_of, to_dict, with_captions
-from core.analysis.experiment_run import run_experiment
-from core.analysis.interleaved import REPLICATES_MIN, InterleavedExperiment, Plan
-from core.analysis.link_bytes import slowest_link
-from core.analysis.ratios import ratio_text
-from core.analysis.rhythm import BLOCK_CYCLES_MAX, swarm_plan, trading_period
-from core.analysis.statistics import span_table, under
-from core.analysis.what_if import batch_of, what_if
-from core.client.client import SwarmClient
-from core.client.other_load import measuring_other_load
-from core.launch.start import new_session, start_swarm
+from core.commands.launch.start import new_session, start_swarm
 from core.model.conditions import Condition
 from core.model.node_status import own_switches
 from core.model.phase import RunState
+from core.model.text.plain_text import duration_change
 from core.model.toggles import BASELINE, SWITCH_OF_KEY, TOGGLE_KEYS, toggle_hint, with_keys
-from core.report.experiment_words import (
+from core.observe.analysis.designs import Design, pair_design, toggle_design
+from core.observe.analysis.direction import from_off_to_on
+from core.observe.analysis.experiment_log import ExperimentState, state_of, to_dict, with_captions
+from core.observe.analysis.experiment_run import run_experiment
+from core.observe.analysis.interleaved import REPLICATES_MIN, InterleavedExperiment, Plan
+from core.observe.analysis.link_bytes import slowest_link
+from core.observe.analysis.ratios import ratio_text
+from core.observe.analysis.rhythm import BLOCK_CYCLES_MAX, swarm_plan, trading_period
+from core.observe.analysis.statistics import span_table, under
+from core.observe.analysis.what_if import batch_of, what_if
+from core.observe.client.client import SwarmClient
+from core.observe.client.other_load import measuring_other_load
+from core.observe.report.experiment_words import (
     condition_hint,
     effect_text,
     fill_clause,
@@ -38,13 +39,12 @@ from core.report.experiment_words import (
     processor_words,
     progress_lines,
 )
-from core.runtime.consoles import remarks
-from core.runtime.output_file import write_json
-from core.runtime.plain_text import duration_change
-from core.runtime.session import Session, SessionError, machine
-from core.runtime.session.attendance import Attendance
-from core.runtime.settings import Settings
-from core.runtime.termination import cancelled_by_sigterm
+from core.session.process.consoles import remarks
+from core.session.process.output_file import write_json
+from core.session.process.termination import cancelled_by_sigterm
+from core.session.settings import Settings
+from core.session.store import Session, SessionError, machine
+from core.session.store.attendance import Attendance
 
 FIRST_CYCLES = 30
 """Cycles to wait for before an experiment, because the projected gain is computed from their timings."""

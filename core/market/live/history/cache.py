@@ -19,9 +19,9 @@ import numpy as np
 import platformdirs
 from numpy.typing import NDArray
 
-from core.market.errors import MarketDataError
 from core.market.live.exchange_address import parse_address
 from core.market.live.source import Listing
+from core.model.market.errors import MarketDataError
 
 Row: TypeAlias = tuple[int, float, float, float, float, float]
 """A bar's opening time, open, high, low, close and volume, in the exchange's units."""

@@ -20,7 +20,7 @@ from core.market.live.fits.listed_bars import PAGE_ROWS, REVISED_ROWS
 from core.market.live.history.cache import BarCache, Row, Span
 from core.market.live.opening import source_of
 from core.market.live.source import Listing, MarketSource, Page, RegionError, SourceError, UnknownSymbolError
-from core.market.spec import Instruments, scaled
+from core.model.market.spec import Instruments, scaled
 
 Result = TypeVar("Result")
 

@@ -9,13 +9,13 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.formats import TimeForm, format_time
 from core.market.events import DELISTED, INACTIVE, NO_BAR, MarketData, PanelEvents
 from core.market.files.calendars import named
 from core.market.layout import HISTORY, Layout
 from core.market.live.live_market import HISTORY_LEAST, HISTORY_ROWS, LiveMarket
 from core.market.live.source import Listing
-from core.market.spec import Instrument, Instruments
+from core.model.market.spec import Instrument, Instruments
+from core.model.text.formats import TimeForm, format_time
 
 _COUNT_MAX: Final = float(1 << 62)
 _REST: Final = [0, 1, 2, 4]

@@ -1,1 +1,1 @@
-"""A node's samples of rounds of voting, from which clients assemble diagrams (`core.tracing.rounds`)."""
+"""A node's samples of rounds of voting, from which clients assemble diagrams (`core.timing.rounds`)."""

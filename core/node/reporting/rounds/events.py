@@ -12,11 +12,11 @@ from typing import Final
 import msgspec
 
 from core.model.proposals import OPINION_DTYPE
+from core.model.state.entries import Applied, DecisionBatch, Withdrawal
+from core.model.state.plan_messages import Objection, Refusal
 from core.node.opinions import OpinionKind, claim_in
-from core.state.entries import Applied, DecisionBatch, Withdrawal
-from core.state.plan_messages import Objection, Refusal
-from core.tracing.rounds.evidence import VETOES_MAX, CommitRow, ElectionId, Label, LeaderRow, MessageRow, Row, WorkRow
-from core.tracing.rounds.model import MessageKind
+from core.timing.rounds.evidence import VETOES_MAX, CommitRow, ElectionId, Label, LeaderRow, MessageRow, Row, WorkRow
+from core.timing.rounds.model import MessageKind
 from net.consensus.effects import Commit, Effect, LeaderChanged, Send
 from net.messages import (
     AppendEntries,

@@ -11,8 +11,8 @@ from core.market.events import MarketData
 from core.model.proposals import Veto
 from core.model.records import OrderState
 from core.model.signals.stored import Decision, InstrumentDecisions
-from core.state.entries import REPORT_STATES, Applied, DecisionBatch
-from core.state.machine import SwarmState
+from core.model.state.entries import REPORT_STATES, Applied, DecisionBatch
+from core.model.state.machine import SwarmState
 from core.strategy.explain.facts import StepFacts
 
 STEPS_MAX: Final = 64

@@ -9,10 +9,10 @@ import pytest
 
 from core.model.proposals import Veto
 from core.model.records import Fault
+from core.model.state.signed_changes import TradingState
 from core.node.node import Node
 from core.node.optimistic.single_round import CLOCK_JUMP_MS
-from core.runtime.session import GATEWAY_ID
-from core.state.signed_changes import TradingState
+from core.session.store import GATEWAY_ID
 from core.strategy.trader import Trader
 from tests.support.agreement.rig import AUTO, BYZANTINE, RAFT, STRATEGY, Rig, trading
 from tests.support.agreement.rounds import (

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from core.accounting.verify import verify
-from core.gateway.journal import OrderJournal
+from core.orders.accounting.verify import verify
+from core.orders.gateway.journal import OrderJournal
 from net.storage.log import DurableLog
 from tests.support.agreement.rig import AUTO, BEFORE_CLOSE_S, BYZANTINE, Rig
 from tests.support.agreement.rounds import CLOSES, distant, time_to_fill_ms

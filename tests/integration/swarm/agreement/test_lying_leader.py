@@ -17,10 +17,10 @@ from __future__ import annotations
 
 import pytest
 
-from core.gateway.sending.sent_steps import SentSteps
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.plans.check import PlanCheck, Verdict
 from core.node.watch.step_watch import StepWatch
+from core.orders.gateway.sending.sent_steps import SentSteps
 from tests.support.agreement.lying_run import FALSE_VALUES, Scenario, find_violations
 from tests.support.agreement.script import LATE_EXIT, TWICE, UNASKED
 from tests.support.virtual.stand_ins import virtual_machine

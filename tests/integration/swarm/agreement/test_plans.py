@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from core.accounting.verify import verify
 from core.model.verification import Verification
+from core.orders.accounting.verify import verify
 from core.strategy.api import Targets
 from tests.support.agreement.rig import (
     AUTO,

@@ -9,14 +9,14 @@ from dataclasses import replace
 
 import pytest
 
-from core.accounting.verify import verify
-from core.backtest.engine import Backtester
-from core.backtest.outcome import FillRule
-from core.client.order_checks import Checked, order_checks
+from core.commands.backtest.engine import Backtester
+from core.commands.backtest.outcome import FillRule
 from core.market.load import load_market
+from core.model.state.remembered_codec import decode_values
 from core.model.verification import Verification
-from core.runtime.settings import load_settings
-from core.strategy.remembered.codec import decode_values
+from core.observe.client.order_checks import Checked, order_checks
+from core.orders.accounting.verify import verify
+from core.session.settings import load_settings
 from core.strategy.trial.check import TrialResult
 from tests.support.agreement.checks import PlanChecks
 from tests.support.agreement.fits import disagreements, random_walks

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.client.flatten import flatten
+from core.observe.client.flatten import flatten
 from tests.support.agreement.rig import BYZANTINE, PATIENCE_S, RAFT, Rig, steady, trading
 from tests.support.waiting import until
 

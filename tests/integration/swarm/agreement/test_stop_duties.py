@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.adapters.binance.connector import BinanceConnector
+from core.exchanges.connectors.binance.connector import BinanceConnector
 from core.model.orders import STOP_PREFIX
 from core.node.gateways.stops import StopLink
 from core.node.leader.cycle import CycleRunner

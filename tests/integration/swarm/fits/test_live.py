@@ -11,17 +11,17 @@ from pathlib import Path
 
 import pytest
 
-from core.backtest.engine import Backtester
-from core.backtest.outcome import FillRule
-from core.backtest.period import Period
-from core.client.flatten import flatten
+from core.commands.backtest.engine import Backtester
+from core.commands.backtest.outcome import FillRule
+from core.commands.backtest.period import Period
 from core.model.node_status import FitState
+from core.model.state.plan_messages import FitReport
+from core.model.state.signed_changes import TradingState
 from core.node.fits.coordinator import GRACE_S
 from core.node.fits.readiness import Outlook
 from core.node.node import Node
-from core.runtime.settings import load_settings
-from core.state.plan_messages import FitReport
-from core.state.signed_changes import TradingState
+from core.observe.client.flatten import flatten
+from core.session.settings import load_settings
 from tests.support.agreement.checks import PlanChecks
 from tests.support.agreement.fits import PROMPT_S, disagreements, random_walks, until_traded, write_forecaster
 from tests.support.agreement.rig import AUTO, BYZANTINE, CASH, DEFAULT, PATIENCE_S, RAFT, Rig, steady, trading

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from core.client.flatten import flatten
 from core.node.fits.coordinator import RESIGN_LAG_S
 from core.node.leader.coordination import Coordinator
-from core.runtime.session import Session
+from core.observe.client.flatten import flatten
+from core.session.store import Session
 from tests.support.agreement.checks import PlanChecks
 from tests.support.agreement.fits import disagreements, random_walks, write_forecaster
 from tests.support.agreement.rig import AUTO, BYZANTINE, DEFAULT, RAFT

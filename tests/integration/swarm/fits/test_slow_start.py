@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from core.client.flatten import flatten
 from core.model.fit_events import Waiting
+from core.model.state.signed_changes import TradingState
 from core.node.fits.coordinator import RESIGN_LAG_S
 from core.node.strategy.start import STILL_STARTING
-from core.state.signed_changes import TradingState
+from core.observe.client.flatten import flatten
 from tests.support.agreement.fits import disagreements, until_traded
 from tests.support.agreement.rig import BYZANTINE, DEFAULT, RAFT, Rig, steady, trading
 from tests.support.waiting import until

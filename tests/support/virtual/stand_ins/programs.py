@@ -22,11 +22,11 @@ from typing import Any
 
 import pytest
 
-from core.accounting import bot_results
-from core.launch import supervisor
-from core.launch.key_pipe import PIPE_VARIABLE, read_keys
-from core.launch.process import run_supervised
-from core.runtime.session import Session, market
+from core.commands.launch import supervisor
+from core.commands.launch.key_pipe import PIPE_VARIABLE, read_keys
+from core.commands.launch.process import run_supervised
+from core.observe.ledger import bot_results
+from core.session.store import Session, market
 from tests.support.virtual.machine import VirtualMachine
 from tests.support.virtual.processes import Globals
 from tui.cli.commands import main as run_command
@@ -46,11 +46,16 @@ def _program_of(command: Sequence[Any]) -> _Program | None:
     match list(map(str, command)):
         case [script, name, *_] if Path(script) == Path(sys.executable).with_name("tradetui"):
             return _Program(name, run_command)
-        case [*_, "core.launch.process", name, directory]:
+        case [*_, "core.commands.launch.process", name, directory]:
             return _Program(name, partial(run_supervised, name, Path(directory)))
-        case [*_, "core.launch.processes", directory] | [*_, "core.launch.processes", directory, "--owned"]:
+        case [*_, "core.commands.launch.processes", directory] | [
+            *_,
+            "core.commands.launch.processes",
+            directory,
+            "--owned",
+        ]:
             return _Program("supervisor", partial(_supervise, Path(directory)))
-        case [*_, "core.accounting.bot_results", directory, step]:
+        case [*_, "core.observe.ledger.bot_results", directory, step]:
             return _Program("ledger", partial(bot_results.main, directory, step))
     return None
 

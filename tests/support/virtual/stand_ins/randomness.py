@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from core.protocols.websocket import WebSocketConnection
-from core.venue.binance.rest import HttpConnection
+from core.exchanges.local.binance.rest import HttpConnection
+from core.exchanges.protocols.websocket import WebSocketConnection
 from net.transport.link import Link
 from tests.support.processes import joined_hosts
 from tests.support.virtual.machine import VirtualMachine
@@ -45,7 +45,7 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     machine.test.at_exit(lambda: random.setstate(state))
     random.seed(machine.seed)
     # Ports appear in signed rosters, so they must not depend on the pytest-xdist worker or on earlier tests.
-    patch.setattr("core.runtime.session.creation._SESSION_PORTS", range(20_000, 21_000))
+    patch.setattr("core.session.store.creation._SESSION_PORTS", range(20_000, 21_000))
     patch.setattr(joined_hosts, "_recent_ports", deque(maxlen=joined_hosts._recent_ports.maxlen))
     serial_numbers: dict[int, tuple[int, object]] = {}
 

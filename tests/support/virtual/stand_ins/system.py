@@ -14,7 +14,7 @@ from typing import Any
 import psutil
 import pytest
 
-from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
 from tests.support.virtual.machine import FIRST_PID, VirtualMachine
 
 _IGNORED_CALLS = (
@@ -83,5 +83,5 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     for owner, name, result in _IGNORED_CALLS:
         if hasattr(owner, name):
             patch.setattr(owner, name, partial(call_only_in_test, getattr(owner, name), result))
-    patch.setattr("core.tracing.processor_time._SCHEDULER_STATISTICS", "")
-    patch.setattr("core.tracing.processor_time._THREAD_STATISTICS", "")
+    patch.setattr("core.timing.processor_time._SCHEDULER_STATISTICS", "")
+    patch.setattr("core.timing.processor_time._THREAD_STATISTICS", "")

@@ -9,7 +9,7 @@ from rich.console import Console
 
 from core.commands.hosts.status import print_positions
 from core.model.records import StopState
-from core.recorder.recording import pack_snapshot, snapshot_from_dict
+from core.observe.recorder.recording import pack_snapshot, snapshot_from_dict
 from tests.support.tui.positions import CLOSE, drawn, live_snapshot, position
 from tui.polls import BookPoll
 from tui.widgets.orders.open_positions import OpenPositionsPanel

@@ -8,10 +8,10 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.formats import format_time
 from core.model.price_chart import PriceChart
 from core.model.protection import Cover, StopCause, StopCheck
 from core.model.records import ExitPrices, StopState, SwarmSnapshot
+from core.model.text.formats import format_time
 from tests.support.tui.positions import RESTING, live_snapshot, position
 from tui.view import ViewBuilder
 from tui.widgets.orders.price_chart import ChartPanel, _time_form

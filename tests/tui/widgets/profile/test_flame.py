@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from core.client.profile.gathered import Unsampled
-from core.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
 from core.model.toggles import BASELINE, OPTIMISED
-from core.tracing.stacks import flame
+from core.observe.client.profile.gathered import Unsampled
+from core.observe.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
+from core.timing.stacks import flame
 from tests.support.cycle_profile import files_of, write_profile
 from tests.support.program import WMA, FakeProgram
 from tests.support.tui.fixtures import FOLDED_A, FOLDED_B, FakeSession

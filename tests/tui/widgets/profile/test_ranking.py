@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.percentiles import Percentiles
-from core.analysis.statistics import SpanRow
 from core.model.toggles import BASELINE, OPTIMISED, pressed
+from core.observe.analysis.percentiles import Percentiles
+from core.observe.analysis.statistics import SpanRow
 from tests.support.tui.fixtures import FakeSession
 from tui.figures import percent
 from tui.view import ViewBuilder

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from core.model.conditions import Condition
 from core.model.proposals import Veto
 from core.model.toggles import BASELINE, pressed
-from core.tracing.rounds.model import Absence, LaneState, LatestVeto, MeasuredRounds, MessageKind, Purpose
+from core.timing.rounds.model import Absence, LaneState, LatestVeto, MeasuredRounds, MessageKind, Purpose
 from tests.support.tui.fixtures import START_NS, FakeSession
 from tests.support.tui.rounds import invented_round
 from tui.view import ViewBuilder

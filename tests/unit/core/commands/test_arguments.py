@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from core.analysis.bootstrap import REPLICATES_MIN
-from core.bench import rows
 from core.commands.arguments import ROUNDS_MIN
+from core.lab.bench import rows
+from core.observe.analysis.bootstrap import REPLICATES_MIN
 from tui.cli.commands import build_parser
 
 PARSER = build_parser()

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from core.commands.exchange import load_exchange_market, open_exchange
+from core.exchanges.local.journal import TRADER
+from core.exchanges.local.process import Venue
 from core.model.orders.rules import session_steps
-from core.venue.journal import TRADER
-from core.venue.process import Venue
 from tests.support.market.tape import panel
 from tests.support.virtual.account import write_prices
 from tui.cli.commands import build_parser

@@ -9,10 +9,10 @@ import re
 import pytest
 from rich.console import Console
 
-from core.bench.worker import ClusterError
-from core.client.link import UnreachableError
 from core.commands.exit_codes import EXIT_CODES, report_failure
-from core.runtime.settings import ConfigError
+from core.lab.bench.worker import ClusterError
+from core.observe.client.link import UnreachableError
+from core.session.settings import ConfigError
 from tests.support.paths import REPOSITORY
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.endpoints import listen_address
-from core.runtime.session import SessionError
+from core.session.endpoints import listen_address
+from core.session.store import SessionError
 from net.identity import Identity, Roster, RosterEntry
 from tui.cli.commands import main
 

@@ -5,9 +5,9 @@ import io
 import pytest
 
 from core.commands.other_swarms import check_restart, refuse_shared_account
-from core.runtime.consoles import PlainConsole
-from core.runtime.session import SessionError, sessions_root
-from core.runtime.session.use import in_use
+from core.session.process.consoles import PlainConsole
+from core.session.store import SessionError, sessions_root
+from core.session.store.use import in_use
 from tests.support.processes.registered import account_settings, stored_session
 
 

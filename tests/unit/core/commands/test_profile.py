@@ -6,8 +6,8 @@ import pytest
 
 from core.commands.profile import plan_of, result_notes
 from core.model.tries import TryResult
-from core.profiling.totals import Summary
-from core.runtime.settings import ConfigError
+from core.observe.program.totals import Summary
+from core.session.settings import ConfigError
 from tui.cli.commands import build_parser
 
 PARSER = build_parser()

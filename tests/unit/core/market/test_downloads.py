@@ -7,9 +7,9 @@ import sys
 import duckdb
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.load import load_market
-from core.market.spec import Instruments
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instruments
 
 DAYS = [datetime.date(2020, 1, 1) + datetime.timedelta(day) for day in range(400)]
 

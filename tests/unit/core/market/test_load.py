@@ -12,9 +12,9 @@ import duckdb
 import numpy as np
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.load import DATA_DIRECTORY, load_market, verify_checksum
-from core.market.spec import Instruments
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instruments
 from tests.support.market.recordings import Sheet, panel, refused, ticks
 
 SUFFIXES = (".csv", ".parquet")

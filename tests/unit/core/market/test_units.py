@@ -12,18 +12,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from core.launch.start import check_data
+from core.commands.launch.start import check_data
+from core.exchanges.local.exchange import NOTIONAL_QUANTA_MAX, PRICE_TICKS_MAX, QUANTITY_LOTS_MAX
 from core.market.choices import Wanted
-from core.market.errors import MarketDataError
 from core.market.load import load_market
-from core.market.spec import Instruments
 from core.market.units import CASH_BITS, LOTS_OF_CASH, PRICE_BITS, PriceRange, tick_sizes_for, units_for, with_fine_lots
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instruments
 from core.model.scale import scale_of
-from core.runtime.session import Session, create_session
-from core.runtime.settings import ConfigError, Settings, load_settings
-from core.state.limits import limits_for_equity
-from core.state.portfolio import cash_quanta
-from core.venue.exchange import NOTIONAL_QUANTA_MAX, PRICE_TICKS_MAX, QUANTITY_LOTS_MAX
+from core.model.state.limits import limits_for_equity
+from core.model.state.portfolio import cash_quanta
+from core.session.settings import ConfigError, Settings, load_settings
+from core.session.store import Session, create_session
 from tests.support.market.recordings import capture, closes, panel, write_capture
 
 

@@ -9,13 +9,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.client.quote_reading import QuoteReader
-from core.gateway.monitors import Ladders
 from core.model.book_ladder import BookLadder, ladder
 from core.model.messages import Control, application, unpack
 from core.model.orders import Order, OrderRequest, TimeInForce, initialise
 from core.model.records import OrderState
 from core.model.scale import MarketScale
+from core.observe.client.quote_reading import QuoteReader
+from core.orders.gateway.monitors import Ladders
 from net.messages import Application, Channel
 from tests.support.waiting import until
 

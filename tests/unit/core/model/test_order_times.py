@@ -8,7 +8,7 @@ from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS
 from core.model.messages import cycle_from_dict, cycle_to_dict, pack, unpack
 from core.model.order_times import OrderTimes
-from core.recorder.cycle_table import columns_of, cycles_of
+from core.observe.recorder.cycle_table import columns_of, cycles_of
 from tests.support.tui.fixtures import FakeSession
 
 UNTIMED = replace(FakeSession(cycles=1).cycles[0], order_times=None)

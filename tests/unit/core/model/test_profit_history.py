@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import numpy as np
 import pytest
 
-from core.analysis.equity import drawdowns
+from core.model.equity import drawdowns
 from core.model.profit_history import POINTS_MAX, ProfitHistory, ProfitSampler
 
 EQUITY = 100.0 * np.exp(np.random.default_rng(3).normal(0.0, 0.01, 5_000).cumsum())

@@ -10,14 +10,14 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from core.gateway.guard import GuardError, UnknownEpochError
-from core.gateway.in_force import GatewayMembers
 from core.model.messages import epoch_from_dict, epoch_to_dict
 from core.model.proposals import Side
+from core.model.state.limits import Limits, limit_values
+from core.model.state.snapshot import restore_snapshot, take_snapshot
 from core.model.toggles import Toggles
-from core.runtime.settings import ConfigError, Settings, load_settings, read_settings, write_settings
-from core.state.limits import Limits, limit_values
-from core.state.snapshot import restore_snapshot, take_snapshot
+from core.orders.gateway.guard import GuardError, UnknownEpochError
+from core.orders.gateway.in_force import GatewayMembers
+from core.session.settings import ConfigError, Settings, load_settings, read_settings, write_settings
 from net.consensus.epoch import (
     Epoch,
     Upgrade,
@@ -199,7 +199,7 @@ def test_new_sessions_have_the_newest_rules_and_old_ones_the_first(
     class LaterSettings(Settings):
         rules: int = 9
 
-    monkeypatch.setattr("core.runtime.settings.sources.Settings", LaterSettings)
+    monkeypatch.setattr("core.session.settings.sources.Settings", LaterSettings)
     assert load_settings().rules == 9
     assert read_settings(file).rules == 1
     monkeypatch.setenv("TRADETUI_RULES", "9")

@@ -16,7 +16,7 @@ from core.model.toggles import (
     parse_toggles,
     pressed,
 )
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
 
 
 def test_every_key_comes_back_to_where_it_began() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from core.model.cuts import Cut
 from core.model.proposals import Veto
 from core.model.trade_changes import ChangeCount, TradeChanges, changes_to_dict
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 
 
 def test_every_cut_and_veto_is_explained_and_names_real_settings() -> None:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from core.model.state.snapshot import is_proven, proofs_of, take_snapshot
 from core.node.checkpoint import NodeCheckpoint
-from core.state.snapshot import is_proven, proofs_of, take_snapshot
 from net.messages import Mode
 from tests.support.state.history import history
 from tests.support.state.machine import make_state

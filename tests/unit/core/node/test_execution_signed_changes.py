@@ -10,11 +10,11 @@ from unittest.mock import MagicMock
 import pytest
 
 from core.model.messages import OrderKind, unpack
+from core.model.state.entries import encode_limits_change, encode_trading_change
+from core.model.state.snapshot import take_snapshot
 from core.node.checkpoint import NodeCheckpoint
 from core.node.observer import ConsensusObserver
-from core.runtime.session import GATEWAY_ID
-from core.state.entries import encode_limits_change, encode_trading_change
-from core.state.snapshot import take_snapshot
+from core.session.store import GATEWAY_ID
 from net.consensus.membership import Member, Membership
 from net.identity import Roster, RosterEntry
 from net.messages import Application, Mode

@@ -11,10 +11,10 @@ import pytest
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Side, Veto, tally
 from core.model.records import CAPTIONS, Fault
+from core.model.state.limits import limits_for_equity
+from core.model.state.portfolio import Portfolio
 from core.node.faults import contrary, invented_trade
-from core.runtime.session import Session
-from core.state.limits import limits_for_equity
-from core.state.portfolio import Portfolio
+from core.session.store import Session
 
 
 def judged(vetoes: list[Veto]) -> tuple[np.ndarray, np.ndarray]:

@@ -14,9 +14,9 @@ import pytest
 
 from core.market.live.quiet_period import QuietPeriod
 from core.model.rules import NEWEST_RULES
+from core.model.state.hashing import HASH_EVERY_ENTRIES
+from core.model.state.machine import SwarmState
 from core.node.gossip import SUMMARY_ROUNDS, NodeGossip, Topic
-from core.state.hashing import HASH_EVERY_ENTRIES
-from core.state.machine import SwarmState
 from net.consensus.gossip import gossip_bytes
 from net.messages import EntryKind, GossipDelta, GossipEntry, GossipMessage
 from tests.support.node_context import node_context

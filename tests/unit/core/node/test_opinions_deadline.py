@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from core.model.proposals import OPINION_DTYPE, Side, Veto
+from core.model.state.deadlines import Deadlines
+from core.model.state.entries import opinion_bytes
 from core.node.opinions import Opinions
-from core.state.deadlines import Deadlines
-from core.state.entries import opinion_bytes
 from net.messages import Application
 from tests.support.node_context import opinions_of
 from tests.support.state.generations import signer

@@ -10,8 +10,8 @@ import pytest
 from nacl.signing import SigningKey
 
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto, bar_rows
+from core.model.state.entries import SignedOpinions, opinion_bytes
 from core.node.opinions import Opinions, OtherBarsError, bars_in
-from core.state.entries import SignedOpinions, opinion_bytes
 from net.messages import Application
 from tests.support.node_context import opinions_of
 

@@ -9,7 +9,7 @@ import pytest
 
 from core.model.messages import OrderKind, application
 from core.node.router import MessageRouter
-from core.runtime.session import GATEWAY_ID
+from core.session.store import GATEWAY_ID
 from net.messages import Channel
 
 

@@ -8,13 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.client.alerts import alerts
 from core.model.records import OrderState
+from core.model.state.entries import encode_trading_change
+from core.model.state.signed_changes import TradingState, sign_trading
 from core.node.checkpoint import NodeCheckpoint
 from core.node.observer import _LogApplier
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID
-from core.state.entries import encode_trading_change
-from core.state.signed_changes import TradingState, sign_trading
+from core.observe.client.alerts import alerts
+from core.session.store import GATEWAY_ID, OPERATOR_ID
 from tests.support.state.generations import Log, signer
 from tests.support.state.machine import committed
 from tests.support.tui.fixtures import FakeSession

@@ -9,7 +9,7 @@ import pytest
 from numpy.typing import NDArray
 
 from core.model.proposals import PROPOSAL_DTYPE, Side, Veto
-from core.state.portfolio import Portfolio
+from core.model.state.portfolio import Portfolio
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
 
 N = 3

@@ -12,8 +12,8 @@ import pytest
 
 from core.market.load import load_market
 from core.public.tradetui import backtest
-from core.runtime.settings import Settings
-from core.runtime.strategy_source import strategy_sources
+from core.session.settings import Settings
+from core.session.strategy_source import strategy_sources
 from core.strategy.trader import Trader
 from tests.support.state.machine import make_state
 from tests.support.state.own_strategy import HEAD, write_strategy

@@ -12,8 +12,8 @@ import pytest
 
 from core.model.cuts import Cut, cuts_in
 from core.model.proposals import Reason, Veto
-from core.state.limits import check
-from core.state.portfolio import ClosedTrade
+from core.model.state.limits import check
+from core.model.state.portfolio import ClosedTrade
 from tests.support.state.desk import DAY_NS, Desk
 
 pytestmark = pytest.mark.slow

@@ -12,11 +12,11 @@ import pytest
 
 from core.model.cuts import Cut, cuts_in
 from core.model.orders.rules import OrderGrid
+from core.model.state.limits import limits_for_equity
+from core.model.state.portfolio import Portfolio
 from core.node.gateways.rules_relay import describe
-from core.state.limits import limits_for_equity
-from core.state.portfolio import Portfolio
 from core.strategy.decide import Combined, plan_of_agents
-from core.strategy.sizing import Sizing
+from core.strategy.risk import Sizing
 from tests.support.state.desk import Desk
 from tests.support.state.venue_rules import publish, rules
 

@@ -13,22 +13,22 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.launch.start import check_data
+from core.commands.launch.start import check_data
 from core.market.events import PanelEvents
 from core.market.layout import layout_of
 from core.market.load import load_market
 from core.model.proposals import Reason
 from core.model.spans import INDEX
+from core.model.state.portfolio import ClosedTrade
 from core.model.toggles import DtwKernel
-from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_source import strategy_source
-from core.state.portfolio import ClosedTrade
+from core.session.settings import ConfigError, Settings
+from core.session.strategy_source import strategy_source
 from core.strategy.agents import DIMENSIONS
-from core.strategy.memory_file import MemoryFileError
+from core.strategy.memory.file import MemoryFileError
 from core.strategy.patterns.library import library_of
-from core.strategy.sizing import RiskConfig, var_calculation
+from core.strategy.risk import RiskConfig, var_calculation
 from core.strategy.trader import Trader
-from core.tracing.tracer import CycleTimes
+from core.timing.tracer import CycleTimes
 from tests.support.market.recordings import panel
 from tests.support.state.trader import CASH, DATA, plan_step, state_of, tracer_of_a_cycle, trader_in
 
@@ -149,7 +149,7 @@ def test_a_swarm_that_holds_nothing_yet_wants_no_more_than_its_value_at_risk_all
 def test_a_memory_that_cannot_be_written_is_told_once_and_its_trades_wait(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("core.strategy.lessons.MEMORY_RETRY_S", 0.0)
+    monkeypatch.setattr("core.strategy.memory.lessons.MEMORY_RETRY_S", 0.0)
     said: list[str] = []
     trader = trader_in(tmp_path, said)
     votes, situations = np.zeros((20, 6)), np.zeros((20, DIMENSIONS), np.float32)

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.journal import OrderJournal
-from core.protocols.fix.store import MessageStore
+from core.exchanges.protocols.fix.store import MessageStore
+from core.orders.gateway.journal import OrderJournal
 from net.storage.files import PRIVATE, create_secret, replace_file, sync_file, take_lock, try_lock_file
 
 

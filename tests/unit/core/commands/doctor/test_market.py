@@ -13,7 +13,7 @@ from rich.console import Console
 
 from core.commands.doctor.market import _Lateness, doctor_market
 from core.market.live.source import OpenedBar
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
 from tests.support.venue.exchange_session import running_exchange
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from core.model.books import BooksCheck, BooksState
 from core.model.messages import GatewayReport
-from core.runtime.session import Session
+from core.session.store import Session
 from tests.support.command_line import said
 from tests.support.sessions.past import ORDERS, flip_a_bit, session_with_past
 from tests.support.sessions.served import MEMBERS, host_of, served
@@ -83,7 +83,7 @@ def test_verify_on_the_gateways_host_checks_what_is_there(session, run, monkeypa
 @pytest.mark.parametrize("command", ["kill", "stop", "limits", "verify"])
 def test_a_command_that_reaches_nobody_says_so(session, run, monkeypatch, command):
     with served(session, monkeypatch, ()):
-        monkeypatch.setattr("core.client.link.REACH_S", 0.05)
+        monkeypatch.setattr("core.observe.client.link.REACH_S", 0.05)
         code, out, err = run("operator-0", command)
     assert (code, out) == (2, "")
     assert "cannot reach the swarm of session session: no member responded" in err
@@ -91,7 +91,7 @@ def test_a_command_that_reaches_nobody_says_so(session, run, monkeypatch, comman
 
 def test_the_status_of_a_swarm_out_of_reach_is_unknown(session, run, monkeypatch):
     with served(session, monkeypatch, ()):
-        monkeypatch.setattr("core.client.link.REACH_S", 0.05)
+        monkeypatch.setattr("core.observe.client.link.REACH_S", 0.05)
         code, out, _ = run("observer-0", "status", "--json")
     status = json.loads(out)
     assert (code, status["state"], status["trading"]) == (3, "unknown", "unknown")

@@ -10,9 +10,9 @@ import pytest
 
 from core.commands.hosts.first_halt import halt_gateways
 from core.model.messages import unpack
-from core.runtime.session import OPERATOR_ID, create_session
-from core.runtime.settings import load_settings
-from core.state.signed_changes import TradingState, decode_trading
+from core.model.state.signed_changes import TradingState, decode_trading
+from core.session.settings import load_settings
+from core.session.store import OPERATOR_ID, create_session
 from tests.support.sessions.served import host_of, served
 
 pytestmark = pytest.mark.slow

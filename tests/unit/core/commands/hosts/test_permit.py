@@ -7,12 +7,12 @@ import io
 
 import pytest
 
-from core.gateway.adapters import live_venue
-from core.gateway.adapters.live_permit import has_permit, permit_files, sign_permit, store_permit
-from core.gateway.adapters.live_venue import confirm_live, give_leave, refuse_without_leave, take_leave_away
-from core.launch import process
-from core.runtime.session import OBSERVER_ID, OPERATOR_ID, SessionError, create_session
-from core.runtime.settings import ConfigError, load_settings
+from core.commands.launch import process
+from core.exchanges.connectors import live_venue
+from core.exchanges.connectors.live_permit import has_permit, permit_files, sign_permit, store_permit
+from core.exchanges.connectors.live_venue import confirm_live, give_leave, refuse_without_leave, take_leave_away
+from core.session.settings import ConfigError, load_settings
+from core.session.store import OBSERVER_ID, OPERATOR_ID, SessionError, create_session
 from net.identity import Identity, Roster
 from tests.support.command_line import said
 
@@ -26,7 +26,7 @@ FAR = "wss://venue.invalid/ws"
 def session(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
     monkeypatch.setattr(live_venue, "SANDBOX_HOSTS", ("venue.invalid", "other.invalid"))
-    monkeypatch.setattr("core.runtime.session.creation._market_of", lambda settings: None)
+    monkeypatch.setattr("core.session.store.creation._market_of", lambda settings: None)
     return create_session(load_settings(venue_address=FAR))
 
 

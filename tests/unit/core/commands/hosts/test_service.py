@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from core.runtime.session import create_session
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
+from core.session.store import create_session
 from tests.support.command_line import said
 from tests.support.processes.webhook import Response, webhook
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def home(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
-    monkeypatch.setattr("core.runtime.session.creation._market_of", lambda settings: None)
+    monkeypatch.setattr("core.session.store.creation._market_of", lambda settings: None)
 
 
 def test_a_host_gets_units_for_the_members_whose_keys_it_has(tmp_path, capsys, monkeypatch):

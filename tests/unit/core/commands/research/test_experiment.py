@@ -16,15 +16,15 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from rich.console import Console
 
-import core.analysis.experiment_run
 import core.commands.research.experiment.running
+import core.observe.analysis.experiment_run
 from core.commands.research.experiment import _experiment
 from core.commands.research.experiment.running import run_experiments
 from core.model.phase import RunState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, Toggles, pressed
-from core.runtime.session import Session, SessionError
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
+from core.session.store import Session, SessionError
 from tests.support.tui.fixtures import FakeSession
 
 
@@ -180,7 +180,7 @@ def test_cycles_from_before_the_link_are_nobody_pressing_keys(
     swarm: type[Swarm], breaks_off: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A leader tells whoever attaches of all the cycles that it has led."""
-    monkeypatch.setattr(core.analysis.experiment_run, "PUT_BACK_S", 0.1)
+    monkeypatch.setattr(core.observe.analysis.experiment_run, "PUT_BACK_S", 0.1)
     attach(monkeypatch, swarm())
     said = io.StringIO()
     console = Console(file=said, width=200)
@@ -223,7 +223,7 @@ class LeaderlessSwarm(Swarm):
 def test_a_swarm_that_does_not_go_back_is_told_of_with_its_answer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(core.analysis.experiment_run, "PUT_BACK_S", 0.05)
+    monkeypatch.setattr(core.observe.analysis.experiment_run, "PUT_BACK_S", 0.05)
     attach(monkeypatch, LeaderlessSwarm())
     said = io.StringIO()
     with pytest.raises(SessionError, match="the toggles could not be restored, so no further experiment was started"):
@@ -240,7 +240,7 @@ def test_a_new_swarm_on_a_live_market_starts_from_the_baseline_unless_toggles_ar
 ) -> None:
     run = AsyncMock(return_value=False)
     monkeypatch.setattr(core.commands.research.experiment.running, "run_experiments", run)
-    monkeypatch.setattr("core.launch.preflight.check_new_session", lambda *_, **__: (None, Mock(accept=list)))
+    monkeypatch.setattr("core.commands.launch.preflight.check_new_session", lambda *_, **__: (None, Mock(accept=list)))
     flags = dict.fromkeys(("session", "config", "replicates", "json"))
     arguments = argparse.Namespace(keys=["9"], attach=False, market="binance:BTCUSDT", toggles=given, **flags)
     _experiment(arguments, Console(file=io.StringIO()))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from core.runtime.session import Session
+from core.session.store import Session
 from tests.support.command_line import said
 from tests.support.paths import RELEASED
 from tests.support.report_pages import must_be_one_page, words_of

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from core.client.flatten import instruments_named, what_remains
 from core.model.node_status import RuleNotice
 from core.model.records import OrderState
-from core.runtime.session import SessionError
+from core.observe.client.flatten import instruments_named, what_remains
+from core.session.store import SessionError
 from tests.support.command_line import said
 from tests.support.sessions.node_reports import SESSION
 

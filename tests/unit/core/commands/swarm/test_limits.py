@@ -13,15 +13,15 @@ from nacl.signing import SigningKey
 from rich.console import Console
 
 from core.commands.swarm.limits import changed, known_limits, limit_names, parse_changes, set_limits
-from core.gateway.in_force import LimitsGate
 from core.model.proposals import Side, Veto
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
-from core.runtime.settings import load_settings
-from core.state.entries import decode, encode_limits_change
-from core.state.limits import NO_LIMIT, Limits, limit_in_money
-from core.state.signed_changes import LimitsChange, decode_limits, encode_change, sign_limits
-from core.state.snapshot import restore_snapshot, take_snapshot
-from core.state.vote_check import ContentVerdict, judge_content, still_matters
+from core.model.state.entries import decode, encode_limits_change
+from core.model.state.limits import NO_LIMIT, Limits, limit_in_money
+from core.model.state.signed_changes import LimitsChange, decode_limits, encode_change, sign_limits
+from core.model.state.snapshot import restore_snapshot, take_snapshot
+from core.model.state.vote_check import ContentVerdict, judge_content, still_matters
+from core.orders.gateway.in_force import LimitsGate
+from core.session.settings import load_settings
+from core.session.store import GATEWAY_ID, OPERATOR_ID, SessionError
 from tests.support.state.machine import KEYS, committed, encoded, judged, proposals
 from tests.support.state.trading import OPERATOR, TRADING_KEYS, state_with_operator
 

@@ -14,11 +14,11 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-import core.client.client
+import core.observe.client.client
 from core.commands.swarm.members import remove_node
 from core.model.records import Fault
-from core.runtime.session import Session, SessionError, SupervisorStatus
-from core.runtime.settings import load_settings, write_settings
+from core.session.settings import load_settings, write_settings
+from core.session.store import Session, SessionError, SupervisorStatus
 from net.consensus.epoch import Epoch, first_epoch
 from net.consensus.membership import Member, Membership
 from net.messages import Mode
@@ -38,8 +38,8 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
     async def epoch(_: object) -> Epoch:
         return first_epoch(Mode.RAFT, 0, Membership(tuple(Member(k, bytes(32), voter=True) for k in range(4))))
 
-    monkeypatch.setattr(core.client.client, "attached", attached)
-    monkeypatch.setattr(core.client.client, "running_epoch", epoch)
+    monkeypatch.setattr(core.observe.client.client, "attached", attached)
+    monkeypatch.setattr(core.observe.client.client, "running_epoch", epoch)
     return session
 
 

@@ -9,11 +9,11 @@ from typing import Any, cast
 
 from rich.console import Console
 
-from core.client.gateways import GatewayNews
 from core.commands.swarm.resolve import resolve_orders
 from core.model.messages import GatewayReport
 from core.model.resolution import OrderInDoubt
-from core.runtime.session import GATEWAY_ID
+from core.observe.client.gateways import GatewayNews
+from core.session.store import GATEWAY_ID
 from tests.support.state.generations import STANDBY_ID
 
 BOTH = (GATEWAY_ID, STANDBY_ID)

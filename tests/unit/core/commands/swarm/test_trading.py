@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from core.client.client import TradingAnswer
 from core.commands.swarm.trading import is_obeyed
-from core.state.signed_changes import TradingState
+from core.model.state.signed_changes import TradingState
+from core.observe.client.client import TradingAnswer
 
 NO_QUORUM = "not committed within 5 s; the swarm may lack a quorum"
 

@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from core.commands.usage.setting_groups import grouped_settings
-from core.runtime.settings import RETIRED_SETTINGS, Settings
+from core.session.settings import RETIRED_SETTINGS, Settings
 from tests.support.command_line import said
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import GROUPS, build_parser

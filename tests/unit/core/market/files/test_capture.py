@@ -9,9 +9,9 @@ import duckdb
 import numpy as np
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.feed import Feed
 from core.market.load import load_market
+from core.model.market.errors import MarketDataError
 from tests.support.market.recordings import CAPTURE_SOURCES, Sheet, capture, long_capture, panel, refused, write_capture
 
 Book = dict[tuple[int, float], float]

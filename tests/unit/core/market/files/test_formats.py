@@ -14,12 +14,12 @@ import duckdb
 import numpy as np
 import pytest
 
-from core.launch.start import check_data
+from core.commands.launch.start import check_data
 from core.market import load
-from core.market.errors import MarketDataError
 from core.market.events import MarketData
 from core.market.load import load_market
-from core.runtime.settings import Settings
+from core.model.market.errors import MarketDataError
+from core.session.settings import Settings
 from tests.support.market.recordings import START_NS, Sheet, panel, ticks
 
 START = datetime.datetime(2024, 1, 2, tzinfo=datetime.UTC)

@@ -11,11 +11,11 @@ from pathlib import Path
 import duckdb
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.files import limits
 from core.market.files.partition import open_partitions, partition_panel
 from core.market.load import load_market
 from core.market.sql import output_file
+from core.model.market.errors import MarketDataError
 
 if sys.version_info >= (3, 14):
     from compression import zstd

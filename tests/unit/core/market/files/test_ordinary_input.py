@@ -9,11 +9,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.events import MarketData
 from core.market.files.recognise import Kind, recognise
 from core.market.load import load_market
-from core.market.spec import Instruments
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instruments
 
 NEW_YORK = ZoneInfo("America/New_York")
 PRICES = [100 + step % 17 / 4 for step in range(200)]

@@ -10,7 +10,7 @@ import pytest
 
 from core.market.events import MarketData
 from core.market.load import load_market
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
 from tests.support.market.backtests import ROWS, day
 
 pytestmark = pytest.mark.slow

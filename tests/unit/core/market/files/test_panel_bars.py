@@ -7,10 +7,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from core.exchanges.local.tape import Pace, Tape
 from core.market.events import MarketData
 from core.market.load import load_market
 from core.strategy.user.history import BarHistory
-from core.venue.tape import Pace, Tape
 
 ROWS = 200
 SECOND_MS = 1_000

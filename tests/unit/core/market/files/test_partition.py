@@ -9,10 +9,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.load import DATA_DIRECTORY, load_market
-from core.strategy.mining import partitions as mining_input
-from core.strategy.mining.partitions import closes_of, partitions_of
+from core.model.market.errors import MarketDataError
+from core.strategy.patterns.mining import partitions as mining_input
+from core.strategy.patterns.mining.partitions import closes_of, partitions_of
 from tests.support.file_damage import DAMAGES, damage
 from tests.support.market.large_panel import INSTRUMENTS, LIMITED, STEPS, write_panel
 
@@ -159,7 +159,7 @@ def test_a_panel_larger_than_memory_is_mined_within_it(tmp_path: Path) -> None:
     assert "emory" in loaded.stderr or "bad_alloc" in loaded.stderr or loaded.returncode < 0, loaded.stderr
     mined = run(
         f"""
-from core.strategy.mining.workers import LocalProcesses
+from core.strategy.patterns.mining.workers import LocalProcesses
 settings = clustering.MiningSettings({str(path)!r}, window=16, patterns=20, stride=100, iterations=1)
 library = clustering.mine(settings, LocalProcesses(1), Path({str(tmp_path / "work")!r}), lambda *_: None)
 print(int(library.members.sum()), flush=True)

@@ -11,15 +11,15 @@ import duckdb
 import numpy as np
 import pytest
 
-from core.backtest.period import Period, choose_period, time_text
-from core.market.errors import MarketDataError
+from core.commands.backtest.period import Period, choose_period, time_text
+from core.exchanges.local.liquidity import LiquiditySettings, ladder
 from core.market.events import MarketData
 from core.market.load import load_market
 from core.model.instrument_state import Cause
-from core.runtime.session import create_session
-from core.runtime.session.market import market_data
-from core.runtime.settings import load_settings
-from core.venue.liquidity import LiquiditySettings, ladder
+from core.model.market.errors import MarketDataError
+from core.session.settings import load_settings
+from core.session.store import create_session
+from core.session.store.market import market_data
 
 pytestmark = pytest.mark.slow
 
@@ -170,7 +170,7 @@ def test_the_zone_of_daily_bars_in_utc_comes_from_the_user_or_from_pandas(tmp_pa
 
 
 def test_only_new_sessions_keep_the_times_at_which_an_instrument_has_no_bar(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr("core.runtime.session.creation.refuse_retired_settings", lambda settings: None)
+    monkeypatch.setattr("core.session.store.creation.refuse_retired_settings", lambda settings: None)
     listed = set(range(10, 190)) - {50}
     path = write(tmp_path, "date,AAA,BBB", lambda row: f"{day(row)},10,{100 + row if row in listed else ''}")
     sessions = [create_session(load_settings(data=str(path), rules=rules), tmp_path / str(rules)) for rules in (3, 4)]

@@ -12,11 +12,11 @@ import numpy as np
 import pytest
 
 from core.market.choices import Wanted
-from core.market.errors import MarketDataError
 from core.market.events import MarketData
 from core.market.files.names import quote_currency
 from core.market.load import DATA_DIRECTORY, load_market
-from core.runtime.settings import Settings
+from core.model.market.errors import MarketDataError
+from core.session.settings import Settings
 
 ROWS = 200
 WALK = np.round(100 * np.exp(np.cumsum(np.random.default_rng(1).normal(0, 0.015, ROWS))), 2)

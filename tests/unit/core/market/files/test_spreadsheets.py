@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.load import load_market
+from core.model.market.errors import MarketDataError
 from tests.support.market.backtests import ROWS, day
 
 

@@ -11,7 +11,7 @@ import pytest
 from core.market.events import MarketData
 from core.market.load import load_market
 from core.model.rule_history import RULES_OF_STOPS
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 
 START = datetime(2024, 1, 15, tzinfo=UTC)
 STEPS = 200

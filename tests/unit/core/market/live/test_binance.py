@@ -11,15 +11,15 @@ from typing import Any
 import aiohttp
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.live.binance import BinanceMarket
 from core.market.live.budget.address_budget import BACKFILL_SHARE
 from core.market.live.live_market import HISTORY_ROWS, MarketChoice
 from core.market.live.opening import open_market
 from core.market.live.pause import Pause
 from core.market.live.source import OpenedBar, SourceError
-from core.market.spec import Instruments
-from core.runtime.settings import Settings, load_settings
+from core.model.market.errors import MarketDataError
+from core.model.market.spec import Instruments
+from core.session.settings import Settings, load_settings
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.waiting import until
 

@@ -6,13 +6,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.gateway.jump_watch import JumpWatch
 from core.market.live.binance import BinanceMarket
 from core.market.live.books import LiveBooks
 from core.market.live.deferred_quotes import WAITING_MAX, DeferredQuotes
 from core.market.live.public_client import PublicClient, StreamMessage
 from core.market.live.quiet_period import QUIET
 from core.market.live.source import UnitScale
+from core.orders.gateway.jump_watch import JumpWatch
 from tests.support.market.live_exchange import TRADED, market_now
 
 

@@ -7,7 +7,7 @@ import numpy as np
 from core.market.live.late_bars import LateBars
 from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import LiveMarket
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 
 MARKET = LiveMarket("binance", "", "1s", 1_000_000, Instruments(("AAA",), 0.01, 1.0), "USD", 0, 0, 0.0)
 BAR = (100, 100, 100, 100, 7)

@@ -15,8 +15,8 @@ from core.market.live.binance import BinanceMarket
 from core.market.live.budget.address_budget import AddressBudget
 from core.market.live.live_market import parse_market
 from core.market.live.source import SourceError, UnknownSymbolError
-from core.market.spec import Instruments
-from core.runtime.settings import ConfigError, load_settings
+from core.model.market.spec import Instruments
+from core.session.settings import ConfigError, load_settings
 from tests.support.market.scripted_market import TRADED, Bars, ScriptedMarket, following, scripted_market
 
 

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from core.market.live.source import UnitScale
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 
 
 @pytest.mark.parametrize("tick", ["0.00000001", "0.01", "0.05", "1", "250"])

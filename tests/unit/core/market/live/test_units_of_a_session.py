@@ -7,7 +7,7 @@ import pytest
 from core.market.choices import Wanted
 from core.market.live.opening import traded_units
 from core.market.live.source import Listing, UnitScale
-from core.market.spec import Instruments
+from core.model.market.spec import Instruments
 
 KRAKEN = [Listing(name, "USD", "", tick, 1e-8, 0.5, 0, 0) for name, tick in (("BTC/USD", 0.1), ("ETH/USD", 0.01))]
 IN_CENTS = UnitScale(Instruments(("AAA",), 0.01, 1.0))

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from core.model.records import VenueState
+from core.model.state.generations import Candidacy, Generation
 from core.node.gateways.appointer import ABSENT_S, CUT_OFF_S, TURN_S, TURNS_MAX, Appointer
-from core.runtime.session import GATEWAY_ID
-from core.state.generations import Candidacy, Generation
+from core.session.store import GATEWAY_ID
 from tests.support.state.generations import STANDBY_ID
 
 FIRST = Generation(1, GATEWAY_ID, b"1")

@@ -10,11 +10,11 @@ import pytest
 from core.model.messages import OrderKind, application
 from core.model.records import VenueState
 from core.model.rules import NEWEST_RULES
+from core.model.state.generations import NONCE_BYTES, encode_candidacy, sign_candidacy
+from core.model.state.order_messages import Audit, Offer
 from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.gateways.links import GatewayLinks
-from core.runtime.session import GATEWAY_ID
-from core.state.generations import NONCE_BYTES, encode_candidacy, sign_candidacy
-from core.state.order_messages import Audit, Offer
+from core.session.store import GATEWAY_ID
 from net.messages import Application, Channel
 from tests.support.node_context import node_context
 from tests.support.state.generations import Log, signer

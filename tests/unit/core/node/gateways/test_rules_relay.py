@@ -10,12 +10,12 @@ import numpy as np
 import pytest
 
 from core.model.proposals import PROPOSAL_DTYPE
+from core.model.state.machine import SwarmState
+from core.model.state.signed_changes import sign_flatten
+from core.model.state.venue_rules import encode_update
 from core.node.agreement import LeadershipLostError
 from core.node.gateways.rules_relay import NOTICE_MS, RulesRelay, current_notices, rule_notices
-from core.runtime.session import GATEWAY_ID
-from core.state.machine import SwarmState
-from core.state.signed_changes import sign_flatten
-from core.state.venue_rules import encode_update
+from core.session.store import GATEWAY_ID
 from tests.support.node_context import node_context
 from tests.support.state.generations import STANDBY_ID, Log
 from tests.support.state.machine import SPEC, make_state

@@ -5,8 +5,8 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 from core.model.records import OrderState
+from core.model.state.order_messages import StopsDue
 from core.node.gateways.stops import StopLink
-from core.state.order_messages import StopsDue
 from tests.support.state.generations import Log
 
 

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from core.model.state.entries import Applied, encode_trading_change, sum_of
 from core.node.gateways.updates import GatewayUpdates
-from core.state.entries import Applied, encode_trading_change, sum_of
 from tests.support.node_context import node_context
 from tests.support.state.machine import committed, make_state
 from tests.support.state.trading import ACTIVE, press

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from core.model.proposals import STOP_REASONS, Reason
+from core.model.state.exits import DueExit
 from core.node.leader import exits
-from core.state.exits import DueExit
 from tests.support.node_context import node_context
 
 

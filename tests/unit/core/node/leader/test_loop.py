@@ -10,13 +10,13 @@ import pytest
 
 from core.model.orders import TRANSFER
 from core.model.records import VenueState
+from core.model.state.entries import REPORT_DTYPE, ReportBatch, decode
+from core.model.state.signed_changes import TradingState
 from core.node.agreement import LeadershipLostError
 from core.node.execution import GatewayAwayError
 from core.node.leader.reports import ReportCommitter
 from core.node.leader.resignation_policy import PATIENCE_S, ResignationPolicy, resign_overdue
-from core.runtime.settings import Settings
-from core.state.entries import REPORT_DTYPE, ReportBatch, decode
-from core.state.signed_changes import TradingState
+from core.session.settings import Settings
 from tests.support.leader_loop import leader_loop
 from tests.support.node_context import node_context
 from tests.support.simulation.virtual_network import run_virtually

@@ -11,6 +11,8 @@ import pytest
 
 from core.model.node_status import StrategyStatus
 from core.model.proposals import Side, Veto
+from core.model.state.entries import Applied, DecisionBatch, sum_of
+from core.model.state.signed_changes import TradingState
 from core.node.leader.resignation_policy import (
     FIRST_ROUND_S,
     ResignationPolicy,
@@ -18,8 +20,6 @@ from core.node.leader.resignation_policy import (
     resign_without_strategy,
 )
 from core.node.resignation import Resigner
-from core.state.entries import Applied, DecisionBatch, sum_of
-from core.state.signed_changes import TradingState
 from net.messages import Mode
 from net.simulation.cluster import Cluster
 from tests.support.state.machine import make_state, proposals

@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock
 import numpy as np
 import pytest
 
+from core.model.state.signed_changes import TradingState
 from core.node.leader.unattended import CAPTION
-from core.runtime.session import Session
-from core.runtime.session.attendance import Attendance
-from core.runtime.settings import Settings
-from core.state.signed_changes import TradingState
+from core.session.settings import Settings
+from core.session.store import Session
+from core.session.store.attendance import Attendance
 from tests.support.leader_loop import leader_loop
 from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.generations import Log

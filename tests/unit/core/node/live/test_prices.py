@@ -12,17 +12,17 @@ import numpy as np
 import pytest
 
 from core.market.live.pause import Pause
-from core.market.symbol_rules import UNLISTED
 from core.model.instrument_state import Cause
+from core.model.market.symbol_rules import UNLISTED
 from core.model.proposals import OPINION_DTYPE, Side, Veto
 from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
+from core.model.state.entries import DecisionBatch
+from core.model.state.snapshot import restore_snapshot, take_snapshot
+from core.model.state.vote_check import ContentVerdict, judge_content
 from core.node.instruments_out import instruments_out
 from core.node.live.prices import LivePrices
 from core.node.opinions import OpinionKind, OtherBarsError, bars_in
-from core.state.entries import DecisionBatch
-from core.state.snapshot import restore_snapshot, take_snapshot
-from core.state.vote_check import ContentVerdict, judge_content
 from net.messages import Application
 from tests.support.market.bad_day import BadDayExchange, true_bar
 from tests.support.node_context import node_context, opinions_of

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from core.client.remote.contacts import Contact
-from core.client.remote.status import member_status
 from core.model.messages import Control, node_report
-from core.node.history import DecisionRow, EntryOrders, OrderHistoryWriter, history_files
 from core.node.members import backfill
 from core.node.members.backfill import Excerpt, HistoryBackfill, agreed_excerpt, read_excerpt
-from core.runtime.session import Session, create_session
-from core.runtime.settings import load_settings
+from core.observe.client.remote.contacts import Contact
+from core.observe.client.remote.status import member_status
+from core.session.order_history import DecisionRow, EntryOrders, OrderHistoryWriter, history_files
+from core.session.settings import load_settings
+from core.session.store import Session, create_session
 from net.identity import Identity, RosterEntry
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint

@@ -10,9 +10,9 @@ import pytest
 
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE
+from core.model.state.agreed_bars import AgreedBars
 from core.node.agreement import LeadershipLostError
 from core.node.optimistic.early_round import WARY_STEPS, EarlyRound
-from core.state.agreed_bars import AgreedBars
 from net.messages import Mode
 
 

@@ -11,8 +11,8 @@ import numpy as np
 import pytest
 
 from core.model.proposals import PROPOSAL_DTYPE, Veto
+from core.model.state.entries import Applied, DecisionBatch
 from core.node.optimistic.veto_budget import VetoBudget
-from core.state.entries import Applied, DecisionBatch
 
 GOOD = [Veto.NONE]
 VETOED = [Veto.MEMORY]

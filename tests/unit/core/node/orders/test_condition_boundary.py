@@ -7,9 +7,9 @@ import time
 from dataclasses import replace
 
 from core.model.conditions import Condition
+from core.model.state.entries import Applied
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
-from core.state.entries import Applied
 from tests.support.node_context import node_context
 from tests.support.state.machine import committed, make_state
 from tests.support.tui.fixtures import FakeSession

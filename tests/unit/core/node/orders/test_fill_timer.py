@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 
 from core.model.order_times import OrderTimes
+from core.model.state.order_messages import Closed, OrderEnd, OrderEnds
 from core.node.orders import fill_timer
 from core.node.orders.fill_timer import FillTimer
-from core.state.order_messages import Closed, OrderEnd, OrderEnds
 from tests.support.tui.fixtures import FakeSession
 
 pytestmark = pytest.mark.virtual

@@ -9,11 +9,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from core.model.proposals import BAR_DTYPE, Side
+from core.model.state.plan_messages import Objection, Refusal
 from core.model.toggles import Consensus
 from core.node.plans.check import PlanCheck
 from core.node.plans.poll import Outcome
-from core.runtime.settings import Settings
-from core.state.plan_messages import Objection, Refusal
+from core.session.settings import Settings
 from tests.support.node_context import node_context
 from tests.support.state.machine import make_state, proposals
 

@@ -10,15 +10,15 @@ import pytest
 from msgspec.structs import replace
 
 from core.model.proposals import BAR_DTYPE, PROPOSAL_DTYPE
+from core.model.state.plan_messages import Claim, Poll, Stance, StepPlan
+from core.model.state.remembered import digest_of
+from core.model.state.signed_changes import TradingState
 from core.model.stops import Distances
 from core.model.verification import Verification
 from core.node.plans.bases import RecentBases
 from core.node.plans.numbers import numbers_of
 from core.node.plans.own_plans import OwnPlans
 from core.node.prices import RecordedPrices
-from core.state.plan_messages import Claim, Poll, Stance, StepPlan
-from core.state.remembered import digest_of
-from core.state.signed_changes import TradingState
 from tests.support.state.desk import Desk
 
 HOLD = "Targets(ones, sizes={}, rebalance=False, stop_loss={})"

@@ -4,8 +4,8 @@ from itertools import combinations_with_replacement, product
 
 import pytest
 
+from core.model.state.plan_messages import Stance
 from core.node.plans.poll import Outcome, outcome_of, stances_needed
-from core.state.plan_messages import Stance
 from net.consensus.membership import byzantine_faults
 
 ALLY = Stance(shares_leaders=False, shares_pollers=True, has_pollers_prices=True)

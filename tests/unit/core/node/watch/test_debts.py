@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from core.model.state.order_messages import AuditResult
 from core.node.watch.debts import CALM_CHECKS, LATE_CHECKS, Lapse, LeaderDebts
-from core.state.order_messages import AuditResult
 
 GRACE = 5
 BOUND = GRACE + LATE_CHECKS

@@ -13,7 +13,7 @@ from core.node.watch.debts import LATE_CHECKS
 from core.node.watch.obstacles import ObstacleFinder, Obstacles
 from core.node.watch.step_watch import StepWatch
 from core.node.watch.steps import OVERLOAD_FACTOR, StepDebt, Workload
-from core.runtime.settings import Settings
+from core.session.settings import Settings
 from tests.support.node_context import node_context
 from tests.support.state.generations import Log
 

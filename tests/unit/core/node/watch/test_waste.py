@@ -10,10 +10,10 @@ import pytest
 from core.model.orders import TOUCH
 from core.model.proposals import Reason, Veto
 from core.model.records import OrderState
+from core.model.state.entries import Applied, decode
 from core.model.stops import Firing
 from core.node.watch.debts import LATE_CHECKS
 from core.node.watch.waste import WastedOrders
-from core.state.entries import Applied, decode
 from tests.support.state.generations import DEADLINE_MS, Log
 from tests.support.state.machine import encoded
 

@@ -11,9 +11,9 @@ from unittest.mock import patch
 import numpy as np
 import pytest
 
-from core.backtest.engine import Backtester
-from core.backtest.outcome import FillRule
-from core.runtime.settings import load_settings
+from core.commands.backtest.engine import Backtester
+from core.commands.backtest.outcome import FillRule
+from core.session.settings import load_settings
 from core.strategy.fits.seeds import seeded
 from tests.support.market.backtests import write_walk
 

@@ -17,11 +17,11 @@ import pytest
 
 from core.model.node_status import FitState
 from core.model.records import Severity
-from core.runtime.exit_problems import read_exit_problems
-from core.runtime.module_command import KEY_VARIABLE, with_one_thread
-from core.runtime.session import Session
+from core.session.exit_problems import read_exit_problems
+from core.session.process.module_command import KEY_VARIABLE, with_one_thread
+from core.session.store import Session
 from core.strategy.user import process_exit
-from core.tracing.thread_sampling import running_profiles
+from core.timing.thread_sampling import running_profiles
 from tests.support.state.model_desk import model, model_desk
 from tests.support.waiting import block_until, until
 

@@ -13,7 +13,7 @@ from unittest.mock import patch
 import numpy as np
 import pytest
 
-from core.backtest import repeat
+from core.commands.backtest import repeat
 from core.commands.new import new_strategy
 from core.public.tradetui import backtest
 from core.strategy.api import Strategy

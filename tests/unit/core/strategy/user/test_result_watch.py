@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.backtest.notebook import run_backtest
+from core.commands.backtest.notebook import run_backtest
 from core.strategy.api import Market, Strategy, Targets, Weights
 from tests.support.market.backtests import run, strategy_of, vectorised, write_bars
 from tests.support.state.desk import Desk

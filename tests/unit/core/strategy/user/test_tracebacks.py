@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from core.backtest.grid import Task, run_task
-from core.backtest.live.terms import LiveTerms
-from core.backtest.outcome import FillRule
-from core.backtest.period import Period
+from core.commands.backtest.grid import Task, run_task
+from core.commands.backtest.live.terms import LiveTerms
+from core.commands.backtest.outcome import FillRule
+from core.commands.backtest.period import Period
 from core.public.tradetui import backtest
-from core.runtime.settings import load_settings
+from core.session.settings import load_settings
 from tests.support.market.backtests import write_walk
 from tests.support.state.own_strategy import THREE, run_strategy, write_strategy
 

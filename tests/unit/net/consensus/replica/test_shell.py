@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from core.runtime.process_care import end_process
+from core.session.process.process_care import end_process
 from net.consensus.effects import Commit, Effect, Persist, RewriteLog, Send, Sync
 from net.consensus.epoch import SwitchError, SwitchOrder
 from net.consensus.membership import Membership, MembershipError

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from core.gateway.adapters.binance.connector import BinanceConnector
-from core.gateway.adapters.ccxt.exchange import CcxtRequests, CcxtVenue, new_exchange
-from core.gateway.connector import Answer, ConnectorError, NoAnswer
-from core.gateway.settings import GatewaySettings
+from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.exchanges.connectors.ccxt.exchange import CcxtRequests, CcxtVenue, new_exchange
+from core.exchanges.connectors.connector import Answer, ConnectorError, NoAnswer
+from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live.binance import BinanceMarket
 from core.market.live.budget.address_budget import AddressBudget
 from core.market.live.source import SourceError

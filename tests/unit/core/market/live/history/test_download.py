@@ -9,12 +9,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.market.errors import MarketDataError
 from core.market.events import INACTIVE, NO_BAR, MarketData
 from core.market.live.history import download
 from core.market.live.history.cache import Span, open_cache
 from core.market.live.history.panel import history_panel
 from core.market.live.source import Listing, RegionError, SourceError
+from core.model.market.errors import MarketDataError
 from tests.support.market.past_bars import PAGINGS, TRADED, PastBars
 
 LISTINGS = tuple(Listing(symbol, "USD", "", 0.01, 1.0, 0.0, 0, 0) for symbol in TRADED.symbols)

@@ -1,0 +1,561 @@
+"""`tradetui run`: trades a number of cycles without a screen and reports their times, also as JSON."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Console
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
+
+from core.commands.launch.start import EarlierTotals, StartedSwarm, new_session, start_swarm, why_it_stopped
+from core.market.live.quiet_period import QUIET
+from core.market.pace import parse_pace
+from core.model.hangs import HangState, hangs_json
+from core.model.node_status import FitState, done, strategy_faults, strategy_warnings
+from core.model.phase import RunState
+from core.model.records import CycleRecord, Severity, SwarmSnapshot
+from core.model.text.formats import format_amount
+from core.model.text.plain_text import age, duration, plain
+from core.model.toggles import parse_toggles
+from core.model.traced_cycles import slow_cycles_json
+from core.model.trade_changes import INCOMPLETE, changes_to_dict
+from core.observe.analysis.captions import CaptionKind
+from core.observe.analysis.overload import processor_totals
+from core.observe.analysis.promptness import FillSummary, summarise_fills, summarise_pace
+from core.observe.analysis.statistics import span_summary
+from core.observe.client.alerts import Topic, clock_warning, next_bar_s, worst_skew
+from core.observe.client.fits import awaited_fit, fit_summary, node_fits
+from core.observe.client.hangs.description import hang_summary, hang_text
+from core.observe.client.order_checks import UNKNOWN_CHECKS, order_checks
+from core.observe.client.positions.outcomes import Setback
+from core.observe.client.stop_notices import StopNotices
+from core.observe.client.swarm_facts import instruments_out, market_of
+from core.observe.recorder.notify.files import describe_undelivered
+from core.session.exit_problems import read_exit_problems
+from core.session.left_stops import read_left_open, read_left_stops
+from core.session.process.consoles import print_error, remarks
+from core.session.process.disk_trouble import FullDisk
+from core.session.process.output_file import write_json
+from core.session.settings import Settings
+from core.session.store import Session, SessionError, machine
+from core.timing.tracer import timer_cost_ns
+
+if TYPE_CHECKING:
+    from core.observe.client.client import SwarmClient
+
+POLL_S = 0.1
+SETTLE_POLL_S = 0.02
+ASK_AGAIN_S = 1.0
+"""Interval for repeating a raised cycle goal, because a restarted node or a new leader has not received it."""
+SETTLE_S = 10.0
+"""How long to wait after the last cycle for orders that are confirmed in the background."""
+QUIET_S = 2.0
+"""How long to wait for a missing cycle record. Every reachable node reports more often than this."""
+AWAY_S = 10.0
+"""How long to wait for an unreachable node, which may have been the leader and may return with its cycle records."""
+COUNTDOWN_S_MIN = 5.0
+"""A shorter wait for the first bar gets no line of its own."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunOutcome:
+    """The measurements of a run, taken before its swarm is stopped."""
+
+    snapshot: SwarmSnapshot
+    cycles: tuple[CycleRecord, ...]
+    startup_s: float
+
+
+class CycleGoal:
+    """Decides from each snapshot how many cycles the swarm must trade to produce `records` cycle records.
+
+    A cycle leaves no record if its leader loses the leadership or the gateway, or dies before it reports. The swarm
+    still counts that cycle and stops at the requested number, so the goal is raised by one for each missing record.
+    """
+
+    def __init__(self, records: int, clock: Callable[[], float] = time.monotonic, *, earlier: int = 0) -> None:
+        """`earlier` is the number of cycles that the session had traded before this start."""
+        self.records = records
+        self.cycles = earlier + records
+        self._clock = clock
+        self._had = -1
+        self._rests_since = self._all_here_since = 0.0
+
+    def is_met(self, snapshot: SwarmSnapshot) -> bool:
+        return len(snapshot.cycles) >= self.records
+
+    def look(self, snapshot: SwarmSnapshot) -> int:
+        """Return how many cycles the swarm must trade in all, adding one for each cycle whose record was lost."""
+        now, had = self._clock(), len(snapshot.cycles)
+        finished = done(self.cycles)
+        rests = any(node.node == snapshot.leader and node.activity.startswith(finished) for node in snapshot.nodes)
+        awaits_fills = snapshot.results is not None and snapshot.results.orders_open > 0  # and so do their records
+        if had != self._had or not rests:
+            self._had = had
+            self._rests_since = self._all_here_since = now
+        elif not all(node.reachable for node in snapshot.nodes) or awaits_fills:
+            self._all_here_since = now
+        patience_s = AWAY_S
+        if awaits_fills and isinstance(lifetime_s := snapshot.settings.get("order_lifetime_s"), float):
+            patience_s += lifetime_s
+        if had < self.records and (now - self._all_here_since > QUIET_S or now - self._rests_since > patience_s):
+            self.cycles = max(self.cycles, snapshot.cycles_total) + self.records - had
+        return self.cycles
+
+
+class MarketTrouble:
+    """Produces warnings about a live market's outages, refused requests and fired stops, once for each incident."""
+
+    def __init__(self) -> None:
+        from core.observe.recorder.notify.watch import (
+            AlertWatch,  # Imported late, so that it does not delay the swarm's start.
+        )
+
+        self._watch = AlertWatch()
+        self._due_s = 0.0
+
+    def lines(self, snapshot: SwarmSnapshot, now_s: float) -> list[str]:
+        """Return the new warnings to print. `now_s` is monotonic time; at most one snapshot per second is examined."""
+        if now_s < self._due_s or market_of(snapshot) is None:
+            return []
+        self._due_s = now_s + 1.0
+        found = self._watch.look(snapshot, (), snapshot.taken_ns)
+        outcomes = (Setback.STOP_FIRED, Setback.STOP_LOST, Setback.NOT_HELD)
+        topics = (Topic.NO_PRICES, Topic.REQUESTS_REFUSED, Topic.NOT_TRADING, *outcomes)
+        return [each.text for each in found if each.kind.startswith(topics)]
+
+
+class WaitNotices:
+    """Explains why a run makes no progress: a halt, a hang, or a long first bar. Each is reported once."""
+
+    def __init__(self) -> None:
+        self._trading = "active"
+        self._has_announced_bar = False
+        self._open_hangs: set[int] = set()
+
+    def lines(self, snapshot: SwarmSnapshot, now_ns: int) -> list[str]:
+        """Return the new lines to print. `now_ns` is Unix time."""
+        lines = []
+        # Either the gateway or the log alone may hold a restriction, so only both can show that it has ended.
+        is_known = snapshot.trading != "active" or (snapshot.gateway_connected and snapshot.leader is not None)
+        if is_known and snapshot.trading != self._trading:
+            self._trading = snapshot.trading
+            reason = f" ({plain(snapshot.trading_reason)})" if snapshot.trading_reason else ""
+            if snapshot.trading == "active":
+                lines.append("trading is active again")
+            else:
+                from core.observe.client.alerts import restriction_remedy  # Imported late, like the client.
+
+                lines.append(f"trading is {snapshot.trading}{reason}; {restriction_remedy(snapshot)}")
+        hangs = {each.started_ns: each for each in snapshot.hangs if each.state is HangState.OPEN}
+        lines += [hang_text(each) for started_ns, each in hangs.items() if started_ns not in self._open_hangs]
+        self._open_hangs = set(hangs)
+        if not snapshot.cycles and not self._has_announced_bar:
+            left_s = next_bar_s(snapshot, now_ns) or 0.0
+            if left_s >= COUNTDOWN_S_MIN:
+                self._has_announced_bar = True
+                lines.append(f"the first bar closes in {age(left_s)}")
+        return lines
+
+
+class ClockNotices:
+    """Reports when the clock begins to differ from the exchange's, and when it agrees again."""
+
+    def __init__(self) -> None:
+        self._is_skewed = False
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        warning = clock_warning(snapshot)
+        is_known = any(node.reachable and node.market is not None for node in snapshot.nodes)
+        if not is_known or bool(warning) == self._is_skewed:
+            return []
+        self._is_skewed = bool(warning)
+        return [warning or "the clock agrees with the exchange's again"]
+
+
+class CheckNotices:
+    """Reports whether the nodes verify each order, as soon as that is known and whenever it changes."""
+
+    def __init__(self) -> None:
+        self._reported = UNKNOWN_CHECKS
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        checks = order_checks(snapshot)
+        if checks in (UNKNOWN_CHECKS, self._reported):
+            return []
+        self._reported = checks
+        return [checks.text]
+
+
+class StrategyFailures:
+    """Reports the first failure of each of the user's strategies. The run's last lines count all of them."""
+
+    def __init__(self) -> None:
+        self._reported: set[str] = set()
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        faults = {each.name: each.fault for node in snapshot.nodes for each in node.strategies if each.fault}
+        for fit in node_fits(snapshot):
+            if fit.status.state is FitState.FAILED:
+                faults.setdefault(fit.strategy, f"on node {fit.node}, {fit.text}")
+        new = [name for name in faults if name not in self._reported]
+        self._reported.update(new)
+        return [plain(f"{name} failed, and gives no signals while it does: {faults[name]}") for name in new]
+
+
+class ProcessErrors:
+    """Reports the errors in the session's event log, such as a node that died. Each is reported once."""
+
+    def __init__(self, session: Session, since_ns: int = 0) -> None:
+        """Errors before the Unix time `since_ns` belong to an earlier start."""
+        self._session = session
+        self._since_ns = since_ns
+        self._offset = 0
+        self._reported: set[str] = set()
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        """Return the new lines to print. Before the first cycle, a process that keeps failing alike gets one line."""
+        events, self._offset = self._session.read_events(self._offset)
+        errors = (each for each in events if each.severity is Severity.ERROR and each.time_ns >= self._since_ns)
+        lines = [plain(f"{each.source}: {each.text}") for each in errors]
+        if not snapshot.cycles:
+            lines = [line for line in dict.fromkeys(lines) if line not in self._reported]
+            self._reported.update(lines)
+        return lines
+
+
+async def run_cycles(
+    settings: Settings,
+    cycles: int,
+    json_file: Path | None,
+    session_directory: Path | None,
+    console: Console,
+) -> bool:
+    """Trade `cycles` cycles and write the result. Return False if the user's strategy failed at any step.
+
+    Raises SessionError if the swarm fails, and KeyboardInterrupt on Ctrl-C; the swarm is always stopped.
+    """
+    settings = settings.model_copy(update={"cycles": cycles})
+    session = new_session(settings, session_directory, None, console)
+    started = start_swarm(settings, owned=True, session=session)
+    return await follow_run(started, settings, json_file=json_file, console=console)
+
+
+async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Path | None, console: Console) -> bool:
+    """Wait for the `settings.cycles` cycles of a swarm that has just started, and finish as `run_cycles` does."""
+    session = started.session
+    cycles = settings.cycles
+    status = session.read_swarm()
+    began_s = time.time() if status is None else status.started_ns / 1e9
+    # Imported here, so that the swarm starts during the import.
+    from core.observe.client.client import SwarmClient
+    from core.observe.recorder.process import complete_recording
+
+    interrupted = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler(signal.SIGINT, interrupted.set)
+    loop.add_signal_handler(signal.SIGTERM, interrupted.set)
+    client = SwarmClient(session, owns_swarm=True, keep_cycles=cycles + 100)
+    try:
+        await client.connect()
+        work = asyncio.create_task(_trade(client, started, cycles, began_s, console))
+        stop = asyncio.create_task(interrupted.wait())
+        await asyncio.wait({work, stop}, return_when=asyncio.FIRST_COMPLETED)
+        stop.cancel()
+        if not work.done():
+            work.cancel()
+            raise KeyboardInterrupt
+        measured = await work
+    finally:
+        remarks(console).print("stopping the swarm", style="dim")
+        stopping_ns = time.time_ns()
+        await client.close()
+        await started.stop()
+        for line in read_exit_problems(session, stopping_ns):
+            remarks(console).print(line, style="yellow", markup=False)
+        # A position on a recording is at no risk once the run has ended.
+        read_left = read_left_open if settings.market else read_left_stops
+        left = read_left(session, int(began_s * 1e9)) or []
+        for line in (*left, *describe_undelivered(session)):
+            remarks(console).print(line, markup=False)
+    result = result_of(measured, settings)
+    console.print(summary_line(result))
+    for line in (*promptness_lines(measured.cycles, settings), *trading_lines(measured.snapshot)):
+        console.print(line, markup=False)
+    for line in fit_summary(measured.snapshot):
+        console.print(line, markup=False)
+    if len(result["conditions"]) > 1:
+        console.print("an operator changed the condition during this run; repeat the run", style="yellow")
+    if warning := clock_warning(measured.snapshot):
+        console.print(warning, style="yellow")
+    if result["numpy_kernel_cycles"]:
+        console.print(
+            f"{result['numpy_kernel_cycles']} cycles ran on numpy while the kernels were being compiled, so the "
+            "timings are not comparable; run again, or run tradetui doctor --warm first",
+            style="yellow",
+        )
+    if json_file is not None:
+        write_json(json_file, result)
+    if settings.recording_mb_max:
+        complete_recording(session, measured.snapshot, settings.recording_mb_max)
+    told = [strategy for node in measured.snapshot.nodes for strategy in node.strategies]
+    for name in dict.fromkeys(strategy.name for strategy in told if strategy.printed_lines):
+        text = f"{name} printed {max(each.printed_lines for each in told if each.name == name):,} lines"
+        console.print(f"{text}: {session.directory / 'log'}/node-*.log", soft_wrap=True)
+    for sentence in (*hang_summary(measured.snapshot.hangs), *strategy_warnings(measured.snapshot.nodes)):
+        console.print(sentence, style="yellow", markup=False)
+    faults = strategy_faults(measured.snapshot.nodes)
+    for sentence in faults:
+        print_error(sentence, console)
+    return not faults
+
+
+async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s: float, console: Console) -> RunOutcome:
+    """Wait for the cycles and show progress. `began_s` is the Unix time at which the supervisor got the session."""
+    columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
+    with Progress(*columns, console=remarks(console), transient=True, auto_refresh=False) as progress:
+        tracer = client.trace_slow_cycles()
+        task = progress.add_task("starting", total=cycles)
+        earlier = swarm.earlier or EarlierTotals()
+        goal = CycleGoal(cycles, earlier=earlier.cycles)
+        asked_s = 0.0
+        clock = ClockNotices()
+        disk: FullDisk | None = None
+        reported: set[str] = set()
+        trouble = MarketTrouble()
+        waits = WaitNotices()
+        checks = CheckNotices()
+        stops = StopNotices()
+        failures = StrategyFailures()
+        errors = ProcessErrors(swarm.session, int(began_s * 1e9))
+        while not goal.is_met(snapshot := client.snapshot()):
+            if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
+                raise SessionError(early_end_text(why_it_stopped(swarm.session), snapshot, cycles))
+            if disk != (disk := FullDisk.in_phase(client.phase)):
+                text = "disk space is available again" if disk is None else disk.message
+                progress.console.print(text, style="yellow", markup=False)
+            for text in (*checks.lines(snapshot), *stops.lines(snapshot)):
+                progress.console.print(text, markup=False)
+            for text in clock.lines(snapshot):
+                progress.console.print(text, style="yellow")
+            for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
+                progress.console.print(text, style="yellow", markup=False)
+            for text in (*failures.lines(snapshot), *errors.lines(snapshot)):
+                progress.console.print(text, style="yellow", markup=False)
+            for each in instruments_out(snapshot):
+                if each.is_notable and (text := plain(f"{each.symbol} is {each.state}: {each.reason}")) not in reported:
+                    reported.add(text)
+                    progress.console.print(text, style="yellow", markup=False)
+            if goal.look(snapshot) > earlier.cycles + cycles and time.monotonic() - asked_s > ASK_AGAIN_S:
+                await client.trade_on(goal.cycles)
+                asked_s = time.monotonic()
+            progress.update(task, completed=len(snapshot.cycles), description=_doing(client, snapshot), refresh=True)
+            await QUIET.sleep(POLL_S)
+        progress.update(task, completed=cycles)
+    await asyncio.gather(_settle(client, earlier), tracer.finish())
+    snapshot = _without_earlier_orders(client.snapshot(), earlier)
+    for text in checks.lines(snapshot):  # A short run can end before the followers have reported.
+        remarks(console).print(text, markup=False)
+    records = snapshot.cycles[:cycles]
+    # The records carry this machine's Unix time.
+    return RunOutcome(snapshot, records, max(0.0, records[0].started_ns / 1e9 - began_s))
+
+
+def early_end_text(reason: str, snapshot: SwarmSnapshot, cycles: int) -> str:
+    """Explain why a run ended before its `cycles`. `reason` is the result of `why_it_stopped`."""
+    if reason == RunState.STOPPED.value:
+        return f"the swarm was stopped after {len(snapshot.cycles):,} of {cycles:,} cycles"
+    last = dict.fromkeys(event.text for event in snapshot.events[-3:])  # Several nodes may report the same.
+    return "\n".join([f"the swarm stopped: {reason}", *last])
+
+
+def _doing(client: SwarmClient, snapshot: SwarmSnapshot) -> str:
+    if snapshot.trading != "active":
+        return f"trading is {snapshot.trading}"
+    if (fit := awaited_fit(snapshot)) is not None:
+        return fit.text
+    if (left_s := next_bar_s(snapshot, time.time_ns()) or 0.0) >= 1:
+        return f"next bar in {age(left_s)}"
+    if not snapshot.cycles:
+        return client.phase or "starting"
+    return ", ".join(["trading", *CaptionKind.NUMPY_KERNELS.among(snapshot.captions)])
+
+
+def _without_earlier_orders(snapshot: SwarmSnapshot, earlier: EarlierTotals) -> SwarmSnapshot:
+    """Return the snapshot with the order counts of this start. They are 0 while the gateway has not reported."""
+    return replace(
+        snapshot,
+        orders_sent_total=max(0, snapshot.orders_sent_total - earlier.orders_filled - earlier.orders_unfilled),
+        orders_filled_total=max(0, snapshot.orders_filled_total - earlier.orders_filled),
+        orders_rejected_total=max(0, snapshot.orders_rejected_total - earlier.orders_unfilled),
+    )
+
+
+async def _settle(client: SwarmClient, earlier: EarlierTotals) -> None:
+    """Wait until no order is under way, so that the totals are final."""
+    deadline = time.monotonic() + SETTLE_S
+    quiet_since = None
+    last = None
+    was_booked = False
+    while time.monotonic() < deadline:
+        snapshot = _without_earlier_orders(client.snapshot(), earlier)
+        totals = (snapshot.orders_sent_total, snapshot.orders_filled_total, snapshot.orders_rejected_total)
+        decided = sum(record.orders_sent for record in snapshot.cycles)
+        is_booked = _is_booked(snapshot)
+        settled = is_booked and (totals[0] > 0 or not decided) and totals[0] == totals[1] + totals[2]
+        if settled and totals[0] == decided and snapshot.results is not None:
+            return
+        if is_booked and not was_booked:
+            was_booked = True
+            client.ask_gateway_to_report()
+        # The gateway may have denied some orders, so only a pause shows that it has reported all the others.
+        if totals == last and settled:
+            quiet_since = quiet_since or time.monotonic()
+            if time.monotonic() - quiet_since > 4 * POLL_S:
+                return
+        else:
+            quiet_since = None
+        last = totals
+        await asyncio.sleep(SETTLE_POLL_S)
+
+
+def _is_booked(snapshot: SwarmSnapshot) -> bool:
+    """Return whether the reported results include the last cycle and the fills of all orders."""
+    results = snapshot.results
+    return results is None or (not results.orders_open and all(results.step >= c.step for c in snapshot.cycles[-1:]))
+
+
+def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
+    """Return the JSON result of a run. `wall_s` covers the cycles and excludes start-up."""
+    cycles = measured.cycles
+    wall_s = sum(record.wall_ms for record in cycles) / 1e3
+    fills = summarise_fills(cycles)
+    return {
+        "cycles": len(cycles),
+        "wall_s": wall_s,
+        "startup_s": measured.startup_s,
+        "numpy_kernel_cycles": sum(record.numpy_kernels > 0 for record in cycles),
+        "cycles_per_s": len(cycles) / wall_s if wall_s else 0.0,
+        "toggles": parse_toggles(settings.toggles).as_dict(),
+        "settings": {**settings.model_dump(), "captions": list(measured.snapshot.captions)},
+        "machine": {**machine(), "span_timer_cost_ns": timer_cost_ns()},
+        "spans": span_summary(cycles),
+        "untimed_ms": sum(record.untimed_ms for record in cycles),
+        **processor_totals(cycles),
+        "slow_cycles": slow_cycles_json(
+            each for each in measured.snapshot.traced or () if each.cycle <= cycles[-1].cycle
+        ),
+        "consensus": {
+            "rounds": sum(record.rounds for record in cycles),
+            "messages": sum(record.messages for record in cycles),
+            "datagrams": sum(record.datagrams for record in cycles),
+            "bytes": sum(record.bytes_on_wire for record in cycles),
+        },
+        "decisions": {
+            "committed": sum(record.decisions_committed for record in cycles),
+            "denied": sum(record.decisions_denied for record in cycles),
+        },
+        "orders": {
+            "sent": measured.snapshot.orders_sent_total,
+            "filled": measured.snapshot.orders_filled_total,
+            "rejected": measured.snapshot.orders_rejected_total,
+            "denied": sum(record.decisions_denied for record in cycles),
+            "expired": 0 if fills is None else fills.expired,
+            "waiting": 0 if fills is None else fills.waiting,
+        },
+        "conditions": dict(Counter(record.condition.value for record in cycles)),
+        "fill_latency_ms": _fill_latency(fills),
+        "pace": _pace(cycles, settings),
+        **_trading(measured.snapshot),
+        "hangs": hangs_json(measured.snapshot.hangs),
+    }
+
+
+def _fill_latency(fills: FillSummary | None) -> dict[str, float | None]:
+    if fills is None:
+        return {"p50": None, "p99": None, "mean": None}
+    return {"p50": fills.p50_ms, "p99": fills.p99_ms, "mean": fills.mean_ms}
+
+
+def _pace(cycles: Sequence[CycleRecord], settings: Settings) -> dict[str, Any] | None:
+    pace = summarise_pace(cycles)
+    if pace is None:
+        return None
+    return {
+        "wanted_steps_per_s": 1.0 / parse_pace(settings.pace).seconds_per_step,
+        "steps_per_s": pace.steps_per_s,
+        "late_ms": {"p50": pace.late_p50_ms, "p99": pace.late_p99_ms, "last": pace.late_last_ms},
+    }
+
+
+def promptness_lines(cycles: Sequence[CycleRecord], settings: Settings) -> list[str]:
+    """Describe the time to the fill and, under a pace, the rate that was reached."""
+    lines = []
+    if (fills := summarise_fills(cycles)) is not None:
+        lines.append(f"time to the fill: median {duration(fills.p50_ms)}, p99 {duration(fills.p99_ms)}")
+        if fills.lost:
+            lines.append(
+                f"of {fills.orders:,} orders, {fills.expired:,} expired before they reached the venue and "
+                f"{fills.waiting:,} had no known end; each counts with at least its lifetime"
+            )
+        if fills.expired:
+            lines.append(
+                f"orders expire after about {settings.order_lifetime_s:g} s; if the venue is slow, raise "
+                "order_lifetime_s or orders_in_flight"
+            )
+    if (pace := summarise_pace(cycles)) is not None:
+        lines.append(
+            f"pace {settings.pace}: reached {pace.steps_per_s:.3g} steps per second; the median step was "
+            f"{duration(pace.late_p50_ms)} late, and the last {duration(pace.late_last_ms)}"
+        )
+    return lines
+
+
+def _trading(snapshot: SwarmSnapshot) -> dict[str, Any]:
+    results = snapshot.results
+    out = [each.as_dict() for each in instruments_out(snapshot)]
+    live = {"clock_skew_ms": worst_skew(snapshot), "instruments_not_traded": out}
+    return {
+        **(live if any(node.market for node in snapshot.nodes) else {}),
+        "final_equity": snapshot.equity,
+        "max_drawdown": None if results is None else results.drawdown_fraction,
+        "max_drawdown_is_exact": results is not None and results.is_drawdown_exact,
+        "changes": {**changes_to_dict(snapshot.changes), "complete": snapshot.are_changes_complete},
+    }
+
+
+def trading_lines(snapshot: SwarmSnapshot) -> list[str]:
+    """Describe the result of the trading, and every reason for which a trade was changed."""
+    results, lines = snapshot.results, []
+    if results is not None:
+        drawdown = f"{format_amount(results.drawdown, snapshot.equity)} ({results.drawdown_fraction:.2%})"
+        lines.append(f"equity {format_amount(snapshot.equity, snapshot.equity)}; largest drawdown {drawdown}")
+        if not results.is_drawdown_exact:
+            lines.append("the drawdown leaves out steps that the nodes missed; `tradetui pnl` includes them")
+        if results.orders_open:
+            lines.append(f"{results.orders_open:,} orders had not ended; `tradetui pnl` includes their later fills")
+    lines += [each.sentence() for each in snapshot.changes]
+    if not snapshot.are_changes_complete:
+        lines.append(INCOMPLETE)
+    elif not snapshot.changes:
+        lines.append("no trade was cut, vetoed, denied or unfilled")
+    return lines
+
+
+def summary_line(result: dict[str, Any]) -> str:
+    orders = result["orders"]
+    unfilled = f", {orders['rejected']} unfilled" if orders["rejected"] else ""
+    pace = f"in {result['wall_s']:.2f} s: {result['cycles_per_s']:.1f} cycles/s"
+    if result["settings"].get("market"):  # A live market sets the pace, so the cycle time says more.
+        pace = f"of {1e3 * result['wall_s'] / max(1, result['cycles']):.0f} ms each"
+    return (
+        f"{result['cycles']} cycles {pace}, "
+        f"{result['decisions']['committed']} decisions, {orders['filled']} of {orders['sent']} orders filled{unfilled}"
+    )

@@ -1,0 +1,79 @@
+"""A cluster of consensus processes on loopback that benchmarks and tests can start, command, kill and restart."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from core.lab.bench.cluster import Cluster
+from core.lab.bench.worker import ClusterError
+from core.session.store import OPERATOR_ID
+from net.identity import Identity, RosterEntry
+from net.transport.settings import QuicLibrary
+
+SPARES = 2
+"""Number of extra nodes that have a key and an address but are not initial members."""
+
+Statuses = dict[int, dict[str, Any]]
+
+
+class ConsensusCluster(Cluster):
+    """A cluster of replica processes, each with its own log and QUIC endpoint.
+
+    The QUIC libraries in `quic` are assigned to the replicas round-robin.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        nodes: int,
+        mode: str,
+        durability: str,
+        settings: dict[str, Any],
+        quic: Sequence[QuicLibrary] = ("aioquic",),
+    ) -> None:
+        self.nodes = nodes
+        self.operator = Identity.load_or_create(folder / "keys" / "operator.key", OPERATOR_ID)
+        operator = RosterEntry(OPERATOR_ID, "operator", "operator", self.operator.public_key)
+        super().__init__(folder, nodes + SPARES, "core.lab.bench.consensus.node", (operator,))
+        config = {"nodes": nodes, "mode": mode, "durability": durability, "settings": settings, "quic": quic}
+        (folder / "bench.json").write_text(json.dumps(config), encoding="utf-8")
+
+    async def leader(self, timeout_s: float = 30.0) -> int:
+        """Wait until a node reports that it leads the newest epoch, and return its id."""
+
+        def leaders(statuses: Statuses) -> list[int]:
+            newest = max(status["epoch"] for status in statuses.values())
+            return [node for node, status in statuses.items() if status["is_leader"] and status["epoch"] == newest]
+
+        return leaders(await self.until(leaders, timeout_s, "a node leads"))[0]
+
+    async def until(self, holds: Callable[[Statuses], object], timeout_s: float, what: str) -> Statuses:
+        """Wait until `holds(statuses)` is true, and return those statuses. Raises ClusterError after `timeout_s`."""
+        began = time.monotonic()
+        while not holds(statuses := await self.statuses()):
+            if time.monotonic() - began > timeout_s:
+                raise ClusterError(f"{what}: timed out after {timeout_s:g} s; node statuses: {statuses}")
+            await asyncio.sleep(0.02)
+        return statuses
+
+
+@asynccontextmanager
+async def running_cluster(
+    folder: Path,
+    nodes: int,
+    mode: str,
+    durability: str = "fdatasync",
+    quic: Sequence[QuicLibrary] = ("aioquic",),
+    **settings: Any,
+) -> AsyncIterator[ConsensusCluster]:
+    """Start a cluster, yield it once it has a leader, and kill its processes on exit."""
+    async with ConsensusCluster(folder, nodes, mode, durability, settings, quic) as cluster:
+        await asyncio.gather(*map(cluster.start, range(nodes)))
+        await cluster.leader()
+        yield cluster

@@ -1,0 +1,169 @@
+"""Renders the results of `tradetui bench all` as Markdown: the benchmark page and the README's generated block."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from core.lab.bench.published.gains import gains_of
+from core.lab.bench.published.medians import with_medians_marked
+from core.lab.bench.published.page import MixedRunsError, sections_of
+from core.lab.bench.rows import Row
+from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
+from net.storage.files import replace_file
+
+BEGIN = "<!-- bench: written by `tradetui bench table --readme`, do not edit -->"
+END = "<!-- /bench -->"
+LATENCY = "latency.p50"
+"""Name of the row with the median time from a bar's close to the first order."""
+FILE_BYTES_MAX = 4 * MIB
+_SAME_MACHINE = ("processor", "cores", "python")
+
+_METHOD = """\
+- A variant and its baseline alternate, so a change in the machine's speed affects both alike. Ratios are therefore more
+  reliable than absolute times.
+- A row with a number of cycles comes from one swarm, which runs blocks of cycles with each setting in turn (A B B A).
+  Its values are means, as in the monitor, unless its unit names the median cycle. The swarm has four nodes and trades
+  the shipped data, unless the row says otherwise.
+- The other rows show medians over several repetitions. Their result is the median of the repetitions' ratios, so it can
+  differ from the ratio of the two values.
+- Parentheses hold 95 % intervals. If the interval of a ratio contains 1, the result is *unclear*, or *no difference* if
+  the interval is within about 2.5 % of its middle.
+- Venue latency, link delay and link rate are injected, and only where a row or its section names them."""
+
+
+class PublishError(ValueError):
+    """The results file or the README cannot be used; the message says which and why."""
+
+
+@contextmanager
+def _reading(path: Path, writer: str) -> Iterator[None]:
+    """Turn every failure to read or use the results in `path` into a PublishError."""
+    try:
+        yield
+    except MixedRunsError as error:
+        raise PublishError(
+            f"{path}: {error}. The machine's speed differs between runs, so their figures cannot be compared. Run "
+            "`tradetui bench all` again, or give --add one file that has every row of that table"
+        ) from None
+    except LimitError as error:
+        raise PublishError(str(error)) from None
+    except OSError as error:
+        raise PublishError(f"{path}: {error.strerror}") from None
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise PublishError(f"{path} was not written by {writer}: {shorten(error, 200)}") from None
+
+
+def _parse(path: Path) -> Any:
+    return parse_json(read_bytes(path, FILE_BYTES_MAX, "benchmark results"), path)
+
+
+def read_document(path: Path, parts: Sequence[Path] = ()) -> dict[str, Any]:
+    """Read the JSON that `bench all` wrote to `path`, and merge in the rows of the result files `parts`.
+
+    Merged rows replace rows of the same name, and are saved to `path`. On PublishError the file is left unchanged.
+    """
+    with _reading(path, "`tradetui bench all`"):
+        document: dict[str, Any] = _parse(path)
+        to_markdown({**document, "settings": document["settings"] | {"added": {}}})  # fails for every invalid field
+    for part_path in parts:
+        with _reading(part_path, "`tradetui bench ... --json`"):
+            part = _parse(part_path)
+            fresh = [asdict(Row(**row)) for row in part["rows"]]
+            differences = [key for key in _SAME_MACHINE if part["machine"][key] != document["machine"][key]]
+            run = part["settings"]["run"]
+            names = dict.fromkeys((row["name"] for row in fresh), run)
+            kept = document["rows"]
+            place = next((at for at, row in enumerate(kept) if row["name"] in names), len(kept))
+            document["rows"] = [*kept[:place], *fresh, *(row for row in kept[place:] if row["name"] not in names)]
+            document["settings"]["added"] = document["settings"].get("added", {}) | names
+        if differences:
+            raise PublishError(
+                f"{part_path} and {path} were measured on different machines ({', '.join(differences)}); one page "
+                "describes one machine, so run `tradetui bench all` on this one first"
+            )
+    with _reading(path, "`tradetui bench all`"):
+        to_markdown(document)
+    if parts:
+        replace_file(path, json.dumps(document, indent=1).encode() + b"\n")
+    return document
+
+
+def to_markdown(document: Mapping[str, Any]) -> str:
+    """Return the benchmark page: machine, method and every row."""
+    missing = document["settings"]["missing"]
+    parts = [
+        "# Benchmarks",
+        (
+            "This page is generated by `tradetui bench table` from the results of `tradetui bench all`; `make bench` "
+            "runs both. Do not edit.\n[Benchmarking](../internals/benchmarking.md#other-benchmarks) lists the "
+            "commands for figures that are not on this page."
+        ),
+        f"## Machine\n\n{_conditions(document)}",
+        *([f"Not measured: {'; '.join(missing)}."] if missing else []),
+        f"## Method\n\n{_METHOD}",
+        *sections_of(_rows_of(document), document["settings"].get("added", {})),
+    ]
+    return "\n\n".join(parts) + "\n"
+
+
+def to_readme(document: Mapping[str, Any]) -> str:
+    """Return the README's generated block, markers included: the table of gains, and the order latency."""
+    rows = {row.name: row for row in _rows_of(document)}
+    paragraphs = gains_of(rows)
+    latency = rows.get(LATENCY)
+    if latency is not None and latency.theirs is not None:
+        paragraphs.append(_latency_line(latency))
+    short = ", in the benchmarks' short form" if document["settings"]["form"] == "short" else ""
+    paragraphs.append(f"{_machine(document)}{short}.")
+    return "\n".join((BEGIN, "\n\n".join(paragraphs), END))
+
+
+def _rows_of(document: Mapping[str, Any]) -> list[Row]:
+    return with_medians_marked([Row(**row) for row in document["rows"]])
+
+
+def _latency_line(latency: Row) -> str:
+    return (
+        f"At a local exchange, the swarm's first order arrives {latency.ours:.0f} ms after a bar closes, against "
+        f"{latency.theirs:.0f} ms for the baseline ({latency.against}). Both are medians."
+    )
+
+
+def write_readme(path: Path, document: Mapping[str, Any]) -> None:
+    """Replace the README's generated block. Raises PublishError unless each marker occurs exactly once."""
+    try:
+        text = read_bytes(path, FILE_BYTES_MAX, "a README").decode()
+    except LimitError as error:
+        raise PublishError(str(error)) from None
+    except UnicodeDecodeError:
+        raise PublishError(f"{path} is not UTF-8 text") from None
+    if text.count(BEGIN) != 1 or text.count(END) != 1 or text.index(BEGIN) > text.index(END):
+        raise PublishError(f"{path} must contain these two markers once each, in this order: {BEGIN} and {END}")
+    before, after = text[: text.index(BEGIN)], text[text.index(END) + len(END) :]
+    path.write_text(before + to_readme(document) + after, encoding="utf-8")
+
+
+def _machine(document: Mapping[str, Any]) -> str:
+    machine, taken = document["machine"], document["settings"]["taken"][:10]
+    kind = f" ({machine['processor_kind']})" if machine.get("processor_kind") else ""
+    return f"Measured {taken} on {machine['processor']}{kind}, {machine['cores']} cores, Python {machine['python']}"
+
+
+def _conditions(document: Mapping[str, Any]) -> str:
+    settings = document["settings"]
+    tasks = settings["tasks"].values()
+    if not tasks:
+        return f"{_machine(document)}. No part of the run finished."
+    loads = [task["load_before"] for task in tasks]
+    minutes = sum(task["took_s"] for task in tasks) / 60
+    form = "**short form** (`--short`: fewer cycles, wider intervals)" if settings["form"] == "short" else "full form"
+    return (
+        f"{_machine(document)}.\nThe run used the {form}, and its parts took a total of {minutes:.0f} "
+        f"min.\nThe one-minute load average before each of its parts was {min(loads):g} to {max(loads):g}; this "
+        "includes the load of the part before."
+    )

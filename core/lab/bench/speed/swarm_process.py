@@ -1,0 +1,47 @@
+"""Starts a swarm, and stops it once standard input closes.
+
+`tradetui bench cycles` also runs this file in other releases, so it must use only what every release provides.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any
+
+try:
+    from core.commands.launch.start import start_swarm
+    from core.session.settings import load_settings
+    from core.session.store import Session, create_session
+except ModuleNotFoundError:  # Release 0.7 is being measured.
+    start_swarm = resolve_name("core.launch.start:start_swarm")
+    load_settings = resolve_name("core.runtime.settings:load_settings")
+    Session = resolve_name("core.runtime.session:Session")  # type: ignore[misc]
+    create_session = resolve_name("core.runtime.session:create_session")
+
+
+async def run_swarm(directory: Path, values: dict[str, Any] | None) -> None:
+    """Run the session in `directory` until standard input closes, and print `started` once it is launched.
+
+    Unless `values` is None, the session is first created with these settings.
+    """
+    if values is None:
+        session = Session(directory)
+        settings = session.settings()
+    else:
+        settings = load_settings(**values)
+        session = create_session(settings, directory)
+    started = start_swarm(settings, owned=True, session=session)
+    try:
+        print("started", flush=True)
+        await asyncio.to_thread(sys.stdin.read)
+    finally:
+        # Also after Ctrl-C: the benchmark removes the swarm's folder as soon as this process has exited.
+        await started.stop()
+
+
+if __name__ == "__main__":
+    asyncio.run(run_swarm(Path(sys.argv[1]), json.loads(sys.argv[2])))

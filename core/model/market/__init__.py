@@ -1,0 +1,1 @@
+"""A market's instruments, their units and their order rules."""

@@ -1,0 +1,190 @@
+"""The exits that must not wait for the next bar of a live market.
+
+An exit is due while `flatten` names its instrument, or while a fired stop or a cycle's order that reduces a position is
+unfinished, unless the strategy has set that order's limit price. Then:
+
+1. Every node reports the due exits to the gateway (`core.node.gateways.links`).
+2. The leader requests orders for them (`core.node.leader.exits`).
+3. The gateway prices the exits that f + 1 voters report at the venue's quotes, and signs them
+   (`core.orders.gateway.exits`).
+4. The leader commits that `ExitBatch`, and sends it back with its certificate like any other decision.
+
+So no single node can add to the exits in the log, or price them. The batch decides no step and sets no mark price.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Sequence
+from typing import Any, Final, NamedTuple
+
+from core.model.proposals import STOP_REASONS, Reason, Veto
+from core.model.state.entries import Applied, DecisionBatch
+from core.model.state.portfolio import Portfolio
+from core.model.stops import Levels
+from net.messages import Mode
+
+LONG_BAR_MS: Final = 60_000
+"""With shorter bars, the strategy soon decides again."""
+PRICE_VETOES: Final = frozenset({Veto.BAR_DIFFERS, Veto.PRICE_BAND, Veto.STALE_DATA})
+"""Vetoes which show that the other nodes doubt the prices behind an exit."""
+
+
+class DueExit(NamedTuple):
+    """An order that would reduce a position now."""
+
+    instrument: int
+    side: int
+    lots: int
+    reason: int
+    """A `Reason`."""
+
+
+class _Unfinished(NamedTuple):
+    order: DueExit
+    kept_lots: int
+    """The size of the position once the exit is complete."""
+    limit_ticks: int = 0
+    """The limit price that binds the exit, which is then never due; 0 without one."""
+
+
+class UnfinishedExits:
+    """The part of `SwarmState` that remembers each instrument's latest exit until it is filled or superseded."""
+
+    def __init__(self, rows: Iterable[Any] = ()) -> None:
+        """`rows` is a result of `to_rows`. Raises TypeError or ValueError for other values."""
+        self._exits = {
+            order[0]: _Unfinished(DueExit(*order), kept_lots, limit_ticks) for kept_lots, *order, limit_ticks in rows
+        }
+
+    def __bool__(self) -> bool:
+        return bool(self._exits)
+
+    def to_rows(self) -> list[tuple[int, ...]]:
+        """Return plain values for the state hash and for snapshots."""
+        return [(each.kept_lots, *each.order, each.limit_ticks) for each in sorted(self._exits.values())]
+
+    def decided(
+        self,
+        batch: DecisionBatch,
+        vetoes: Sequence[int],
+        by_peers: Sequence[int],
+        portfolio: Portfolio,
+        step_ms: int,
+        *,
+        levels: Callable[[int], Levels | None] = lambda at: None,
+        fired: Container[int] = (),
+        order_lots: Sequence[int] = (),
+    ) -> None:
+        """Replace the exits of the instruments that a cycle has decided on a known, undisputed close.
+
+        `vetoes` holds only the first `Veto` of each row, which can hide the peers' veto in `by_peers`. `levels` returns
+        a position's levels before this batch. `fired` has the instruments in which a stop has fired within a bar.
+        `order_lots` has each instrument's quantity step.
+        """
+        assert batch.bars is not None
+        closes = batch.bars["close"].tolist()
+        rows = zip(batch.proposals.tolist(), closes, vetoes, by_peers, strict=True)
+        own_limits = set(batch.own_limits or ())
+        for index, (row, close, veto, peer_veto) in enumerate(rows):
+            _, lots, price, target, _, at, side, reason = row
+            is_disputed = veto in PRICE_VETOES or peer_veto in PRICE_VETOES
+            if not close or veto == Veto.DUPLICATE or is_disputed:
+                continue
+            if reason in STOP_REASONS and not side:  # the stop's earlier order is still open, and may fail
+                continue
+            # No row names a stop once its signal has ended. Only a new signal ends that stop's exit.
+            is_still_leaving = self._is_closed_by_stop(at) and target * portfolio.positions.item(at) <= 0
+            if is_still_leaving and (at in fired or _has_logged_stop(levels(at))):
+                continue
+            follows_quote = batch.own_limits is not None and at not in own_limits
+            if follows_quote and not side and self._is_under_way(at, portfolio):  # The plan counts on that order.
+                continue
+            self._exits.pop(at, None)
+            held = -side * portfolio.positions.item(at)
+            if held <= 0 or lots <= 0 or abs(side) != 1:
+                continue
+            leaves_position = target * side >= 0
+            if leaves_position and reason not in (*STOP_REASONS, Reason.FLATTEN) and (own := levels(at)) is not None:
+                # If this close or a missed one has also passed the stop, no limit price may hold the sale up.
+                missed = batch.missed[2 * index : 2 * index + 2]
+                reached = [own.reached_by(each) for each in (close, *missed) if each]
+                reason = next(filter(None, reached), reason)
+            if reason == Reason.FLATTEN:  # `due` derives that exit from the trading state.
+                continue
+            if reason in STOP_REASONS or follows_quote:
+                # The order leaves out what open orders are closing, and those may still fail.
+                closing = portfolio.reserved_buy if side > 0 else portfolio.reserved_sell
+                lots += closing.item(at)
+                leaves_fraction = batch.own_limits is not None and order_lots and held - lots < order_lots[at]
+                order = DueExit(at, side, held if leaves_fraction else min(lots, held), reason)
+                self._exits[at] = _Unfinished(order, kept_lots=held - order.lots)
+                continue
+            # Before log version 8, a batch named no own limits, and its state hash covers these orders instead.
+            was_recorded = leaves_position and side * (price - close) > 0 and step_ms >= LONG_BAR_MS
+            if at in own_limits or was_recorded:
+                order = DueExit(at, side, min(lots, held), reason)
+                self._exits[at] = _Unfinished(order, kept_lots=held - order.lots, limit_ticks=price)
+
+    def _is_under_way(self, at: int, portfolio: Portfolio) -> bool:
+        unfinished = self._exits.get(at)
+        if unfinished is None:
+            return False
+        closing = portfolio.reserved_buy if unfinished.order.side > 0 else portfolio.reserved_sell
+        return bool(closing.item(at))
+
+    def _is_closed_by_stop(self, at: int) -> bool:
+        unfinished = self._exits.get(at)
+        return unfinished is not None and unfinished.order.reason in STOP_REASONS and not unfinished.kept_lots
+
+    def close(self, at: int, side: int, reason: int, portfolio: Portfolio) -> None:
+        """Make the whole position due at any price, if it is on this side."""
+        held = side * portfolio.positions.item(at)
+        if held > 0:
+            self._exits[at] = _Unfinished(DueExit(at, -side, held, reason), kept_lots=0)
+
+    def withdraw(self, instruments: Iterable[int]) -> None:
+        for at in instruments:
+            self._exits.pop(at, None)
+
+    def booked(self, reports: Applied, portfolio: Portfolio) -> None:
+        """Drop or shrink the exits after execution reports were booked."""
+        for decision, veto in reports.vetoed:
+            # Byzantine votes have already confirmed the prices, and a late veto may only mean that a node restarted.
+            if veto in PRICE_VETOES and decision.committed.certificate.mode is not Mode.BFT:
+                self._exits.pop(decision.instrument, None)
+        self.shrink(portfolio)
+
+    def shrink(self, portfolio: Portfolio) -> None:
+        """Limit each exit to what is left of its position. A deposit never enlarges an exit."""
+        for at, (order, kept_lots, limit_ticks) in list(self._exits.items()):
+            held = -order.side * portfolio.positions.item(at)
+            lots = min(order.lots, held - kept_lots)
+            if lots > 0:
+                self._exits[at] = _Unfinished(order._replace(lots=lots), held - lots, limit_ticks)
+            else:
+                del self._exits[at]
+
+    def limited(self) -> list[int]:
+        """Return the instruments whose exit has not filled at its limit price, and waits for the next decision."""
+        return [at for at, each in self._exits.items() if each.limit_ticks]
+
+    def due(self, closing: Iterable[int], portfolio: Portfolio) -> list[DueExit]:
+        """Return the exits that follow the quote, and one for each position that `flatten` is `closing`."""
+        found = {at: each.order for at, each in self._exits.items() if not each.limit_ticks}
+        for at in closing:
+            held = portfolio.positions.item(at) if at < portfolio.instruments else 0
+            if held:
+                found[at] = DueExit(at, -1 if held > 0 else 1, abs(held), Reason.FLATTEN.value)
+        return sorted(found.values())
+
+
+def _has_logged_stop(levels: Levels | None) -> bool:
+    """Return whether the log holds a position's stop. It never does under rules before version 6."""
+    return levels is not None and levels.stop_ticks is not None
+
+
+def without_open_orders(exits: Iterable[DueExit], portfolio: Portfolio) -> list[DueExit]:
+    """Leave out the instruments with an open order, whose outcome decides how much is left to close."""
+    buying = portfolio.reserved_buy.item
+    selling = portfolio.reserved_sell.item
+    return [each for each in exits if not (buying(each.instrument) or selling(each.instrument))]

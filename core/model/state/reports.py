@@ -1,0 +1,269 @@
+"""Books a gateway's execution reports in the replicated state: fills, ended orders, transfers and unknown outcomes."""
+
+from __future__ import annotations
+
+from itertools import compress
+from typing import Any, Final, Protocol
+
+from core.model.orders import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
+from core.model.orders.ends import LATE_VETO_REASONS
+from core.model.orders.rules import OrderGrid
+from core.model.records import OrderState
+from core.model.rule_history import (
+    RULES_OF_EXIT_PRICES,
+    RULES_OF_GENERATIONS,
+    RULES_OF_KEPT_COINS,
+    RULES_OF_OWN_UNITS,
+    RULES_OF_PRICED_TRANSFERS,
+    RULES_OF_SINGLE_ROUND,
+    RULES_OF_WHOLE_ACCOUNT,
+)
+from core.model.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch
+from core.model.state.last_exits import BY_TRANSFER, LastExit, LastExits, ends_position
+from core.model.state.portfolio import ClosedTrade, Fill, TradingResults
+from core.model.state.shortfalls import Shortfalls
+from core.model.state.stop_reports import StopBooks, fire, firing_of_touch, move_stop_order, stop_fill
+from core.model.state.stops import StopOrder
+from core.model.state.venue_rules import VenueRules
+from core.model.stops import Firing
+
+CLOSED_STATES: Final = frozenset(
+    {OrderState.FILLED, OrderState.CANCELLED, OrderState.REJECTED, OrderState.EXPIRED, OrderState.DENIED}
+)
+
+
+class Books(StopBooks, Protocol):
+    """The fields of `core.model.state.machine.SwarmState` that reports read or change."""
+
+    rules: int
+    results: TradingResults
+    decisions_denied: int
+    last_report: int
+    shortfalls: Shortfalls
+    kept_lots: dict[int, int]
+    rested_steps: dict[int, int]
+    venue_rules: VenueRules
+    last_exits: LastExits
+
+    @property
+    def logs_stops(self) -> bool: ...
+
+    def is_flat(self, at: int) -> bool: ...
+
+
+def apply_reports(books: Books, batch: ReportBatch) -> Applied:
+    """Book the reports after number `books.last_report`, if they come from the currently appointed gateway."""
+    current = books.generations.current
+    if (batch.generation, batch.gateway) != (current.number, current.gateway):
+        return Applied(batch, problem=f"ignored reports of gateway generation {batch.generation}, which is not active")
+    rows = [row for row in batch.reports.tolist() if row[0] > books.last_report]
+    if not rows:
+        return Applied(batch)
+    first = rows[0][0]
+    sequences, _, quantities, prices, _, _, codes = zip(*rows, strict=True)
+    if sequences != tuple(range(books.last_report + 1, books.last_report + 1 + len(rows))):
+        return Applied(batch, problem=f"reports {first}… do not follow report {books.last_report}")
+    if min(quantities) < 0 or min(compress(prices, quantities), default=1) < 1 or max(codes) >= len(REPORT_STATES):
+        return Applied(batch, problem=f"reports {first}… are malformed")
+    booking = _Booking(books)
+    counted = tuple(map(booking.book, rows))
+    books.results.traded(sum(fill.quantity * fill.price for fill in booking.fills), booking.closed_trades)
+    books.last_report += len(rows)
+    books.decisions_denied += len(booking.vetoed)
+    return Applied(
+        batch,
+        denied=len(booking.vetoed),
+        closed_trades=tuple(booking.closed_trades),
+        strays=tuple(booking.strays),
+        fills=tuple(booking.fills),
+        reports=counted,
+        vetoed=tuple(booking.vetoed),
+        ended=tuple(booking.ended),
+        firings=tuple(booking.firings),
+        transfers=tuple(booking.transfers),
+    )
+
+
+class _Booking:
+    """Books the rows of one batch, and collects the fields of its `Applied`."""
+
+    def __init__(self, books: Books) -> None:
+        self._books = books
+        self.closed_trades: list[ClosedTrade] = []
+        self.strays: list[str] = []
+        self.fills: list[Fill] = []
+        self.vetoed: list[tuple[OpenDecision, int]] = []
+        self.ended: list[tuple[OpenDecision, int, int]] = []
+        self.firings: list[Firing] = []
+        self.transfers: list[Fill] = []
+
+    def book(self, row: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Book a row of REPORT_DTYPE, and return it as it was counted."""
+        books = self._books
+        sequence, trade_id, quantity, price, _, order, code = row
+        name = order.decode(errors="replace")
+        if name in books.stops.orders:
+            self._book_stop(books.stops.orders[name], row)
+        elif name in books.open_decisions:
+            return self._book_order(books.open_decisions[name], row)
+        elif name == TRANSFER and books.rules >= RULES_OF_OWN_UNITS:
+            self._book_transfer(row)
+        elif quantity > 0:
+            self.strays.append(name)
+        elif name == TOUCH:
+            if (firing := firing_of_touch(books, trade_id, sequence, state=REPORT_STATES[code])) is not None:
+                self._fire(firing)
+        elif name == BOOKED_BY_HAND and books.rules >= RULES_OF_PRICED_TRANSFERS:
+            self._note_booked_by_hand(instrument=trade_id, last_trade_id=price)
+        elif name == KEPT and books.rules >= RULES_OF_KEPT_COINS:
+            self._note_kept(instrument=trade_id, lots=price)
+        return row
+
+    def _note_booked_by_hand(self, *, instrument: int, last_trade_id: int) -> None:
+        if instrument < self._books.portfolio.instruments:
+            self._books.generations.booked_by_hand[instrument] = last_trade_id
+
+    def _note_kept(self, *, instrument: int, lots: int) -> None:
+        if instrument < self._books.portfolio.instruments and lots >= 0:
+            self._books.kept_lots[instrument] = lots
+
+    def _book_transfer(self, row: tuple[Any, ...]) -> None:
+        _, at, _, lots, fee, _, code = row
+        if at >= self._books.portfolio.instruments:
+            return
+        if (transfer := book_transfer(self._books, at, lots=lots, fee=fee, state=REPORT_STATES[code])) is not None:
+            self.transfers.append(transfer)
+
+    def _book_order(self, decision: OpenDecision, row: tuple[Any, ...]) -> tuple[Any, ...]:
+        books = self._books
+        generations = books.generations
+        name = decision.client_order_id
+        sequence, trade_id, quantity, price, fee, order, code = row
+        # Earlier log versions did not list an open order's fills, so a successor may repeat a booked fill.
+        predates_generations = decision.generation == 0 and generations.current.number > 0
+        if predates_generations and books.portfolio.has_booked(decision.instrument, trade_id):
+            quantity = 0
+            row = (sequence, trade_id, 0, price, 0, order, code)
+        if quantity > 0:
+            fill = Fill(name, trade_id, decision.instrument, decision.side, quantity, price, fee, decision.step)
+            before_lots = books.portfolio.positions.item(fill.instrument)
+            books.portfolio.book(fill, self.closed_trades)
+            if has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=price):
+                note_exit(books, fill.instrument, price_ticks=price, reason=decision.reason)
+            self.fills.append(fill)
+        state = REPORT_STATES[code]
+        if state in CLOSED_STATES:
+            unbooked_lots = books.portfolio.release(name)
+            if state is OrderState.FILLED and (unbooked_lots or books.shortfalls) and books.logs_stops:
+                books.shortfalls.filled(decision.instrument, commission_lots=unbooked_lots if decision.side > 0 else 0)
+            del books.open_decisions[name]
+            veto = 0
+            if state is OrderState.DENIED and price in LATE_VETO_REASONS and books.rules >= RULES_OF_SINGLE_ROUND:
+                veto = price
+                self.vetoed.append((decision, veto))
+                row = (sequence, trade_id, quantity, 0, fee, order, code)  # as the journal has it
+            self.ended.append((decision, code, veto))
+            books.orders_closed[state] = books.orders_closed.get(state, 0) + 1
+            if generations.counted or generations.in_doubt:
+                generations.close(name)
+        elif books.rules >= RULES_OF_GENERATIONS:
+            if trade_id:
+                generations.count(name, trade_id, quantity, price)
+            if state is OrderState.UNKNOWN and generations.current.number:
+                generations.in_doubt[name] = decision.instrument
+        return row
+
+    def _book_stop(self, stop: StopOrder, row: tuple[Any, ...]) -> None:
+        books = self._books
+        name = stop.request.client_order_id
+        sequence, trade_id, quantity, price, fee, _, code = row
+        if quantity > 0:
+            fill = stop_fill(books, stop, trade_id=trade_id, lots=quantity, price=price, fee=fee)
+            before_lots = books.portfolio.positions.item(fill.instrument)
+            books.portfolio.book(fill, self.closed_trades)
+            if has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=price):
+                note_exit(books, fill.instrument, price_ticks=price, reason=stop.reason)
+            self.fills.append(fill)
+            self._fire(Firing(fill.instrument, -fill.side, stop.reason, name, sequence))
+        if trade_id:
+            books.generations.count(name, trade_id, quantity, price)
+        if REPORT_STATES[code] is OrderState.ACCEPTED and (at := stop.request.instrument) in books.kept_lots:
+            books.rested_steps[at] = books.tracks.latest.steps[at]
+        move_stop_order(books, stop, REPORT_STATES[code])
+
+    def _fire(self, firing: Firing) -> None:
+        fire(self._books, firing)
+        self.firings.append(firing)
+
+
+def has_ended(books: Books, at: int, *, before_lots: int, price_ticks: int) -> bool:
+    """Return whether the trade that was just booked has ended a position, and the log version records that."""
+    grids = books.venue_rules.grids
+    return books.rules >= RULES_OF_EXIT_PRICES and ends_position(
+        before_lots=before_lots,
+        after_lots=books.portfolio.positions.item(at),
+        price_ticks=price_ticks,
+        grid=grids[at] if grids else OrderGrid(books.spec.order_lots[at]),
+    )
+
+
+def note_exit(books: Books, at: int, *, price_ticks: int, reason: int) -> None:
+    """Record an exit in the bar after the last decided step. Reports carry no time."""
+    step = books.decided_step.item(at) + 1
+    books.last_exits = {**books.last_exits, at: LastExit(step, price_ticks, reason)}
+
+
+def book_transfer(books: Books, at: int, *, lots: int, fee: int, state: str) -> Fill | None:
+    """Book a TRANSFER report, whose cash is minus its `fee`. Return it as a fill if it has a price or a result."""
+    step = books.decided_step.item(at)
+    if books.rules >= RULES_OF_PRICED_TRANSFERS and is_result_by_hand(state, lots=lots):
+        books.portfolio.realise(at, -fee)
+        return Fill(TRANSFER, 0, at, 1, 0, 0, fee, step)
+    _note_shortfall(books, at, lots)
+    price = _last_price(books, at)
+    if books.rules >= RULES_OF_PRICED_TRANSFERS:
+        price = transfer_price_ticks(state, lots=lots, fee_quanta=fee) or price
+    before_lots = 0 if books.is_flat(at) else books.portfolio.positions.item(at)
+    books.results.transferred(books.portfolio.transfer(at, lots, -fee, price))
+    if price > 1 and has_ended(books, at, before_lots=before_lots, price_ticks=price):
+        note_exit(books, at, price_ticks=price, reason=BY_TRANSFER)
+    if not lots or price <= 1:
+        return None
+    return Fill(TRANSFER, 0, at, 1 if lots > 0 else -1, abs(lots), price, 0, step)
+
+
+def _note_shortfall(books: Books, instrument: int, lots: int) -> None:
+    """Count a transfer of `lots` that is about to be booked, unless it only takes dust away."""
+    if not lots or not books.logs_stops:
+        return
+    held = books.portfolio.positions.item(instrument)
+    if lots > 0 or (held > 0 and not books.is_flat(instrument)):
+        books.shortfalls.transferred(instrument, lots, held_after=held + lots)
+
+
+def _last_price(books: Books, instrument: int) -> int:
+    """Return the last close in ticks; 1 if the instrument has no price yet."""
+    mark = int(books.marks[instrument])
+    if not mark and books.rules >= RULES_OF_WHOLE_ACCOUNT:
+        mark = round(books.portfolio.average_price(instrument))  # the price of a starting holding
+    return max(mark, 1)
+
+
+def value_deposits(books: Books, instruments: list[int]) -> None:
+    """Book holdings that were deposited before any price existed, and so at one tick, again at their first price."""
+    portfolio = books.portfolio
+    for at in instruments if books.rules >= RULES_OF_WHOLE_ACCOUNT else ():
+        if books.marks.item(at) > 1 and portfolio.average_price(at) == 1 and not portfolio.last_trade_id(at):
+            lots = portfolio.positions.item(at)
+            books.results.transferred(portfolio.transfer(at, -lots, 0, 1))
+            books.results.transferred(portfolio.transfer(at, lots, 0, _last_price(books, at)))
+
+
+def value_deposits_at(books: Books, prices: dict[int, int]) -> None:
+    """Call `value_deposits` at `prices`, in ticks by instrument, for holdings that are sold before their first bar."""
+    for at, price in prices.items():
+        mark = books.marks.item(at)
+        if mark <= 1:
+            books.marks[at] = price
+            value_deposits(books, [at])
+            books.marks[at] = mark

@@ -1,0 +1,1 @@
+"""Formats figures for people, and makes outside text safe to show."""

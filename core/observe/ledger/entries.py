@@ -1,0 +1,294 @@
+"""Converts a session's execution reports, or the events of its embedded venue, to entries of the ledger."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
+from decimal import Decimal
+from functools import lru_cache, partial
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.exchanges.local.events import OrderAccepted, StepAdvanced, Traded, VenueEvent
+from core.exchanges.local.journal import TRADER
+from core.market.events import MarketData
+from core.market.feed import Feed
+from core.market.market_time import close_time_ns, is_date, step_time_ns
+from core.model.closed_trades import reason_word
+from core.model.market.symbols import plain_symbol
+from core.model.orders import STOP_PREFIX, TRANSFER, is_result_by_hand, transfer_price_ticks
+from core.model.orders.rules import OrderGrid
+from core.model.scale import scale_of
+from core.observe.ledger.records import BEFORE_ALL_STEPS, ZERO, Commission, Entry, Kind
+from core.orders.accounting.orders.sources import Report
+from core.orders.gateway.storage.rows import Cost, cost_of
+
+_CLOCK_ERROR_NS: Final = 1_000_000_000
+_ROUNDING_QUANTA: Final = 2
+"""A report's cash is less than this far from the exchange's."""
+_LOT_PLACES: Final = 12
+
+
+class _Order(NamedTuple):
+    name: str
+    instrument: int
+    side: int
+    reference_ticks: float
+    """The price from which slippage is measured."""
+    trigger_ticks: int
+
+
+class _Trade(NamedTuple):
+    """The effect of one fill on the account, in the session's lots and quanta, with any fractions."""
+
+    lots: Decimal | int
+    price_ticks: int
+    cash_quanta: Decimal | int
+    fee_quanta: Decimal | int
+    is_maker: bool | None = None
+    commission: Commission | None = None
+
+
+class _Fees(NamedTuple):
+    """Commissions, by how they were paid. One in a third asset counts as cash, as it does in the books."""
+
+    quanta: Decimal = ZERO
+    lots: Decimal = ZERO
+    amount: Decimal = ZERO
+    """The commission in units of its asset."""
+
+
+_NO_FEES: Final = _Fees()
+
+
+def closes_at(data: MarketData, step: int) -> NDArray[np.int64]:
+    """Return each instrument's close in ticks. Step -1 is the last bar before the session began."""
+    row = data.layout.row_of(step) if step >= 0 else data.layout.first_trading_row + step
+    row = min(row, len(data.ts_ns) - 1)  # A live venue outlives the recorder.
+    closes: NDArray[np.int64] = data.events.closes(row, row + 1)[0]
+    return closes
+
+
+@lru_cache(maxsize=4_096)
+def _is_base_asset(asset: str, symbol: str) -> bool:
+    plain = plain_symbol(symbol)
+    return plain == asset or (plain.startswith(asset) and not plain.endswith(asset))
+
+
+class EntryWriter:
+    """Collects the entries of one session, in order."""
+
+    def __init__(self, data: MarketData, last_step: int) -> None:
+        self.data = data
+        self.scale = scale_of(data.spec)
+        self.entries: list[Entry] = []
+        self.step = -1
+        """The last step that is known to have closed."""
+        is_daily = data.spec.step_label == "day" and is_date(data.ts_ns.item(0))
+        self.shift_ns = data.shift_ns if is_daily else 0
+        """What to subtract from a bar's time to get the date that its file shows."""
+        self._is_live = data.spec.is_live
+        self._close_ns = lru_cache(maxsize=1)(lambda step: close_time_ns(data, step) - self.shift_ns)
+        self._closes = lru_cache(maxsize=1)(lambda step: closes_at(data, step).tolist())
+        self.began_ns = self._close_ns(-1)
+        self._last_step = last_step
+        self._feed = Feed(data) if data.spec.has_depth else None
+        self._reasons: Mapping[str, int] = {}
+        self._grids: Sequence[OrderGrid] = [OrderGrid(lots) for lots in self.scale.order_lots]
+        self._lot_sizes = data.spec.lot_sizes
+        self._quantum = data.spec.quantum
+        self._waiting: dict[int, _Fees] = {}
+        """By instrument, the commissions of trades of less than a lot, which the books report with the next fill."""
+
+    def learn(self, reasons: Mapping[str, int], grids: Sequence[OrderGrid]) -> None:
+        """Use the `Reason` of each order, by client order id, and the venue's order rules if there are any."""
+        self._reasons = reasons
+        self._grids = grids or self._grids
+
+    def add_opening(self, symbol: str, quantity: Decimal, price: Decimal) -> None:
+        at = self.scale.index.get(symbol)
+        sellable_min = 0.0 if at is None else self._sellable_min(at, int(price / self.scale.ticks[at].step))
+        entry = Entry(
+            kind=Kind.OPENING,
+            time_ns=self.began_ns,
+            after_step=BEFORE_ALL_STEPS,
+            bar=0 if self._is_live else -1,
+            symbol=symbol,
+            quantity=quantity,
+            price=price,
+            sellable_min=sellable_min,
+        )
+        self.entries.append(entry)
+
+    def add_events(self, events: Iterable[VenueEvent]) -> None:
+        """Enter the fills of the embedded venue. On a live market, its step is that of the bar that is still open."""
+        delay = 1 if self._is_live else 0
+        orders: dict[int, _Order] = {}
+        bar = 0
+        closes: Sequence[int] = self._closes(-1)
+        for event in events:
+            if isinstance(event, StepAdvanced):
+                bar = event.step
+                closes = event.closes
+            elif isinstance(event, OrderAccepted) and event.owner == TRADER:
+                self.step = max(self.step, event.step - delay)
+                at = event.instrument
+                reference = event.trigger_ticks or self._middle(event.step, at, closes[at])
+                orders[event.order_id] = _Order(event.client_order_id, at, event.side, reference, event.trigger_ticks)
+            elif isinstance(event, Traded) and (order := orders.get(event.order_id)) is not None:
+                after_step = self.step
+                if order.trigger_ticks:  # A stop order trades before the close of its bar.
+                    after_step = max(self.step, bar - 1)
+                    self.step = max(self.step, bar - delay)
+                lots = order.side * event.quantity_lots
+                cash_quanta = -lots * event.price_ticks - event.fee_quanta
+                trade = _Trade(lots, event.price_ticks, cash_quanta, event.fee_quanta, event.is_maker)
+                self._add_fill(order, trade, after_step=after_step, unix_ns=event.time_ms * 1_000_000)
+
+    def add_reports(self, reports: Iterable[Report]) -> None:
+        """Enter the fills and transfers that the gateways of an outside venue have reported."""
+        priced: Report | None = None
+        for report in reports:
+            if report.name != TRANSFER:
+                self._add_order_report(report)
+            elif transfer_price_ticks(report.state, lots=report.price_ticks, fee_quanta=report.fee_quanta):
+                priced = report  # The next report has the rest of the same transfer.
+            else:
+                self._add_transfer(report, priced)
+                priced = None
+        if priced is not None:
+            self._add_transfer(priced._replace(state="", price_ticks=0, fee_quanta=0), priced)
+
+    def _add_transfer(self, report: Report, priced: Report | None) -> None:
+        """Enter a TRANSFER report, whose `price_ticks` are lots, and whose fee is the decrease in cash."""
+        self.step = self._step_at(report.ts_ns, first=max(self.step, 0))
+        at = report.instrument
+        lots = report.price_ticks
+        cash_quanta = -report.fee_quanta
+        price_ticks = self._closes(self.step)[at]
+        is_result = is_result_by_hand(report.state, lots=lots)
+        if priced is not None:
+            lots = priced.price_ticks
+            cash_quanta -= priced.fee_quanta
+            price_ticks = transfer_price_ticks(priced.state, lots=lots, fee_quanta=priced.fee_quanta)
+        entry = Entry(
+            kind=Kind.RESULT if is_result else Kind.TRANSFER,
+            time_ns=self._time_ns(report.ts_ns, self.step),
+            after_step=self.step,
+            bar=self.step + 1 if self._is_live else self.step,
+            symbol=self.scale.instruments[at] if lots or is_result else "",
+            quantity=lots * self.scale.lots[at].step,
+            price=price_ticks * self.scale.ticks[at].step if lots else ZERO,
+            cash=cash_quanta * self.scale.quantum.step,
+            sellable_min=self._sellable_min(at, price_ticks),
+        )
+        self.entries.append(entry)
+
+    def _add_order_report(self, report: Report) -> None:
+        if report.terms is None:
+            return
+        at, side, _, limit_ticks, decided = report.terms
+        if not report.lots:
+            if report.cost is not None:
+                self._waiting[at] = self._with_waiting(at, cost_of(report.cost))
+            return
+        trigger_ticks = limit_ticks if report.name.startswith(STOP_PREFIX) else 0
+        if trigger_ticks:
+            decided = self._step_at(report.ts_ns, first=max(self.step, decided))
+        if self._is_live and not decided and 0 < report.ts_ns < step_time_ns(self.data, 0) - _CLOCK_ERROR_NS:
+            decided = -1  # `flatten` or a stop before the first bar
+        self.step = max(self.step, decided)
+        reference = trigger_ticks or self._middle(decided, at, self._closes(self.step)[at])
+        order = _Order(report.name, at, side, reference, trigger_ticks)
+        self._add_fill(order, self._trade_of(report), after_step=self.step, unix_ns=report.ts_ns)
+
+    def _trade_of(self, report: Report) -> _Trade:
+        """Return what a fill did to the account.
+
+        The books hold whole lots and quanta, and count what they round away as a fee
+        (`core.exchanges.connectors.holdings`). The exchange's commission shows how much was really bought for the cash.
+        """
+        at = report.instrument
+        price = report.price_ticks
+        lots = report.side * report.lots
+        cash = -lots * price - report.fee_quanta
+        if report.cost is None:
+            return _Trade(lots, price, cash, report.fee_quanta)
+        cost = cost_of(report.cost)
+        error_lots_max = 2 if at in self._waiting else 1
+        fees = self._with_waiting(at, cost)
+        commission = Commission(cost.settlement.fee_asset, fees.amount)
+        value = -cash - fees.quanta
+        traded: Decimal | int = round(value / price)
+        if abs(traded * price - value) >= _ROUNDING_QUANTA:  # The exchange has traded a fraction of a lot.
+            traded = round(value / price, _LOT_PLACES)
+        if abs(traded - fees.lots - lots) >= error_lots_max:  # The price was rounded, which is part of the fee.
+            return _Trade(lots, price, cash, report.fee_quanta, cost.settlement.is_maker, commission)
+        return _Trade(
+            lots=traded - fees.lots,
+            price_ticks=price,
+            cash_quanta=-traded * price - fees.quanta,
+            fee_quanta=fees.quanta + fees.lots * price,
+            is_maker=cost.settlement.is_maker,
+            commission=commission,
+        )
+
+    def _with_waiting(self, at: int, cost: Cost) -> _Fees:
+        """Return a trade's commission, together with those that wait in its instrument."""
+        paid = cost.settlement
+        quanta, lots, amount = self._waiting.pop(at, _NO_FEES)
+        amount += paid.fee
+        if _is_base_asset(paid.fee_asset, self.scale.instruments[at]):
+            return _Fees(quanta, lots + paid.fee / self.scale.lots[at].step, amount)
+        exact = paid.fee / self.scale.quantum.step
+        is_in_quote = not paid.aside_quanta and abs(exact - cost.quanta) <= 1
+        return _Fees(quanta + (exact if is_in_quote else cost.quanta), lots, amount)
+
+    def _add_fill(self, order: _Order, trade: _Trade, *, after_step: int, unix_ns: int) -> None:
+        at = order.instrument
+        tick = self.scale.ticks[at].step
+        quantum = self.scale.quantum.step
+        entry = Entry(
+            kind=Kind.FILL,
+            time_ns=self._time_ns(unix_ns, self.step),
+            after_step=after_step,
+            bar=after_step + 1 if self._is_live else self.step,
+            symbol=self.scale.instruments[at],
+            quantity=trade.lots * self.scale.lots[at].step,
+            price=trade.price_ticks * tick,
+            cash=trade.cash_quanta * quantum,
+            fee=trade.fee_quanta * quantum,
+            reason=reason_word(self._reasons.get(order.name)),
+            sellable_min=self._sellable_min(at, trade.price_ticks),
+            slippage=float(trade.lots) * (trade.price_ticks - order.reference_ticks) * self._quantum,
+            trigger=order.trigger_ticks * tick if order.trigger_ticks else None,
+            is_maker=trade.is_maker,
+            commission=trade.commission,
+        )
+        self.entries.append(entry)
+
+    def _time_ns(self, unix_ns: int, step: int) -> int:
+        return unix_ns if unix_ns and self._is_live else self._close_ns(step)
+
+    def _sellable_min(self, at: int, price_ticks: int) -> float:
+        grid = self._grids[at]
+        lots = max(1, grid.lots_min, -(-grid.value_min_quanta // max(1, price_ticks)))
+        return (lots + -lots % grid.order_lots) * self._lot_sizes[at]
+
+    def _middle(self, step: int, at: int, close_ticks: int) -> float:
+        """Return the recorded mid price in ticks. Without a recorded order book, it is the close."""
+        if self._feed is None:
+            return close_ticks
+        self._feed.advance_to(step)
+        book = self._feed.book(at, 1)
+        return (int(book.bids[0][0]) + int(book.asks[0][0])) / 2 if len(book.bids) and len(book.asks) else close_ticks
+
+    def _step_at(self, unix_ns: int, *, first: int) -> int:
+        """Return the latest recorded step from `first` on that had closed by `unix_ns`.
+
+        Only a live market's steps have the time of day. Otherwise `first` has to do.
+        """
+        later = range(first + 1, self._last_step + 1 if self._is_live else 0)
+        return first + bisect_right(later, unix_ns, key=partial(step_time_ns, self.data))

@@ -1,0 +1,508 @@
+"""Detects spans that became slower between two profiles: ratios of medians, with simultaneous intervals for all spans.
+
+The cycles of each side are resampled in blocks, all spans of a cycle together (the circular block bootstrap). The
+largest studentised deviation of any span sets the width of all intervals: the single-step max-T adjustment (Westfall
+and Young 1993), which accounts for spans that move together. On a steady machine, a false alarm in any span has a
+chance of 5 %. A span that did not run in most cycles of a side has no ratio and is judged by the difference
+of its means. A profiled program is compared by means throughout, so that its rare heavy cycles count.
+
+Two sessions are not interleaved: if the machine changed between them, that is part of the ratio. The reported ranges
+therefore add the drift within each session (`core.observe.analysis.experiments.sessions`). `overall` compares the mean
+cycle time and the time to the fill, which count the cycles that trade even if they are few.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from math import exp
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.conditions import Condition
+from core.model.loop import SWARM_SPANS, UNTIMED, Span, SpanTree
+from core.model.records import CycleRecord
+from core.model.spans import NAMES
+from core.model.text.masking import mask_values
+from core.model.toggles import Toggles, from_dict
+from core.observe.analysis.bootstrap import PairedRatio, drawn_indices
+from core.observe.analysis.experiments.fills import FillEffect, OrderSums, order_sums, order_totals
+from core.observe.analysis.experiments.sessions import (
+    DEVIATIONS,
+    LOAD_DIFFERENCE_MAX,
+    ratio_of_means,
+    waiting_share,
+    windows,
+)
+from core.observe.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
+from core.observe.analysis.rhythm import heavy_cycles, trading_period
+from core.observe.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns
+from core.observe.recorder.process import recording_file
+from core.observe.report.evidence import CYCLES_MIN, read_evidence
+from core.observe.report.program.findings import read_run
+from core.session.store import Session, SessionError
+from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
+
+RESAMPLES = 1_000
+
+FAMILY_ERROR = 0.05
+"""Probability of a false alarm in at least one span if the two profiles do not differ."""
+
+THRESHOLD = 0.05
+"""Smallest relative slowdown that counts as a regression; smaller ones are only shown."""
+
+MATERIAL_SHARE = 0.01
+"""Share of the earlier cycle time that a span must now take to matter."""
+
+SPANS_CYCLES_MIN = 30
+
+_CHUNK = 25
+_WINDOW_SHARE_MIN = 0.1
+"""Floor on a window's time, relative to the session's, because a span may not have run in that window."""
+
+
+@dataclass(frozen=True, slots=True)
+class SpanChange:
+    """The change in one span's exclusive time, in ms per cycle, with a range that allows for the machine's drift.
+
+    If the span ran in most cycles of both profiles, the times are medians and `ratio` is after / before, so above 1 is
+    slower; `low` and `high` bound it. Otherwise a ratio is undefined, the times are means, and `difference_ms` is after
+    - before. Ratio and difference are both None if the span never ran.
+    """
+
+    name: str
+    before_ms: float
+    after_ms: float
+    ratio: float | None
+    low: float | None
+    high: float | None
+    significant: bool
+    """Whether the change exceeds the scatter of the cycles. The machine's drift may still explain it."""
+    slowdown: bool
+    """Whether the span is significantly slower, by at least the threshold. A difference of means must also reach
+    `MATERIAL_SHARE` of the cycle."""
+    difference_ms: float | None = None
+    difference_low_ms: float | None = None
+    difference_high_ms: float | None = None
+
+    @property
+    def exceeds_drift(self) -> bool:
+        """Whether the range excludes "no change"."""
+        if self.low is not None and self.high is not None:
+            return not self.low <= 1.0 <= self.high
+        return not (self.difference_low_ms or 0.0) <= 0.0 <= (self.difference_high_ms or 0.0)
+
+
+@dataclass(frozen=True, slots=True)
+class Regression:
+    """The result of comparing two profiles. `changes` has the whole cycle first, then the spans and `untimed`."""
+
+    changes: tuple[SpanChange, ...]
+    before_cycles: int
+    after_cycles: int
+    threshold: float
+
+    @property
+    def slowdowns(self) -> tuple[SpanChange, ...]:
+        return tuple(change for change in self.changes if change.slowdown)
+
+    @property
+    def material_slowdowns(self) -> tuple[SpanChange, ...]:
+        """The slowdowns of spans that take at least `MATERIAL_SHARE` of the cycle."""
+        material_ms = MATERIAL_SHARE * self.changes[0].before_ms
+        return tuple(change for change in self.slowdowns if change.after_ms >= material_ms)
+
+
+def compare(
+    before_ms: NDArray[np.float64],
+    after_ms: NDArray[np.float64],
+    seed: int,
+    threshold: float = THRESHOLD,
+    resamples: int = RESAMPLES,
+    own_names: Sequence[str] = (),
+    program_rows: Sequence[str] = (),
+    period: int = 1,
+) -> Regression:
+    """Compare two tables of exclusive times in ms, float64 (cycles, columns), span by span.
+
+    The columns are `ROWS` followed by `own_names` (see `side_by_side`), or `program_rows` for a profiled program. The
+    same seed gives the same result. Raises ValueError if a table has fewer than 30 cycles or other columns. `period`
+    is the number of cycles from one heavy cycle to the next.
+    """
+    rows, by_means = program_rows or (*ROWS, *own_names), bool(program_rows)
+    for side, table in (("before", before_ms), ("after", after_ms)):
+        if table.ndim != 2 or table.shape[1] != len(rows) or table.shape[0] < SPANS_CYCLES_MIN:
+            raise ValueError(
+                f"cannot compare the `{side}` span times: expected at least {SPANS_CYCLES_MIN} cycles of {len(rows)} "
+                f"spans, got shape {table.shape}"
+            )
+    random = np.random.default_rng(seed)
+    after_medians, after_means = _resampled(after_ms, resamples, random, by_means)
+    before_medians, before_means = _resampled(before_ms, resamples, random, by_means)
+    mean = np.array([before_ms.mean(axis=0), after_ms.mean(axis=0)])
+    middle = mean if by_means else np.array([np.median(before_ms, axis=0), np.median(after_ms, axis=0)])
+    # A median that is 0 in some resample has no logarithm: that span ran in too few cycles for a ratio.
+    has_ratio = np.vstack([middle, before_medians, after_medians]).min(axis=0) > 0.0
+    estimate = mean[1] - mean[0]
+    drawn = after_means - before_means
+    estimate[has_ratio] = np.log(middle[1, has_ratio] / middle[0, has_ratio])
+    drawn[:, has_ratio] = np.log(after_medians[:, has_ratio]) - np.log(before_medians[:, has_ratio])
+    error = np.maximum(drawn.std(axis=0, ddof=1), 1e-12)
+    largest = np.abs((drawn - estimate) / error).max(axis=1)
+    reach = float(np.quantile(largest, 1.0 - FAMILY_ERROR)) * error
+    drifts = (_drift(windows(table, period), has_ratio, by_means) for table in (before_ms, after_ms))
+    wide = np.hypot(reach, DEVIATIONS * np.hypot(*drifts))
+    material_ms = MATERIAL_SHARE * float(mean[0, 0])
+    changes = []
+    for k, name in enumerate(rows):
+        at, low, high = (float(value) for value in (estimate[k], estimate[k] - wide[k], estimate[k] + wide[k]))
+        significant = abs(at) > float(reach[k])
+        has_grown = significant and at > 0.0
+        if has_ratio[k]:
+            ratio = exp(at)
+            slowdown = has_grown and ratio >= 1.0 + threshold
+            before, after = middle[:, k].tolist()
+            changes.append(SpanChange(name, before, after, ratio, exp(low), exp(high), significant, slowdown))
+            continue
+        before, after = mean[:, k].tolist()
+        slowdown = has_grown and at >= material_ms and after >= before * (1.0 + threshold)
+        ran = before > 0.0 or after > 0.0
+        difference = (at, low, high) if ran else (None, None, None)
+        changes.append(SpanChange(name, before, after, None, None, None, ran and significant, slowdown, *difference))
+    return Regression(tuple(changes), len(before_ms), len(after_ms), threshold)
+
+
+def _drift(parts: list[NDArray[np.float64]], has_ratio: NDArray[np.bool_], by_means: bool) -> NDArray[np.float64]:
+    """Return each span's standard deviation over the windows: on the log scale if it has a ratio, else in ms."""
+    means = np.array([part.mean(axis=0) for part in parts])
+    middles = means if by_means else np.array([np.median(part, axis=0) for part in parts])
+    floor_ms = np.maximum(_WINDOW_SHARE_MIN * middles.mean(axis=0), 1e-12)
+    return np.asarray(np.where(has_ratio, np.log(np.maximum(middles, floor_ms)), means).std(axis=0, ddof=1))
+
+
+def _resampled(
+    table: NDArray[np.float64], resamples: int, random: np.random.Generator, by_means: bool
+) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+    """Resample the cycles of `table`, and return each span's medians and means, both of shape (resamples, spans).
+
+    With `by_means`, the first array holds the means too.
+    """
+    n = table.shape[0]
+    medians, means = [], []
+    for first in range(0, resamples, _CHUNK):
+        drawn = table[drawn_indices(n, min(_CHUNK, resamples - first), random)]
+        means.append(drawn.mean(axis=1))
+        medians.append(means[-1] if by_means else np.median(drawn, axis=1))
+    return np.concatenate(medians), np.concatenate(means)
+
+
+# A saved profile holds each span's exclusive time in every cycle, and the settings that it was measured under. The file
+# is JSON, so a repository can keep it as a baseline: one list of integer nanoseconds per span, in cycle order.
+
+FORMAT = "tradetui profile 1"
+
+ROWS = (*NAMES, "untimed")
+"""The column names of a swarm's profile. The root's column holds the whole cycle, as its exclusive time would be 0."""
+
+CYCLES_KEPT = 1_000
+"""Number of latest cycles kept from a session. More would not narrow the intervals, because drift dominates them."""
+
+PROGRAM_CYCLES_KEPT = 2_000
+"""Number of latest cycles kept from a program; more than for a swarm, because its heavy cycles may be rare."""
+
+FILE_BYTES_MAX = 8 * MIB
+FILE_CYCLES_MAX = 5 * CYCLES_KEPT
+FILE_STRATEGY_SPANS_MAX = 256
+"""Limit on a file's strategy spans. The file's size does not bound the table, since omitted spans become zeros."""
+
+
+class RunFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """What a profile knows beyond its spans. Profiles that earlier releases saved have the defaults."""
+
+    condition: Condition = Condition.NONE
+    waiting_share: Annotated[float, msgspec.Meta(ge=0.0, le=1.0)] | None = None
+    """Share of the cycles' time spent waiting for a CPU; None if it was not measured."""
+    period: Annotated[int, msgspec.Meta(ge=1)] = 1
+    """Number of cycles from one burst of orders, or one heavy cycle of a program, to the next."""
+    orders: tuple[OrderSums, ...] = ()
+    """One entry per cycle; empty if the time to the fill was not recorded."""
+
+    @classmethod
+    def of(cls, cycles: Sequence[CycleRecord]) -> RunFacts:
+        period = trading_period(cycles) or 1
+        if not cycles[-1].tree.is_swarm and (heavy := heavy_cycles(cycles)) is not None:
+            period = heavy.period
+        is_timed = any(record.order_times is not None for record in cycles)
+        orders = tuple(map(order_sums, cycles)) if is_timed else ()
+        return cls(condition=cycles[-1].condition, waiting_share=waiting_share(cycles), period=period, orders=orders)
+
+
+@dataclass(frozen=True, slots=True)
+class ProfileSeries:
+    """A profile's exclusive times in ms.
+
+    `own_ms` has a row per cycle and a column per span, except that column 0 is the cycle's wall time.
+    """
+
+    name: str
+    toggles: Toggles
+    settings: dict[str, Any]
+    machine: dict[str, Any]
+    captions: tuple[str, ...]
+    own_ms: NDArray[np.float64]
+    own_names: tuple[str, ...] = ()
+    """The names of the user strategy's spans, which are the last columns of `own_ms`."""
+    tree: SpanTree = SWARM_SPANS
+    """The profile's span tree: the swarm's spans, or a profiled program's own."""
+    facts: RunFacts = field(default_factory=RunFacts)
+
+    @property
+    def rows(self) -> tuple[str, ...]:
+        """The names of the columns of `own_ms`."""
+        return (*self.tree.names, UNTIMED, *self.own_names)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Overall:
+    """The change in the mean cycle time and in the time to the fill. Ratios are before ÷ after."""
+
+    before_ms: float
+    after_ms: float
+    ratio: PairedRatio | None
+    fills: FillEffect | None
+    """None unless both profiles recorded the time to the fill."""
+
+    def is_slower(self, threshold: float) -> bool:
+        """Return whether the mean cycle time grew by `threshold` or more, and by more than the machine's drift."""
+        return self.ratio is not None and self.ratio.high < 1.0 and self.after_ms >= self.before_ms * (1.0 + threshold)
+
+
+def common_period(before: ProfileSeries, after: ProfileSeries) -> int:
+    return max(before.facts.period, after.facts.period)
+
+
+def overall(before: ProfileSeries, after: ProfileSeries) -> Overall:
+    period = common_period(before, after)
+    fills = None
+    if before.facts.orders and after.facts.orders:
+        first, second = (np.array(side.facts.orders, np.float64) for side in (before, after))
+        ratio = ratio_of_means(first[:, :2], second[:, :2], period)
+        fills = FillEffect(order_totals(first.sum(axis=0)), order_totals(second.sum(axis=0)), ratio)
+    first, second = (np.column_stack([side.own_ms[:, 0], np.ones(len(side.own_ms))]) for side in (before, after))
+    return Overall(
+        before_ms=float(first[:, 0].mean()),
+        after_ms=float(second[:, 0].mean()),
+        ratio=ratio_of_means(first, second, period),
+        fills=fills,
+    )
+
+
+def load_warning(before: ProfileSeries, after: ProfileSeries) -> str:
+    """Return a warning if the machine's load differed between the profiles or was high; otherwise an empty string."""
+    first = before.facts.waiting_share
+    second = after.facts.waiting_share
+    if first is None or second is None:
+        return ""
+    waited = f"cycles waited {100 * first:.0f} %, then {100 * second:.0f} % of their time for a CPU"
+    if abs(first - second) > LOAD_DIFFERENCE_MAX:
+        return f"not the same machine load: {waited}"
+    return f"overloaded machine: {waited}" if _is_overloaded(before) or _is_overloaded(after) else ""
+
+
+def may_load_explain_slowdown(before: ProfileSeries, after: ProfileSeries) -> bool:
+    """Return whether the machine's load could have slowed `after`. Load during `before` can only hide a slowdown."""
+    first = before.facts.waiting_share
+    second = after.facts.waiting_share
+    if first is None or second is None:
+        return False
+    return second - first > LOAD_DIFFERENCE_MAX or _is_overloaded(after)
+
+
+def _is_overloaded(series: ProfileSeries) -> bool:
+    limits = SWARM_LIMITS if series.tree.is_swarm else PROGRAM_LIMITS
+    return (series.facts.waiting_share or 0.0) > limits.waiting_share_max
+
+
+def common_stages(
+    before: ProfileSeries, after: ProfileSeries
+) -> tuple[NDArray[np.float64], NDArray[np.float64], tuple[str, ...]]:
+    """Return two programs' tables with the same columns, and the names of those columns.
+
+    Stages are found by sampling, so one run may time a stage that the other does not. Its time is then added to the
+    nearest stage around it that both runs timed, which is where the other run counted it.
+    """
+    first, second = before.tree, after.tree
+    shared = [name for name in second.family(second.root)[1:] if name in first and name != first.root]
+    column_of = {name: at for at, name in enumerate(shared, 1)}
+    tables = []
+    for side in (before, after):
+        table = np.zeros((len(side.own_ms), len(shared) + 2))
+        table[:, 0], table[:, -1] = side.own_ms[:, 0], side.own_ms[:, -1]
+        for at, name in enumerate(side.tree.names[1:], 1):
+            around = (column_of[each] for each in (name, *side.tree.ancestors(name)) if each in column_of)
+            table[:, next(around, -1)] += side.own_ms[:, at]
+        tables.append(table)
+    return tables[0], tables[1], (second.root, *shared, UNTIMED)
+
+
+def side_by_side(
+    before: ProfileSeries, after: ProfileSeries
+) -> tuple[NDArray[np.float64], NDArray[np.float64], tuple[str, ...]]:
+    """Return both profiles' time tables with matching columns, and the names of the user strategies' columns.
+
+    A strategy span that only one profile has is filled with zeros in the other.
+    """
+    names = tuple(dict.fromkeys((*before.own_names, *after.own_names)))
+    tables = []
+    for side in (before, after):
+        columns = dict(zip(side.own_names, side.own_ms[:, len(ROWS) :].T, strict=True))
+        nothing = np.zeros(len(side.own_ms))
+        tables.append(np.column_stack([side.own_ms[:, : len(ROWS)], *(columns.get(name, nothing) for name in names)]))
+    return tables[0], tables[1], names
+
+
+def strategy_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], tuple[str, ...]]:
+    """Return the `own_times` table plus a column per span of the user's strategy, and those columns' names."""
+    names = own_span_names(cycles)
+    own_ms = own_span_times(cycles, names)[:, :, 2]
+    table = own_times(cycles)
+    table[:, ROWS.index(OWN_PARENT)] -= own_ms.sum(axis=1)
+    return np.column_stack([table, own_ms]), names
+
+
+def own_times(cycles: Sequence[CycleRecord]) -> NDArray[np.float64]:
+    """Return a table in ms with a row per cycle. Its columns are `ROWS`: the wall time, then exclusive span times."""
+    return np.array([[record.wall_ms, *record.exclusive_ms[1:], record.untimed_ms] for record in cycles])
+
+
+def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
+    """Load the profiles of a session directory or a saved profile, keyed by toggles, the most cycles first.
+
+    Raises SessionError if `path` is neither, and RecordingError if the recording cannot be opened.
+    """
+    if path.is_dir():
+        return _of_session(Session(path.absolute()))
+    try:
+        values = parse_json(read_bytes(path, FILE_BYTES_MAX, "a saved profile"), path)
+        series = _of_file(values, path.name)
+    except OSError as error:
+        raise SessionError(f"{path}: {error.strerror}; expected a session directory or a saved profile") from None
+    except LimitError as error:
+        raise SessionError(str(error)) from None
+    except (ValueError, KeyError, TypeError, AttributeError, msgspec.ValidationError) as error:
+        raise SessionError(f"{path} is not a saved profile ({FORMAT}): {shorten(error, 200)}") from None
+    return {series.toggles: series}
+
+
+def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
+    if not recording_file(session).is_file():
+        raise SessionError(f"{session.directory} holds no recording")
+    if session.is_program:
+        return _of_program(session)
+    evidence = read_evidence(session)
+    return {
+        toggles: ProfileSeries(
+            session.directory.name,
+            toggles,
+            evidence.settings.model_dump(mode="json"),
+            evidence.machine,
+            evidence.caption_history.during(cycles[-CYCLES_KEPT:]),
+            *strategy_times(cycles[-CYCLES_KEPT:]),
+            facts=RunFacts.of(cycles[-CYCLES_KEPT:]),
+        )
+        for toggles, cycles in evidence.by_toggles.items()
+        if len(cycles) >= CYCLES_MIN
+    }
+
+
+def _of_program(session: Session) -> dict[Toggles, ProfileSeries]:
+    run, name = read_run(session), session.directory.name
+    tree, found = run.program.loop.spans, {}
+    for toggles, counted in run.cycles_by_setting().items():
+        cycles = counted[-PROGRAM_CYCLES_KEPT:]
+        if len(cycles) >= SPANS_CYCLES_MIN:
+            own_ms = np.column_stack([span_columns(cycles, "exclusive_ms", tree), [each.untimed_ms for each in cycles]])
+            own_ms[:, 0] = [each.wall_ms for each in cycles]
+            settings = {"command": run.program.command}
+            found[toggles] = ProfileSeries(
+                name, toggles, settings, session.machine(), run.end.captions, own_ms, (), tree, RunFacts.of(cycles)
+            )
+    if not found:
+        raise SessionError(
+            f"cannot compare {name}: it needs {SPANS_CYCLES_MIN} timed cycles with the same switches after its stages "
+            "were found; let the program run longer"
+        )
+    return found
+
+
+def _of_file(values: Any, name: str) -> ProfileSeries:
+    if not isinstance(values, dict) or values.get("format") != FORMAT:
+        raise ValueError("the file's format marker is missing or is not that of a saved profile")
+    spans = values["own_ns"]
+    own_names = tuple(values.get("strategy_spans", ()))
+    tree = SWARM_SPANS
+    if "program_spans" in values:
+        tree, own_names = (
+            SpanTree(tuple(Span(*each) for each in msgspec.convert(values["program_spans"], list[tuple[str, str]]))),
+            (),
+        )
+    rows = (*tree.names, UNTIMED, *own_names)
+    if tree.root not in spans or not set(spans) <= set(rows):
+        raise ValueError("the profile's span names do not match the spans of a cycle")
+    if len(spans[tree.root]) > FILE_CYCLES_MAX or len(own_names) > FILE_STRATEGY_SPANS_MAX:
+        raise LimitError(
+            f"{name} has more than {FILE_CYCLES_MAX:,} cycles or {FILE_STRATEGY_SPANS_MAX} strategy spans, the limits"
+            " for a saved profile"
+        )
+    if not all(isinstance(text, str) for text in (values.get("name", name), *own_names, *values["captions"])):
+        raise ValueError("the profile's name, captions and span names must be strings")
+    # A file from an earlier release lacks newer spans; count them as zero.
+    nothing = [0] * len(spans[tree.root])
+    own_ms = np.array([spans.get(row, nothing) for row in rows], np.float64).T / 1e6
+    if own_ms.ndim != 2 or len(own_ms) < CYCLES_MIN or not np.isfinite(own_ms).all() or (own_ms < 0).any():
+        raise ValueError(
+            f"invalid profile: expected at least {CYCLES_MIN} cycles, and times that are non-negative numbers"
+        )
+    facts = msgspec.convert(values.get("facts", {}), RunFacts)
+    if len(facts.orders) not in (0, len(own_ms)) or not all(0 <= each < 1e15 for row in facts.orders for each in row):
+        raise ValueError("invalid profile: expected non-negative totals of the orders of every cycle")
+    return ProfileSeries(
+        values.get("name", name),
+        from_dict(values["toggles"]),
+        mask_values(dict(values["settings"])),
+        dict(values["machine"]),
+        mask_values(tuple(values["captions"])),
+        own_ms,
+        own_names,
+        tree,
+        facts,
+    )
+
+
+def save_series(series: ProfileSeries, path: Path) -> None:
+    """Write the file that `load_series` reads. Raises OSError."""
+    own_ns = np.rint(series.own_ms * 1e6).astype(np.int64)
+    head = {
+        "format": FORMAT,
+        "name": series.name,
+        "cycles": len(own_ns),
+        "machine": series.machine,
+        "settings": series.settings,
+        "captions": list(series.captions),
+        "toggles": series.toggles.as_dict(),
+    }
+    if series.own_names:
+        head["strategy_spans"] = list(series.own_names)
+    if not series.tree.is_swarm:
+        head["program_spans"] = [[span.name, span.parent] for span in series.tree.spans]
+    rows = series.rows
+    # One line per span keeps diffs of the file readable.
+    spans = ",\n".join(f"  {json.dumps(row)}: {json.dumps(own_ns[:, k].tolist())}" for k, row in enumerate(rows))
+    facts = msgspec.json.encode(series.facts).decode()
+    tail = f',\n "facts": {facts},\n "own_ns": {{\n{spans}\n }}\n}}\n'
+    path.write_text(json.dumps(head, indent=1)[:-2] + tail, encoding="utf-8")

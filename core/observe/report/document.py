@@ -1,0 +1,99 @@
+"""The sections of a swarm's report, in their order: one page, and then the folded details."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from core.model.node_status import strategy_faults, strategy_warnings
+from core.model.text.formats import ZONE, TimeForm, format_time
+from core.model.text.plain_text import plain
+from core.model.toggles import listed
+from core.model.trade_changes import INCOMPLETE, ChangeCount
+from core.observe.analysis.captions import CaptionKind, is_injected
+from core.observe.analysis.statistics import in_condition
+from core.observe.client.fits import fit_summary
+from core.observe.client.hangs.description import hang_summary
+from core.observe.report.details.cycle import cycle_sections, measured_under
+from core.observe.report.details.demonstration import demonstration_sections
+from core.observe.report.details.keys import key_details
+from core.observe.report.layout import Block, Document, Paragraph, ReportTable, Section
+from core.observe.report.page.bottleneck import opening_section
+from core.observe.report.page.keys import keys_section, table_to_draw
+from core.observe.report.page.notes import notes_sections
+from core.observe.report.report import Report
+from core.observe.report.slow_causes import SlowCauses, main_cause, slow_causes_section
+
+TIMING_TITLE: Final = "Where the cycle's time goes"
+TRADING_TITLE: Final = "Trading result"
+
+
+def document_of(
+    report: Report, slow: SlowCauses | None = None, functions: Section | None = None, ledger: Sequence[Section] = ()
+) -> Document:
+    """Lay out a report. `functions` is the section on a profile, if one was taken.
+
+    `ledger` is the trading page. It comes first if a user's strategy traded, and is folded in the demonstration.
+    """
+    evidence = report.evidence
+    loop = evidence.end.loop
+    table = table_to_draw(evidence.results, evidence.condition)
+    opening = opening_section(evidence.cycles, table, loop, around=evidence.requested_toggles)
+    findings = (keys_section(table, loop), *(() if functions is None else (functions,)))
+    notes = notes_sections((*_notes(report), *main_cause(slow)))
+    details = [key_details(report, table), *cycle_sections(report), slow_causes_section(slow, evidence.end.hangs)]
+    changes = changes_section(evidence.changes, is_complete=evidence.are_changes_complete)
+    if ledger and evidence.settings.strategy:
+        title = TRADING_TITLE
+        page = (*ledger, *notes, replace(opening, title=TIMING_TITLE))
+        details = [changes, *findings, *details]
+    else:
+        title = TIMING_TITLE
+        page = (opening, *findings, *notes)
+        earned = tuple(block for section in ledger if not section.is_folded for block in section.blocks)
+        details += [Section("What it earned", earned), changes]
+    if not evidence.settings.strategy:
+        details += demonstration_sections(report)
+    details.append(measured_under(report))
+    return Document(
+        title=title,
+        subtitle=f"session {evidence.session}, report made {report.made} {ZONE}",
+        sections=(*page, *(replace(section, is_folded=True) for section in details)),
+    )
+
+
+def document_without_timing(session: str, ledger: Sequence[Section], why: str) -> Document:
+    """Lay out a trader's report on a session whose cycles are too few to be timed, as on daily bars."""
+    timing = Section(TIMING_TITLE, (Paragraph(f"This session cannot be timed: {why}."),))
+    made = format_time(time.time_ns(), TimeForm.MINUTE)
+    return Document(TRADING_TITLE, f"session {session}, report made {made}", (*ledger, timing))
+
+
+def _notes(report: Report) -> list[str]:
+    """Return what a reader of the page alone must not miss."""
+    evidence = report.evidence
+    nodes = evidence.end.nodes
+    notes = hang_summary(evidence.end.hangs)
+    notes += [f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes))]
+    notes += [f"Your strategy at the end: {text}" for text in fit_summary(evidence.end, with_unreachable=True)]
+    captions = evidence.caption_history.told(in_condition(evidence.end.cycles, evidence.condition))
+    if artificial := [each for each in captions if is_injected(each) or CaptionKind.of(each) is CaptionKind.LINK]:
+        notes.append(f"Measured with {listed(artificial)}.")
+    return notes
+
+
+def changes_section(changes: tuple[ChangeCount, ...], *, is_complete: bool = True) -> Section:
+    """Lay out what was cut, vetoed, denied or left unfilled, with the setting that controls each reason."""
+    blocks: list[Block] = []
+    if changes:
+        rows = tuple(
+            (plain(each.word), plain(each.reason), each.meaning, each.setting, f"{each.count:,}") for each in changes
+        )
+        columns = ("change", "reason", "meaning", "controlled by", "count")
+        caption = "Each instrument counts once per market step and reason."
+        blocks.append(ReportTable(columns, rows, caption, text_columns=4, wrapped=(2, 3)))
+    if not is_complete:
+        blocks.append(Paragraph(f"{INCOMPLETE.capitalize()}."))
+    return Section("Changed trades", tuple(blocks) or (Paragraph("No trade was cut, vetoed, denied or unfilled."),))

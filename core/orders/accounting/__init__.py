@@ -1,0 +1,1 @@
+"""Reads a session's logs and journals, and checks that they agree."""

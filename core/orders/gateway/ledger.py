@@ -1,0 +1,449 @@
+"""The state of every order, updated with the venue's reports, and the numbered execution reports that result.
+
+Changes are staged and committed together: first to the journal, then to the listener. The listener never gets a report
+that is not in the journal, so a sequence number always means the same report.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import OrderedDict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from core.exchanges.connectors.connector import Balances, VenueTrade, VenueUpdate
+from core.exchanges.connectors.holdings import Holdings
+from core.exchanges.connectors.trade_numbers import number_by_time
+from core.model.orders import (
+    BOOKED_BY_HAND,
+    FINAL,
+    KEPT,
+    PRICED_TRANSFER,
+    TARGET_TOUCH,
+    TOUCH,
+    TRANSFER,
+    ExecutionReport,
+    Order,
+    fill,
+    move,
+)
+from core.model.orders.ends import UNBOOKED_LOTS, cash_cut
+from core.model.records import OrderState as S
+from core.model.state.generations import CountedFills
+from core.orders.gateway.journal import OrderJournal
+from core.orders.gateway.listener import GatewayListener, repeated_trade
+from core.orders.gateway.open_stops import OpenStops, stop_reason
+from core.orders.gateway.storage.rows import Cost
+
+RECENT_MAX: Final = 1_024
+"""Number of finished orders kept in memory; older ones are read from the journal."""
+REPORTS_KEPT: Final = 1_024
+"""Minimum number of recent reports kept in memory for the leader's requests; older ones are read from the journal."""
+_CASH_CUTS: Final = "cash_cuts"
+
+
+@dataclass(frozen=True, slots=True)
+class LogBooking:
+    """What the replicated log has booked under earlier gateways, and how it books this gateway's reports."""
+
+    counted: Mapping[str, CountedFills]
+    """By order, the fills that the log booked under an earlier gateway. They are reported again with 0 lots."""
+    counted_until: Mapping[str, int]
+    """For orders whose fills the log does not list, the highest trade id that it booked in their instrument."""
+
+
+class OrderLedger:
+    """The current state of every order: the journal's contents plus the changes staged for the next commit."""
+
+    def __init__(self, journal: OrderJournal, log_booking: LogBooking, listener: GatewayListener) -> None:
+        self.journal = journal
+        self._listener = listener
+        self._log_booking = log_booking
+        self._open: dict[str, Order] = {}
+        self._recent: OrderedDict[str, Order] = OrderedDict()
+        self._dirty: dict[str, Order] = {}
+        self._unknown: set[str] = set()
+        """Ids known to be absent from the journal. A new order is looked up when prepared, checked and sent."""
+        self._reports: list[ExecutionReport] = []
+        self._latest: list[ExecutionReport] = []
+        """The last journalled reports, with consecutive numbers."""
+        self._traded: dict[tuple[int, int], str] = {}
+        """The client order id of each staged trade, by instrument and trade id."""
+        self._last_trade: dict[int, int] = {}
+        """The highest booked trade id by instrument. A trade with a higher id is certainly new."""
+        self._holdings = Holdings(journal.rests())
+        self._costs: list[Cost] = []
+        self._baseline: Balances | None = None
+        """The staged starting balances. They are written with the transfers that explain them, or not at all."""
+        self._seen_trades: Mapping[int, int] | None = None
+        """The staged `OrderJournal.seen_trades`. They are written with the result of those trades, or not at all."""
+        self.paid_aside_quanta = 0
+        """The value of the commissions in a third asset that this process has booked. They cost the account no cash."""
+        self._sequence = journal.last_sequence()
+        self._unpriced_asset = ""
+        self._cash_cuts: dict[str, int] = journal.read_value(_CASH_CUTS, {})
+        """By client order id, the lots of recent purchases that were sent with fewer lots than decided."""
+        self.stops = OpenStops()
+        for order in journal.open_orders():
+            self._open[order.request.client_order_id] = order
+            if order.request.trigger_ticks:
+                self.stops.update(order)
+
+    def get(self, client_order_id: str) -> Order | None:
+        """Return the order's current state, including staged changes, or None."""
+        order = self._open.get(client_order_id) or self._recent.get(client_order_id)
+        if order is not None or client_order_id in self._unknown:
+            return order
+        return self.get_all([client_order_id])[0]
+
+    def get_all(self, names: Sequence[str]) -> list[Order | None]:
+        """Return each order's current state, or None. Those not in memory are found with one search of the journal."""
+        found, missing = [], []
+        for name in names:
+            found.append(order := self._open.get(name) or self._recent.get(name))
+            if order is None and name not in self._unknown:
+                missing.append(name)
+        if not missing:
+            return found
+        stored = self.journal.orders(missing)
+        if len(self._unknown) >= RECENT_MAX:
+            self._unknown.clear()
+        self._unknown.update(set(missing).difference(stored))
+        return [order or stored.get(name) for name, order in zip(names, found, strict=True)] if stored else found
+
+    @property
+    def has_staged(self) -> bool:
+        return bool(self._dirty or self._reports) or self._baseline is not None
+
+    def staged_states(self) -> dict[str, S]:
+        """Return, by client order id, the last state that the next commit will report."""
+        return {report.client_order_id: report.state for report in self._reports}
+
+    def reports_since(self, sequence: int, limit: int) -> list[ExecutionReport]:
+        """Return the journalled reports numbered above `sequence`, in order, at most `limit`."""
+        first = sequence + 1 - self._latest[0].sequence if self._latest else -1
+        return self._latest[first : first + limit] if first >= 0 else self.journal.reports_since(sequence, limit)
+
+    @property
+    def has_baseline(self) -> bool:
+        return self._baseline is not None or self.journal.baseline() is not None
+
+    def expected(self, instruments: int) -> Balances:
+        """Return the balances that the journal implies: its starting balances, which must be set, plus all fills."""
+        start, traded = self._baseline or self.journal.baseline(), self.journal.traded(instruments)
+        assert start is not None
+        base = tuple(a + b for a, b in zip(start.base_lots, traded.base_lots, strict=True))
+        return Balances(start.cash_quanta + traded.cash_quanta + self._holdings.untold_quanta, base)
+
+    def reported(self, account: Balances) -> Balances:
+        """Return the account's balances without the cash that is not reported yet (`Holdings.untold_quanta`)."""
+        return Balances(account.cash_quanta - self._holdings.untold_quanta, account.base_lots)
+
+    def stage_balances(self, venue: Balances) -> None:
+        """Stage starting balances with which the expected balances equal the `venue`'s. No fill may be staged."""
+        traded = self.journal.traded(len(venue.base_lots))
+        base = tuple(a - b for a, b in zip(venue.base_lots, traded.base_lots, strict=True))
+        self._holdings.adopt(venue.rests)
+        self._baseline = Balances(venue.cash_quanta - traded.cash_quanta - self._holdings.waiting_quanta, base)
+
+    def stage_change(self, instrument: int, lots: int, cash_quanta: int) -> None:
+        """Stage an order's effect as a transfer, and add it to the starting balances if there are any."""
+        self.transfer(instrument, lots, cash_quanta, price_ticks=round(-cash_quanta / lots) if lots else 0)
+        if (start := self._baseline or self.journal.baseline()) is not None:
+            base = tuple(held + lots * (at == instrument) for at, held in enumerate(start.base_lots))
+            self._baseline = Balances(start.cash_quanta + cash_quanta, base)
+
+    def transfer(self, instrument: int, lots: int, cash_quanta: int, *, price_ticks: int = 0) -> None:
+        """Stage the reports of a balance change that none of our orders caused, with the lots' price if it is known."""
+        value_quanta = lots * price_ticks
+        fits_reports = abs(value_quanta) + abs(cash_quanta) < 2**63
+        if price_ticks > 0 and fits_reports:
+            self._report_without_order(TRANSFER, instrument, price=lots, fee=value_quanta, state=PRICED_TRANSFER)
+            lots = 0
+            cash_quanta += value_quanta
+        self._report_without_order(TRANSFER, instrument, price=lots, fee=-cash_quanta)
+
+    def stage_result(self, instrument: int, profit_quanta: int) -> None:
+        """Stage the result of trades by hand."""
+        self._report_without_order(TRANSFER, instrument, price=0, fee=-profit_quanta, state=PRICED_TRANSFER)
+
+    def stage_booked_by_hand(self, instrument: int, trade_id: int, seen_trades: Mapping[int, int]) -> None:
+        """Stage a report that trades by hand are booked up to `trade_id`. `seen_trades` must cover those trades."""
+        self._report_without_order(BOOKED_BY_HAND, instrument, price=trade_id, fee=0)
+        self._seen_trades = seen_trades
+
+    def stage_kept(self, instrument: int, lots: int) -> None:
+        """Stage a report of the lots that the owner keeps aside."""
+        self._report_without_order(KEPT, instrument, price=lots, fee=0)
+
+    def touch(self, instrument: int, level_ticks: int, *, is_target: bool = False) -> None:
+        """Stage a report that the price has reached a watched level."""
+        state = TARGET_TOUCH if is_target else S.INITIALISED
+        self._report_without_order(TOUCH, instrument, price=level_ticks, fee=0, state=state)
+
+    def _report_without_order(
+        self, name: str, instrument: int, *, price: int, fee: int, state: S = S.INITIALISED
+    ) -> None:
+        self._sequence += 1
+        what = (name, state, 0, 0, price, fee, 0, "")
+        self._reports.append(ExecutionReport(*what, time.time_ns(), self._sequence, instrument, 0, 0, 0, 0))
+
+    def unfinished(self) -> list[Order]:
+        """Return the orders that are not final, oldest first."""
+        return list(self._open.values())
+
+    def stage(self, order: Order) -> None:
+        """Record an order's new state, to be written to the journal with the next commit."""
+        name = order.request.client_order_id
+        self._dirty[name] = order
+        self._unknown.discard(name)
+        if order.request.trigger_ticks:
+            self.stops.update(order)
+        if order.state in FINAL:
+            self._open.pop(name, None)
+            self._recent[name] = order
+        else:
+            self._open[name] = order
+
+    def write_cash_cut(self, client_order_id: str, lots: int) -> None:
+        """Journal at once that a purchase is about to be sent with only `lots`. Raises sqlite3.Error."""
+        # Once an order's end is written, its reason records the cut.
+        cuts = {name: each for name, each in self._cash_cuts.items() if name in self._open or name in self._dirty}
+        cuts[client_order_id] = lots
+        self.journal.write(values={_CASH_CUTS: cuts})
+        self._cash_cuts = cuts
+
+    def unstage(self, client_order_id: str) -> None:
+        """Forget a new order whose commit failed."""
+        self._dirty.pop(client_order_id, None)
+        if (order := self._open.pop(client_order_id, None)) is not None:
+            self.stops.discard(order)
+
+    def mark(self, order: Order, state: S, reason: str) -> Order:
+        """Change an order's state without a venue update, and stage a report. Raises RefusedTransition."""
+        after = move(order, state, reason)
+        self.stage(after)
+        self._report(after, time.time_ns())
+        return after
+
+    def absorb(self, update: VenueUpdate, asked: bool = False) -> Order | None:
+        """Apply a venue update. Return the order if its state or some fills still have to be requested, else None.
+
+        Late, repeated and superseded updates change nothing. `asked` means that the update responds to a query made
+        after all our requests, so it also shows whether a cancel failed. Raises KeyError for an unknown order, and
+        RefusedTransition for an impossible update; the update's earlier fills then stay booked.
+        """
+        order = self.get(update.client_order_id)
+        if order is None:
+            raise KeyError(update.client_order_id)
+        if update.stop_lots:
+            self.stops.reduced(order.request, update.stop_lots)
+        skipped = 0
+        request = order.request
+        trades = update.trades
+        counted = self._log_booking.counted.get(update.client_order_id, {})
+        counted_until = self._log_booking.counted_until.get(update.client_order_id, -1)
+        if update.value_quanta is not None:
+            # This venue reports only totals, so fills that the log has booked cannot be recognised by trade id.
+            order = self._with_counted(order, counted, update)
+            trades = (*trades, *_untold(order, update))
+        for trade in trades:
+            trade_id, instrument = trade.trade_id, request.instrument
+            if trade_id in order.trade_ids:
+                continue
+            if instrument not in self._last_trade:
+                self._last_trade[instrument] = self.journal.last_trade_id(instrument)
+            if trade_id <= self._last_trade[instrument] and self._is_taken(order, trade):
+                skipped += trade.quantity_lots
+                continue
+            is_counted = trade_id in counted or trade_id <= counted_until
+            order = self._book(order, trade, update.venue_order_id, is_counted)
+        if update.cumulative_quantity - skipped > order.cumulative_quantity:
+            if request.trigger_ticks:  # Queued orders must not go out while the trades are being requested.
+                self.stops.traded[request.instrument] = self._sequence + 1
+            if update.venue_order_id and not order.venue_order_id:
+                # Otherwise a reconciliation that finds the missing trades first would take them for somebody else's.
+                order = replace(order, venue_order_id=update.venue_order_id)
+                self.stage(order)
+            return order
+        if order.state is S.FILLED:
+            return None
+        if update.state is S.UNKNOWN and not asked and order.state not in FINAL:
+            return order
+        state, reason = self._next_state(order, update, asked), update.reason
+        if update.state is S.FILLED and order.state not in FINAL:
+            # No further fill can be booked, so the order would otherwise stay open forever.
+            state, reason = S.EXPIRED, "the venue takes no larger order"
+            if request.trigger_ticks:
+                reason = f"filled after it was reduced to {order.cumulative_quantity} lots"
+        if skipped and state in FINAL:
+            reason = f"{skipped} {UNBOOKED_LOTS}"
+        if state in (S.EXPIRED, S.CANCELLED) and (sent_lots := self._cash_cuts.get(update.client_order_id)):
+            if order.cumulative_quantity == sent_lots:
+                reason = cash_cut(sent_lots)
+            else:
+                reason = f"{cash_cut(sent_lots)}; {reason or 'the venue filled less'}"
+        if state is not None:
+            if request.trigger_ticks and not skipped:
+                reason = stop_reason(order, state, reason)
+            after = move(order, state, reason, update.venue_order_id)
+            self.stage(after)
+            self._report(after, update.ts_ns)
+        return None
+
+    def _book(self, order: Order, trade: VenueTrade, venue_order_id: int, is_counted: bool) -> Order:
+        """Add a new trade to the order, stage its execution report, and return the order. Raises RefusedTransition.
+
+        If the replicated log has already booked the trade (`is_counted`), the report has 0 lots and no fee.
+        """
+        request, trade_id = order.request, trade.trade_id
+        lots, fee = (0, 0) if is_counted else (trade.quantity_lots, trade.fee_quanta)
+        if trade.settlement is None:
+            after = fill(order, trade_id, trade.quantity_lots, trade.price_ticks, fee, venue_order_id)
+        else:
+            after = _filled(order, trade, venue_order_id)
+        assert after is not None
+        if trade.settlement is not None and not is_counted:
+            lots, fee = self._holdings.book(request.instrument, request.side, trade)
+            after = replace(after, fee_quanta=after.fee_quanta + fee)
+            self.paid_aside_quanta += trade.settlement.aside_quanta
+            self._costs.append(Cost(request.instrument, trade_id, trade.fee_quanta, trade.settlement))
+            if (asset := trade.settlement.unpriced_asset) and asset != self._unpriced_asset:
+                self._unpriced_asset = asset
+                self._listener.warning(
+                    f"the venue gives no price for {asset}: commissions in {asset} are estimated from the commission "
+                    "rate, or count as 0 if that is unknown too"
+                )
+        self.stage(after)
+        self._traded[request.instrument, trade_id] = request.client_order_id
+        self._last_trade[request.instrument] = max(self._last_trade[request.instrument], trade_id)
+        if lots and order.state in FINAL:
+            # The log ignores a fill after the end, so it is reported with 0 lots and followed by a transfer.
+            self._report(after, trade.ts_ns, trade_id, 0, trade.price_ticks)
+            self.stage_change(request.instrument, request.side * lots, -request.side * lots * trade.price_ticks - fee)
+            self._listener.error(
+                f"{lots:,} lots of order {request.client_order_id} were filled after it had ended; they are booked as "
+                "a transfer"
+            )
+        else:
+            self._report(after, trade.ts_ns, trade_id, lots, trade.price_ticks, fee)
+        return after
+
+    def _with_counted(self, order: Order, counted: CountedFills, update: VenueUpdate) -> Order:
+        """Return the order updated with `counted`, the fills that the replicated log has already booked.
+
+        Each of these fills is reported with 0 lots, so that it is not booked twice.
+        """
+        for trade_id, (lots, price_ticks) in counted.items():
+            if lots and (after := fill(order, trade_id, lots, price_ticks, 0, update.venue_order_id)) is not None:
+                order = after
+                self.stage(order)
+                self._report(order, update.ts_ns, trade_id, 0, price_ticks)
+        return order
+
+    def _is_taken(self, order: Order, trade: VenueTrade) -> bool:
+        """Return whether the trade is already booked under another order. The journal refuses a trade id twice."""
+        place, name = (order.request.instrument, trade.trade_id), order.request.client_order_id
+        owner = self._traded.get(place) or self.journal.trade_owner(*place)
+        if owner is None or owner == name:
+            return False
+        self._listener.found_difference(repeated_trade(order, trade, owner))
+        if order.state not in FINAL:
+            self._listener.fill_not_booked(order)
+        return True
+
+    @staticmethod
+    def _next_state(order: Order, update: VenueUpdate, asked: bool) -> S | None:
+        """Return the state that an update leads to after its fills are booked; None if it changes nothing."""
+        state, old = update.state, order.state
+        if state in (S.ACCEPTED, S.PARTIALLY_FILLED):
+            waiting = (S.SUBMITTED, S.UNKNOWN, S.PENDING_CANCEL) if asked else (S.SUBMITTED, S.UNKNOWN)
+            if old not in waiting or update.cumulative_quantity < order.cumulative_quantity:
+                return None
+            return S.PARTIALLY_FILLED if order.cumulative_quantity else S.ACCEPTED
+        if state is S.REJECTED and old in (S.ACCEPTED, S.PARTIALLY_FILLED):
+            return S.EXPIRED  # some exchanges acknowledge an order before they check it
+        if state in (S.CANCELLED, S.EXPIRED, S.REJECTED, S.UNKNOWN):
+            return None if old in FINAL or old is state else state
+        return None
+
+    def commit(self, fence: tuple[int, int] | None = None, *, defers_sync: bool = False) -> list[ExecutionReport]:
+        """Write the staged changes and the fencing token in one transaction.
+
+        Return the reports that may now be published, in order. If this raises sqlite3.Error, everything stays staged.
+        """
+        if not self.has_staged and fence is None:
+            return []
+        baseline, costs = self._baseline, self._costs
+        rests = self._holdings.rests if costs or baseline is not None else None
+        self.journal.write(
+            self._dirty.values(),
+            self._reports,
+            fence,
+            baseline,
+            seen_trades=self._seen_trades,
+            costs=costs,
+            rests=rests,
+            defers_sync=defers_sync,
+        )
+        told, self._reports, self._costs, self._baseline = self._reports, [], [], None
+        self._seen_trades = None
+        self._latest += told
+        if len(self._latest) > 2 * REPORTS_KEPT:
+            del self._latest[:-REPORTS_KEPT]
+        self._dirty.clear()
+        self._traded.clear()
+        # Evict only after the write, because an evicted order is read back from the journal.
+        while len(self._recent) > RECENT_MAX:
+            self._recent.popitem(last=False)
+        return told
+
+    def _report(
+        self, order: Order, ts_ns: int, trade_id: int = 0, quantity: int = 0, price: int = 0, fee: int = 0
+    ) -> None:
+        self._sequence += 1
+        request = order.request
+        if trade_id and request.trigger_ticks:
+            self.stops.traded[request.instrument] = self._sequence
+        self._reports.append(
+            ExecutionReport(
+                request.client_order_id,
+                order.state,
+                trade_id,
+                quantity,
+                price,
+                fee,
+                order.cumulative_quantity,
+                order.reason,
+                ts_ns,
+                self._sequence,
+                request.instrument,
+                request.side,
+                request.epoch,
+                request.index,
+                request.position,
+            )
+        )
+
+
+def _filled(order: Order, trade: VenueTrade, venue_order_id: int) -> Order | None:
+    """Apply a trade from an external exchange to the order, and return the result. The caller adds the fee."""
+    if trade.quantity_lots:
+        return fill(order, trade.trade_id, trade.quantity_lots, trade.price_ticks, 0, venue_order_id)
+    # The trade is less than a lot; a later trade completes the lot.
+    trade_ids = order.trade_ids | {trade.trade_id}
+    return replace(order, trade_ids=trade_ids, venue_order_id=venue_order_id or order.venue_order_id)
+
+
+def _untold(order: Order, update: VenueUpdate) -> tuple[VenueTrade, ...]:
+    """Build one trade from the increase in an order's filled quantity, for venues that do not list single trades.
+
+    Return an empty tuple if the quantity has not increased, or if the update has no total value.
+    """
+    lots = update.cumulative_quantity - order.cumulative_quantity
+    if update.value_quanta is None or lots <= 0:
+        return ()
+    name = f"{update.client_order_id} {update.cumulative_quantity}"
+    ticks = max(1, round((update.value_quanta - order.value_quanta) / lots))
+    return (VenueTrade(number_by_time(name, update.ts_ns // 1_000_000), lots, ticks, 0, update.ts_ns),)

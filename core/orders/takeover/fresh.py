@@ -1,0 +1,54 @@
+"""Ends a bot at an exchange for `--fresh`, so that the new session inherits neither its books nor its ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from decimal import Decimal
+
+from core.exchanges.connectors.preflight import ExchangeView
+from core.model.market.symbols import plain_symbol
+from core.model.state.signed_changes import TradingState
+from core.orders.takeover.inheritance import UNREPEATABLE, Legacy, figure
+from core.orders.takeover.predecessors import Predecessors
+from core.session.store import SessionError
+from core.session.store.takeover import Cession
+
+
+def final_cessions(predecessors: Predecessors, view: ExchangeView) -> list[Cession]:
+    """Return cessions that pass nothing on. Raises SessionError if the account still has a position of the bot."""
+    for legacy in predecessors.legacies:
+        if held := _held(legacy, view):
+            raise SessionError(
+                f"--fresh would abandon the {', '.join(held)} of session {legacy.name}, so nothing was started. Leave "
+                f"out --fresh, or first run `tradetui start {legacy.name}`, `tradetui flatten` and `tradetui stop`"
+            )
+    return [replace(cession, positions=None) for cession in predecessors.cessions]
+
+
+def dropped_safeguards(legacy: Legacy) -> Iterator[str]:
+    """Yield a warning for the halt and for the operator's limits that `--fresh` leaves behind."""
+    restriction = legacy.restriction
+    if restriction.state is not TradingState.ACTIVE and restriction != UNREPEATABLE:
+        reason = f" ({restriction.reason})" if restriction.reason else ""
+        yield f"trading was {restriction.state}{reason} in session {legacy.name}; --fresh makes it active again"
+    if legacy.controls is not None and legacy.controls.operator_limits:
+        names = ", ".join(sorted(legacy.controls.operator_limits))
+        yield f"--fresh drops the limits that were set in session {legacy.name}: {names}"
+
+
+def _held(legacy: Legacy, view: ExchangeView) -> list[str]:
+    """Describe the positions that are still in the account, and that an order could close."""
+    held = []
+    for rules, price in zip(view.symbols, view.prices, strict=True):
+        symbol = plain_symbol(rules.symbol)
+        if (position := legacy.positions.get(symbol)) is None:
+            continue
+        in_account = view.holding(rules.base) - legacy.kept.get(symbol, Decimal(0))
+        side = -1 if position.amount < 0 else 1
+        amount = min(side * position.amount, side * in_account)
+        is_worth_enough = not price or amount * price >= rules.notional.least
+        is_closable = amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough
+        if is_closable or any(stop.symbol == symbol for stop in legacy.stops):
+            held.append(f"{figure(position.amount)} {rules.symbol}")
+    return held

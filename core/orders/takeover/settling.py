@@ -1,0 +1,154 @@
+"""Finds out at the venue how a stopped session's open orders ended.
+
+An ordinary order that still rests there is cancelled. A stop order never is: it protects a position that the new
+session may yet fail to take over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from core.exchanges.connectors.connector import (
+    Connector,
+    RenamesOrders,
+    RulesSource,
+    VenueClock,
+    VenueUpdate,
+    remember_stop_at,
+)
+from core.exchanges.connectors.factory import unchecked_connector
+from core.exchanges.connectors.settings import GatewaySettings
+from core.market.live.exchange_clock import ExchangeClock
+from core.model.orders import FINAL, OrderRequest
+from core.model.records import OrderState
+from core.orders.gateway.doubts import SETTLE_MS, may_precede_sync
+from core.orders.takeover.books import FinalBooks
+from core.session.settings import Settings
+from core.session.store import SessionError
+
+PAUSE_S: Final = 2.0
+PATIENCE_MS: Final = 30_000
+"""How long the venue may take to end an order and list its trades."""
+
+
+class _NoStream:
+    """A `LinkHandler` that ignores the stream: every order is queried, and a lost link fails the next query."""
+
+    def updated(self, update: VenueUpdate) -> None:
+        pass
+
+    def drained(self) -> None:
+        pass
+
+    def lost(self, reason: str) -> None:
+        pass
+
+
+class OrderLookup:
+    """Queries an earlier session's orders with the new session's keys. It never places an order.
+
+    Its methods raise ConnectorError or OSError if the venue does not respond.
+    """
+
+    def __init__(self, books: FinalBooks, settings: Settings, clock_skew_ms: float) -> None:
+        self._books = books
+        self._clock = ExchangeClock()
+        self._clock.heard(round(time.time() * 1e3 + clock_skew_ms))
+        chosen = GatewaySettings(books.session.directory, recv_window_ms=5_000, clock=self._clock)
+        self._connector: Connector = unchecked_connector(books.session, settings, scale=books.scale, chosen=chosen)
+
+    async def is_same_account(self) -> bool:
+        """Return whether the account has the session's last filled order, or one of its open orders."""
+        requests = list(self._books.open_orders.values())
+        if self._books.last_filled is not None:
+            requests.insert(0, self._books.last_filled)
+        if not requests:
+            return False
+        async with self._connected(requests):
+            for request in requests:
+                update = await self._connector.query(request)
+                # Twin swarms on two accounts could make the same decision, and so choose the same client order id.
+                known_id = self._books.last_filled_venue_id if request is self._books.last_filled else 0
+                if update is not None and known_id in (0, update.venue_order_id):
+                    return True
+        return False
+
+    async def settle(self, requests: Sequence[OrderRequest]) -> None:
+        """Wait until each order has ended or rests as a stop, and book its fills.
+
+        Raises SessionError if one stays in doubt.
+        """
+        began_ms = self._clock.now_ms()
+        async with self._connected(requests):
+            for request in requests:
+                since_ms = request.deadline_ms or began_ms
+                if request.trigger_ticks:  # A stop may have changed just now, and lookups lag behind a change.
+                    since_ms = max(since_ms, began_ms)
+                await self._settle(request, since_ms + SETTLE_MS)
+
+    @contextlib.asynccontextmanager
+    async def _connected(self, requests: Sequence[OrderRequest]) -> AsyncIterator[None]:
+        connector = self._connector
+        if isinstance(connector, RulesSource):
+            connector.allow_unlisted()
+        try:
+            await connector.connect(_NoStream())
+            if isinstance(connector, RenamesOrders):
+                connector.expect(request.client_order_id for request in requests)
+            yield
+        finally:
+            await connector.close()
+
+    async def _settle(self, request: OrderRequest, visible_ms: int) -> None:
+        """Settle one order. If it reached the venue in time, queries find it from `visible_ms` on."""
+        connector = self._connector
+        remember_stop_at(connector, request, self._books.acknowledged.get(request.client_order_id, 0))
+        enforces_deadlines = isinstance(connector, VenueClock) and connector.enforces_deadlines
+        may_have_lost_row = may_precede_sync(request, venue_enforces_deadlines=enforces_deadlines)
+        is_unsent = request.client_order_id in self._books.unjournalled and not may_have_lost_row
+        give_up_ms = max(visible_ms, self._clock.now_ms()) + PATIENCE_MS
+        while (asked_ms := self._clock.now_ms()) < give_up_ms:
+            update = await connector.query(request)
+            if update is None:
+                if is_unsent:
+                    self._end(request, None)
+                    return
+                if asked_ms > visible_ms:
+                    # A cancel by the owner replaces the id of a stop order that has rested.
+                    if enforces_deadlines or request.client_order_id in self._books.acknowledged:
+                        self._end(request, None)
+                        return
+                    break
+            elif update.state not in FINAL:
+                if not request.trigger_ticks:
+                    connector.cancel(request, lambda answer: None)
+                elif _is_untouched(update):
+                    if 0 < update.stop_lots < request.quantity_lots:  # The gateway has reduced it before a sale.
+                        self._books.open_orders[request.client_order_id] = replace(
+                            request, quantity_lots=update.stop_lots
+                        )
+                    return
+            elif sum(trade.quantity_lots for trade in update.trades) >= update.cumulative_quantity:
+                self._end(request, update)
+                return
+            await asyncio.sleep(PAUSE_S)
+        directory = self._books.session.directory
+        raise SessionError(
+            f"order {request.client_order_id} is in doubt; resume the session with `tradetui start {directory}`, and "
+            "run `tradetui resolve`"
+        )
+
+    def _end(self, request: OrderRequest, update: VenueUpdate | None) -> None:
+        if request.trigger_ticks:
+            self._books.end_stop(request, update)
+        elif update is not None:
+            self._books.end_order(request, update)
+
+
+def _is_untouched(update: VenueUpdate | None) -> bool:
+    return update is not None and update.state is OrderState.ACCEPTED and not update.cumulative_quantity

@@ -1,1 +1,0 @@
-"""The code that `core/probe/trial.py` runs in a forked copy of the program. Standard library only, Python 3.9."""

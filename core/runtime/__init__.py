@@ -1,1 +1,0 @@
-"""What every process needs: settings, the session directory, console output, scheduling."""

@@ -1,0 +1,56 @@
+"""Stores the settings that the user gave for a session, to tell whether a later command asks for the same.
+
+`session.toml` cannot tell: it also holds the defaults of its release, and whatever the start took from the account.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+import msgspec
+
+from core.session.project.project import changed_files
+from core.session.settings import Settings
+from core.session.settings.sources import storable
+from core.session.store.directory import JSON_BYTES_MAX, Session
+from core.session.strategy_source import strategy_sources
+from net.bounded import parse_json, read_bytes
+from net.storage.files import PRIVATE, replace_file
+
+Request = dict[str, bool | int | float | str]
+"""The value of each setting that a flag, the environment or the `--config` file gave."""
+
+_FILE: Final = "request.json"
+_OF_THE_COMMAND: Final = frozenset({"cycles", "kept_sessions", "keys", "serve_proxies"})
+"""The settings that apply to one command, and not to the session that it starts."""
+
+
+def request_of(settings: Settings) -> Request:
+    return {name: storable(getattr(settings, name)) for name in sorted(settings.model_fields_set - _OF_THE_COMMAND)}
+
+
+def write_request(session: Session, settings: Settings) -> None:
+    """Store the given settings, with mode 0600 because they can hold secrets. Raises OSError."""
+    replace_file(session.directory / _FILE, json.dumps(request_of(settings), indent=1).encode() + b"\n", mode=PRIVATE)
+
+
+def read_request(session: Session) -> Request | None:
+    """Return the stored request; None if it is damaged or missing, as in a session of release 0.7."""
+    try:
+        return msgspec.convert(parse_json(read_bytes(session.directory / _FILE, JSON_BYTES_MAX)), Request)
+    except (OSError, ValueError, msgspec.ValidationError):
+        return None
+
+
+def changes_since(session: Session, settings: Settings) -> list[str] | None:
+    """Return the names of the settings and strategy files that differ from the session's; None if that is unknown."""
+    stored = read_request(session)
+    if stored is None:
+        return None
+    wanted = request_of(settings)
+    names = sorted(name for name in stored | wanted if stored.get(name) != wanted.get(name))
+    if "strategy" in names:
+        return names
+    files = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
+    return names + [file.name for file in changed_files(files, session.directory / "strategy")]

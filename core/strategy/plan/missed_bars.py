@@ -1,0 +1,227 @@
+"""Finds the closes that passed while a position was held but no step was decided, as during a restart.
+
+If a bar touched a level that acts within the bar while nobody watched, that level counts as one more missed close.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
+from core.market.live.live_market import LiveMarket
+from core.market.live.source import MarketSource, SourceError
+from core.model.records import Severity
+from core.model.state.machine import SwarmState
+from core.model.stops import prices_until_touch
+from core.strategy.plan.basis import Basis
+
+FETCHED_MAX: Final = 100_000
+"""Most missed steps per instrument that are fetched from the exchange."""
+PAGE_BARS: Final = 1_000
+FETCH_TIMEOUT_S: Final = 10.0
+"""Longest time for which fetching may delay the next step."""
+REQUESTS_AT_ONCE: Final = 4
+RECENT_STEPS: Final = 200
+"""The feed fetches the bars of at least this many recent steps by itself."""
+
+
+def extremes_of(closes: Mapping[int, list[int]] | None, proposals: NDArray[np.void]) -> tuple[int, ...]:
+    """Return `DecisionBatch.missed` for these proposals, from the missed closes of each instrument."""
+    if not closes:
+        return ()
+    return tuple(pick(closes.get(at, [0])) for at in proposals["instrument"].tolist() for pick in (max, min))
+
+
+@dataclass(slots=True)
+class FetchedCloses:
+    """One instrument's result of `fetch_closes`."""
+
+    closes: dict[int, int] = field(default_factory=dict)
+    """Closes in ticks, by step."""
+    problem: str = ""
+    """Why the older closes are missing; empty if every request succeeded."""
+    lows: dict[int, int] = field(default_factory=dict)
+    """The lows of the same bars."""
+    highs: dict[int, int] = field(default_factory=dict)
+
+
+async def fetch_closes(
+    source: MarketSource, market: LiveMarket, steps: Mapping[int, range]
+) -> dict[int, FetchedCloses]:
+    """Fetch the closes of each instrument's `steps`, for at most `FETCH_TIMEOUT_S` in all.
+
+    The newest closes come first, because exchanges refuse or drop old bars. The instruments take turns.
+    """
+    found = {at: FetchedCloses() for at in steps}
+    turns = asyncio.Semaphore(REQUESTS_AT_ONCE)
+
+    async def fetch(at: int) -> None:
+        left = steps[at][-FETCHED_MAX:]
+        try:
+            async with asyncio.timeout(FETCH_TIMEOUT_S):
+                while left:
+                    async with turns:
+                        bars = await _fetch_page(source, market, at=at, steps=left[-PAGE_BARS:])
+                    for step, (_, high, low, close, _) in bars.items():
+                        found[at].highs[step] = high
+                        found[at].lows[step] = low
+                        found[at].closes[step] = close
+                    left = left[:-PAGE_BARS]
+        except (SourceError, TimeoutError) as error:
+            found[at].problem = str(error) or "the requests timed out"
+
+    await asyncio.gather(*map(fetch, steps))
+    return found
+
+
+async def _fetch_page(source: MarketSource, market: LiveMarket, *, at: int, steps: range) -> dict[int, Bar]:
+    bars: dict[int, Bar] = {}
+    first = steps.start
+    while first < steps.stop:
+        page = await source.bars(at, market.opening_ms(first), steps.stop - first)
+        found = {market.step_at(each.opening_ms): each.bar for each in page.bars if each.has_prices}
+        bars |= {step: bar for step, bar in found.items() if step in steps}
+        # An exchange may return fewer bars, or search fewer steps, than were requested.
+        if found and max(found) >= first:
+            first = max(found) + 1
+        elif page.searched_ms:
+            first = max(first + 1, market.step_at(page.searched_ms))
+        else:
+            break
+    return bars
+
+
+class _Prices(NamedTuple):
+    high: int
+    low: int
+    close: int
+
+
+class MissedBars:
+    """Supplies a node with missed closes: recent ones from the node's feed, older ones from the exchange."""
+
+    def __init__(
+        self,
+        market: LiveMarket,
+        source: MarketSource,
+        bars: LiveBars,
+        state: SwarmState,
+        event: Callable[[Severity, str], None],
+    ) -> None:
+        self._market = market
+        self._source = source
+        self._bars = bars
+        self._state = state
+        self._event = event
+        self._fetched: dict[int, dict[int, _Prices]] = {}
+        """Bars by instrument and step."""
+        self._watched_from: int | None = None
+        """The first bar that began after this node's first plan. The swarm may have been down during earlier ones."""
+        self._first_entry_prices: list[float] = []
+        """The average entry prices at this node's first plan; 0 without a position."""
+        self._has_unwatched_bars = True
+        self._asked_until: dict[int, int] = {}
+        """By instrument, the step before which no close is requested again."""
+
+    def _gaps(self, step: int, basis: Basis | None = None) -> dict[int, int]:
+        """Return the first missed step before `step` of each instrument that is held."""
+        tracks = (basis or self._state).tracks.before(step)
+        positions = (basis or self._state.portfolio).positions
+        each = zip(tracks.steps, tracks.closes, positions.tolist(), strict=True)
+        return {at: last + 1 for at, (last, close, held) in enumerate(each) if held and close and last < step - 1}
+
+    async def fetch(self, step: int) -> None:
+        """Fetch the missed closes that are too old for the feed. `closes` reports those that could not be fetched."""
+        gaps = self._gaps(step)
+        self._fetched = {at: bars for at, bars in self._fetched.items() if at in gaps}
+        unasked = {at: range(max(first, self._asked_until.get(at, first)), step) for at, first in gaps.items()}
+        old = {at: steps for at, steps in unasked.items() if len(steps) > RECENT_STEPS}
+        if not old:
+            return
+        for at, fetched in (await fetch_closes(self._source, self._market, old)).items():
+            bars = self._fetched.get(at, {})
+            for missed, close in fetched.closes.items():
+                bars[missed] = _Prices(fetched.highs[missed], fetched.lows[missed], close)
+            self._fetched[at] = {missed: bar for missed, bar in bars.items() if missed >= step - FETCHED_MAX}
+            if fetched.problem:
+                symbol = self._market.traded.symbols[at]
+                self._event(Severity.WARNING, f"cannot fetch the missed bars of {symbol}: {fetched.problem}")
+        self._asked_until |= dict.fromkeys(old, step)
+
+    def closes(self, step: int, traded: Callable[[int], bool], basis: Basis | None = None) -> dict[int, list[int]]:
+        """Return the missed closes in ticks, oldest first, of each held instrument that is `traded` at `step`.
+
+        A follower passes the leader's `basis`, and leaves the warning about unavailable bars to the leader.
+        """
+        found = {}
+        for at, first in self._gaps(step, basis).items():
+            if not traded(at):
+                continue
+            if closes := [bar.close for bar in self._known(at, range(first, step)).values()]:
+                found[at] = closes
+            lacking = step - first - len(closes)
+            if lacking and basis is None:
+                text = f"{self._market.traded.symbols[at]}: {lacking:,} of the {step - first:,} bars since its last"
+                self._event(Severity.WARNING, f"{text} decision are not available, so its stops ignore those bars")
+        if self._has_unwatched_bars:
+            found |= self._touches(step, traded, basis or Basis.of(self._state))
+        return found
+
+    def _known(self, at: int, steps: range) -> dict[int, _Prices]:
+        """Return an instrument's available bars by step, oldest first."""
+        bars = self._bars
+        known = dict(self._fetched.get(at, {}))
+        for step in range(max(steps.start, steps.stop - ROWS_KEPT, -bars.first), steps.stop):
+            if (bar := bars.bar(bars.first + step, at)) is not None:
+                known[step] = _Prices(*bar[1:4])
+        return {step: prices for step, prices in sorted(known.items()) if step in steps}
+
+    def _touches(self, step: int, traded: Callable[[int], bool], basis: Basis) -> dict[int, list[int]]:
+        """Return `prices_until_touch` for each position whose level an unwatched bar, up to `step`, has touched."""
+        if self._watched_from is None:
+            self._watched_from = step + 2
+            self._first_entry_prices = basis.entry_prices
+        tracks = basis.tracks.before(step)
+        held_lots = basis.positions.tolist()
+        # A touch for dust would sell nothing, but set this node's plan apart from those of nodes that kept running.
+        remainders = tracks.remainders(held_lots, tracks.closes, basis.grids)
+        found = {}
+        self._has_unwatched_bars = step < self._watched_from
+        for at, lots in enumerate(held_lots):
+            side = 1 if lots > 0 else -1
+            first = tracks.steps[at] + 1
+            # The extreme of the bar in which a position was opened may precede the position.
+            first_held = first if tracks.sides[at] == side else first + 1
+            unwatched = range(max(self._market.first_whole_step, first_held), self._watched_from)
+            if not (lots and unwatched and tracks.distances[at].within_bar):
+                continue
+            self._has_unwatched_bars = True
+            if at in remainders or not traded(at):
+                continue
+            entry = self._loosest_entry_price(at, side, basis)
+            best = tracks.best_close(at, side) or entry
+            # The entry price of the looser stop gives the nearer target, which may not have been in force.
+            counts_target = self._first_entry_prices[at] in (0.0, basis.entry_prices[at])
+            bars = []
+            for number, bar in self._known(at, range(first, step + 1)).items():
+                low = bar.low if number in unwatched and (side > 0 or counts_target) else 0
+                high = bar.high if number in unwatched and (side < 0 or counts_target) else 0
+                bars.append((bar.close, low, high))
+            if prices := prices_until_touch(side, entry, best, distances=tracks.distances[at], bars=bars):
+                found[at] = prices
+        return found
+
+    def _loosest_entry_price(self, at: int, side: int, basis: Basis) -> float:
+        """Return the entry price that gives the looser stop: the current price, or the price at the first plan.
+
+        A resumed session may add to a position in the middle of a bar, whose extreme may precede the tighter level.
+        """
+        current = basis.entry_prices[at]
+        first = self._first_entry_prices[at] or current
+        return min(first, current) if side > 0 else max(first, current)

@@ -1,1 +1,0 @@
-"""Times the spans of a cycle; takes profiles; exports OpenTelemetry."""

@@ -1,0 +1,43 @@
+"""systemd accepts the units, and reads outside text in them as text."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from core.commands.launch.units import unit_name, unit_text
+from core.session.settings import ConfigError
+
+NAMES = ["desk", "my desk %h $HOME ${X} \"a\" 'b' ; é"]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")
+@pytest.mark.parametrize("name", NAMES)
+def test_systemd_accepts_the_units_and_keeps_the_path_whole(tmp_path, name):
+    directory, files = Path("/srv") / name, []
+    for process in ("venue", "gateway"):
+        files.append(tmp_path / unit_name(directory, process))
+        after = ["venue"] if process == "gateway" else []
+        files[-1].write_text(unit_text(directory, process, [sys.executable, str(directory)], 1000, after), "utf-8")
+    command = ["systemd-analyze", "verify", "--man=no", *files]
+    checked = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (checked.returncode, [line for line in checked.stderr.splitlines() if "tradetui" in line]) == (0, [])
+    debug = os.environ | {"SYSTEMD_LOG_LEVEL": "debug"}
+    parsed = subprocess.run(command, capture_output=True, text=True, env=debug, check=False).stdout
+    assert f"ReadWritePaths: {directory}\n" in parsed
+
+
+@pytest.mark.parametrize("name", ["a\nExecStartPre=/bin/false", "a\\", "a\udcff"])
+def test_text_that_a_unit_cannot_hold_is_refused(name):
+    with pytest.raises(ConfigError, match="rename it"):
+        unit_text(Path("/srv") / name, "node", [sys.executable], 1000)
+
+
+def test_sessions_with_similar_names_get_different_units():
+    assert unit_name(Path("/srv/a b"), "node") != unit_name(Path("/srv/a_b"), "node")

@@ -1,0 +1,270 @@
+"""Which gains the table of results states, and how often its intervals are right on real noise."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from core.model.conditions import Condition
+from core.model.loop import swarm_loop
+from core.model.order_times import OrderTimes
+from core.model.toggles import BASELINE, OwnSwitch, parse_toggles, pressed
+from core.observe.analysis.designs import pair_design, toggle_design
+from core.observe.analysis.interleaved import InterleavedExperiment
+from core.observe.analysis.results.change import Context
+from core.observe.analysis.results.log import REDUCING, ResultLog, disturbances_of
+from core.observe.analysis.results.measures import Basis
+from core.observe.analysis.results.table import build_results
+from core.observe.report.results.document import row_values
+from core.observe.report.results.row_text import ResultWords, gain_text, times_text
+from tests.support.recorded import loads
+from tests.support.sessions.interleaved import BATCHED, ended, record
+from tests.support.tiers import sized
+from tests.support.tui.fixtures import FakeSession
+from tui.widgets.compare.result_rows import ResultRows
+
+SNAPSHOT = FakeSession(cycles=1).snapshot()
+
+
+class Sitting:
+    """A log of cycles whose times the test chooses, which begins with the setting `first` at 100 ms."""
+
+    def __init__(self, first="baseline", **changes):
+        self.log = ResultLog()
+        self.now_ns = SNAPSHOT.taken_ns
+        self.cycle = 0
+        self.experiments = []
+        self.run(first, 100.0, **changes)
+
+    def run(self, toggles, ms, count=30, *, idle_s=0, bar_s=0, faults=(), **changes):
+        self.now_ns += idle_s * 10**9
+        template = replace(SNAPSHOT.cycles[0], toggles=parse_toggles(toggles), wall_ms=ms, **changes)
+        for _ in range(count):
+            self.cycle += 1
+            self.log.add([replace(template, cycle=self.cycle, started_ns=self.now_ns)], self.experiments, faults)
+            self.now_ns += bar_s * 10**9 or int(ms * 1e6)
+        return self
+
+    def experiment(self, design, **changes):
+        state = ended(InterleavedExperiment(design), lambda n, each: record(n, 80.0 if each.batching else 100.0, each))
+        self.experiments.append(replace(state, **changes))
+        return self
+
+    def results(self):
+        snapshot = replace(SNAPSHOT, toggles=self.log.last.toggles, condition=self.log.last.condition)
+        return build_results(self.log, self.experiments, snapshot)
+
+    def table(self, context=None):
+        results = self.results()
+        return results.table_of(context or results.context)
+
+    def words(self):
+        return ResultWords(self.table(), swarm_loop((OwnSwitch("t", "cache", "cold", "warm"),)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("load", sized(["changing"], full=[*loads.BUSY_PROCESSES, loads.SLOWED_HOST]))
+def test_nine_of_ten_intervals_of_keys_without_effect_contain_one(load):
+    cycles = loads.recorded_cycles(load)
+    random = np.random.default_rng(0)
+    intervals = []
+    for _ in range(sized(20, full=200)):
+        lengths = random.choice([10, 30, 100, len(cycles) // 6], 5)
+        at = random.integers(len(cycles) - lengths.sum())
+        log = ResultLog()
+        toggles = BASELINE
+        for key, length in zip("0bsmc", lengths, strict=True):
+            toggles = pressed(toggles, key)
+            log.add([replace(each, toggles=toggles) for each in cycles[at : at + length]], ())
+            at += length
+        intervals += [row.gain.interval for row in build_results(log, (), SNAPSHOT).rows[1:]]
+    stated = [each for each in intervals if each is not None]
+    assert len(stated) >= 0.9 * len(intervals)
+    assert np.mean([not each.excludes_one for each in stated]) >= 0.9
+
+
+def test_a_gain_is_against_the_neighbouring_cycles_and_not_against_the_older_row():
+    sitting = Sitting().run("b", 20.0, 243).run("b", 60.0, 480).run("b,s", 60.0)
+    _, batched, compact = sitting.table().rows
+    assert (batched.figures.cycle_ms, batched.clear_ratio) == (20.0, 5.0)
+    assert times_text(compact) == "60.0 → 60.0 ms"
+    assert compact.is_unclear
+    assert list(sitting.words().warnings()) == ["The load changed: “b” took 20.0 ms in row 2, but 60.0 ms in row 3."]
+
+
+@pytest.mark.parametrize("between", [{"leader": 0}, {"idle_s": 60}, {"numpy_kernels": 1}])
+def test_no_gain_is_stated_across_an_interruption(between):
+    row = Sitting().run("b", 20.0, **between).table().rows[1]
+    assert (gain_text(row), row.reference) == ("not compared", BASELINE)
+
+
+def test_neither_a_long_bar_nor_the_election_after_m_is_an_interruption():
+    assert Sitting(bar_s=3600).run("m=raft", 20.0, bar_s=3600, leader=0).table().rows[1].clear_ratio == 5.0
+
+
+@pytest.mark.parametrize("other", [{"condition": Condition.REGION}, {"faults": ("fault: node 1 is paused",)}])
+def test_each_condition_and_fault_has_its_own_table(other):
+    sitting = Sitting().run("b", 20.0).run("b,s", 500.0, **other)
+    assert [row.figures.cycle_ms for row in sitting.table().rows] == [500.0]
+    assert [row.figures.cycle_ms for row in sitting.table(Context()).rows] == [100.0, 20.0]
+
+
+def test_quick_presses_are_measured_together_and_counted():
+    words = Sitting().run("b", 50.0, 2).run("b,p", 20.0).words()
+    assert [words.label(row) for row in words.table.rows] == ["all off", "b p on"]
+    assert list(words.warnings()) == ["Too brief to get a row: 1 setting."]
+
+
+def test_of_two_comparisons_the_longer_stays_although_the_shorter_looks_better():
+    sitting = Sitting().run("b", 50.0).run("baseline", 900.0, 10)
+    assert sitting.table().rows[1].clear_ratio == 2.0
+
+
+def test_an_overall_gain_needs_a_comparison_of_its_own():
+    sitting = Sitting().run("b", 20.0).run("b,t", 5.0)
+    assert not any(row.is_continuation for row in sitting.table().rows)
+    assert sitting.words().headline().endswith("“t cache warm” may have helped as much.")
+    rows = sitting.run("baseline", 50.0).table().rows
+    assert [(row.number, row.reference_number, row.is_continuation) for row in rows[2:]] == [
+        (3, 2, False),
+        (3, 1, True),
+    ]
+    assert (times_text(rows[3]), rows[3].clear_ratio) == ("50.0 → 5.00 ms", 10.0)
+
+
+def test_the_largest_gain_leads_and_names_its_start_if_two_rows_have_its_label():
+    words = Sitting().run("b", 20.0).run("optimised", 10.0).run("baseline", 100.0).words()
+    first, second = words.headline().split(". ")[:2]
+    assert first.startswith("“9 all on” from all off helped most: cycles are 10.0× faster")
+    assert second.startswith("The best single key is “b batching”: 5.0× faster")
+    assert [words.start(row) for row in words.table.rows] == ["", "all off", "batching", "all off"]
+
+
+def test_the_headline_says_that_fills_came_later():
+    sitting = Sitting(order_times=OrderTimes((100.0,))).run("c", 10.0, order_times=OrderTimes((900.0,)))
+    assert sitting.words().headline().endswith("but fills come 9.0× later.")
+
+
+def test_an_experiment_settles_its_row_in_either_direction_but_only_under_its_condition():
+    backwards = pair_design(BATCHED, BASELINE)
+    sitting = Sitting().run("b", 90.0).experiment(backwards, condition=Condition.REGION)
+    assert sitting.table().rows[1].is_unclear
+    row = sitting.experiment(backwards).table().rows[1]
+    assert (row.gain.basis, row.clear_ratio) == (Basis.EXPERIMENT, pytest.approx(1.25))
+
+
+def test_a_factorial_experiment_adds_a_row_per_key_and_none_for_its_blocks():
+    sitting = Sitting()
+    sitting.experiment(toggle_design(BASELINE, "bp"), started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 4 * 10**9)
+    rows = sitting.run("b,p", 80.0, 25).run("b", 80.0, 25).run("baseline", 100.0).table().rows
+    assert [(row.keys, row.gain.basis) for row in rows[1:]] == [(("b",), Basis.FACTORIAL), (("p",), Basis.FACTORIAL)]
+    assert [times_text(row) for row in rows[1:]] == ["100 → 80.0 ms", "89.4 → 89.4 ms"]
+
+
+def test_a_brief_first_setting_keeps_its_row_so_that_the_first_key_can_be_settled():
+    sitting = Sitting(count=4).run("b", 10.0).run("b,c", 2.0)
+    words = sitting.words()
+    assert [row.figures.cycle_ms for row in words.table.rows] == [100.0, 10.0, 2.0]
+    assert words.headline().startswith("Of those measured, “c async confirm” helped most")
+    assert words.headline().endswith("No gain is measured yet for “b batching”.")
+    assert words.unsettled(words.table.rows) == "“b batching” is unclear"
+    assert "measured" not in sitting.experiment(pair_design(BASELINE, BATCHED)).words().headline()
+
+
+def test_a_key_that_was_undone_too_soon_is_named():
+    words = Sitting().run("b", 10.0, 2).run("baseline", 100.0).run("c", 20.0).words()
+    assert words.headline().endswith("No gain is measured yet for “b batching”.")
+    assert words.unsettled(words.table.rows) == "“b batching” is not compared"
+
+
+def test_a_key_helped_if_turning_it_off_made_cycles_slower():
+    words = Sitting("b").experiment(pair_design(BASELINE, BATCHED)).words()
+    assert words.headline().startswith("“b batching” helped most: cycles are 1.25× faster")
+    sitting = Sitting("c", order_times=OrderTimes((900.0,))).run("baseline", 900.0, order_times=OrderTimes((100.0,)))
+    assert sitting.words().headline().endswith("but fills come 9.0× later.")
+    assert Sitting().run("b", 900.0).words().headline().startswith("No key has clearly helped.")
+
+
+@pytest.mark.parametrize("design", [pair_design(BATCHED, BASELINE), toggle_design(BATCHED, "b")])
+def test_the_row_of_an_experiment_runs_from_off_to_on(design):
+    words = Sitting("b").experiment(design).words()
+    rows = [(words.label(row), times_text(row), words.start(row)) for row in words.table.rows]
+    assert rows == [("all off", "100 ms", ""), ("b batching", "100 → 80.0 ms", "all off")]
+
+
+def test_an_experiment_on_a_key_that_was_turned_off_leaves_one_gain_and_no_open_question():
+    words = Sitting("b").run("baseline", 110.0).experiment(pair_design(BATCHED, BASELINE)).words()
+    assert [times_text(row) for row in words.table.rows] == ["100 → 80.0 ms", "100 ms"]
+    assert words.headline().startswith("“b batching” helped most")
+    assert not words.unsettled(words.table.rows)
+
+
+def test_a_headline_points_to_the_row_that_it_reverses():
+    assert Sitting("b").run("baseline", 900.0).words().headline().startswith("“b batching” (row 2 in reverse) helped")
+
+
+def test_a_limited_link_is_named_in_the_heading_and_in_each_exported_row():
+    link = "links rate=800kbit (injected)"
+    named = disturbances_of(("modelled liquidity", link), "active")
+    words = Sitting(faults=named).run("b", 20.0, faults=named).words()
+    assert words.title == f"What each key did, with {link}"
+    assert [row_values(words, row)["disturbances"] for row in words.table.rows] == [link, link]
+
+
+def test_an_unclear_key_whose_interval_ends_below_the_best_gain_is_no_rival():
+    headline = Sitting().run("s", 100.0).run("s,c", 50.0).words().headline()
+    assert "helped most" in headline
+    assert "as much" not in headline
+
+
+@pytest.mark.parametrize("lines", [1, 2])
+def test_narrow_rows_show_the_changed_keys_and_the_times_behind_a_gain(lines):
+    sitting = Sitting("b,s,m=raft").run("b,s,m=raft,p", 100.0).run("b,s,m=raft", 40.0, idle_s=60)
+    words = sitting.run("b,s,m=raft,c", 10.0).words()
+    assert words.label(words.table.rows[0]) == "batching + Cap'n Proto + Raft"
+    layout = ResultRows(words, words.table.rows, width=76, lines=lines, mark=lambda row: ())
+    text = "".join(part.text for row in words.table.rows for line in layout.draw(row) for part in line)
+    assert "b + s + m " in text
+    assert ("row 1" if lines == 1 else "from b + s + m") in text
+    assert "40.0 → 10.0 ms  4.0× faster" in text
+
+
+def test_a_setting_that_is_reached_in_two_ways_has_one_row():
+    sitting = Sitting("optimised")
+    for value, ms in (("msgpack-columns", 110.0), ("msgpack", 120.0), ("capnp", 90.0)):
+        sitting.run(f"optimised,s={value}", ms)
+    rows = sitting.table().rows
+    assert [row.number for row in rows if not row.is_continuation] == [1, 2, 3]
+    assert [times_text(row) for row in rows if row.number == 3] == ["110 → 120 ms", "90.0 → 120 ms"]
+
+
+def test_the_newest_result_survives_an_experiment_and_an_undone_key():
+    sitting = Sitting().run("b", 20.0).run("b,o", 20.0, 2).run("b", 20.0)
+    assert (sitting.results().change.keys, sitting.results().change.gain.interval.ratio) == (("b",), 5.0)
+    assert sitting.results().change.undone == parse_toggles("b,o")
+    design = pair_design(BATCHED, parse_toggles("b,c"))
+    change = sitting.experiment(design, started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 1).results().change
+    assert (change.keys, change.is_experiment, change.gain.basis) == (("c",), True, Basis.EXPERIMENT)
+
+
+def test_undoing_a_key_shows_the_same_result_in_the_other_direction():
+    results = Sitting().run("b", 50.0).run("baseline", 900.0, 10).results()
+    assert results.change.gain == results.rows[1].gain.turned()
+    assert not results.change.has_own_gain
+
+
+def test_a_key_that_was_measured_under_a_condition_is_not_called_unmeasured_without_it():
+    slow = {"condition": Condition.SLOW_EXCHANGE}
+    sitting = Sitting().run("baseline", 400.0, **slow).run("p", 100.0, **slow).run("p", 90.0)
+    words = sitting.words()
+    assert (words.headline(), words.unsettled(words.table.rows)) == ("", "")
+    assert sitting.results().newest_row.clear_ratio == 4.0
+
+
+def test_an_experiment_while_trading_only_reduces_counts_only_there():
+    sitting = Sitting()
+    sitting.experiment(pair_design(BASELINE, BATCHED), started_ns=sitting.now_ns, ended_ns=sitting.now_ns + 10**9)
+    tables = sitting.run("b", 80.0, 5, faults=(REDUCING,)).results().tables
+    assert [(table.context.disturbances, len(table.rows)) for table in tables] == [((REDUCING,), 2)]

@@ -1,0 +1,109 @@
+"""What a reader of a report meets first: its headline, its totals, its files."""
+
+from __future__ import annotations
+
+import tarfile
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from core.commands.results.ledger_page import read_trading
+from core.model.node_status import StrategyStatus
+from core.model.orders.ends import LATE_VETO_REASONS, NEVER_COMMITTED
+from core.model.proposals import Veto
+from core.model.records import OrderState
+from core.model.toggles import BASELINE
+from core.model.trade_changes import ChangeCount
+from core.observe.ledger.profit import equity_curve
+from core.observe.recorder.process import recording_file
+from core.observe.recorder.recording import Moment, SessionRecording
+from core.observe.report.document import document_of
+from core.observe.report.evidence import read_evidence
+from core.observe.report.layout import to_markdown
+from core.observe.report.profile import summary_of_all
+from core.observe.report.report import make_report, to_dict
+from core.session.store import Session
+from tests.support.paths import RELEASED
+from tests.support.recorded.sitting import load
+from tests.support.sessions.pnl import pnl_text
+from tests.support.sessions.recorded import recorded_session
+
+
+@pytest.mark.slow
+def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path):
+    with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
+        archive.extractall(tmp_path / "traded", filter="data")
+    session = Session(tmp_path / "traded")
+    SessionRecording(recording_file(session)).close()
+    earned = equity_curve(session)
+    report = make_report(read_evidence(recorded_session(tmp_path / "timed")), {})
+    text = to_markdown(document_of(report, ledger=read_trading(session, None).sections))
+    assert text.index("\n---\n") < text.index("## What it earned"), "the demonstration's ledger is folded"
+    assert f"valued at the close of step {earned.steps[-2]:,}" in text
+    # Without a recorded cycle the curve ends at the last order, too.
+    out = pnl_text(session)
+    assert f"valued at the close of step {earned.steps[-2]:,}" in out
+    assert "leave out any later steps, because the recording holds no cycle" in out
+
+
+@pytest.mark.slow
+def test_the_summary_counts_decisions_and_orders_under_all_toggles(tmp_path):
+    evidence = read_evidence(recorded_session(tmp_path / "session"), BASELINE)
+    text, cycles = to_markdown(document_of(make_report(evidence, {}))), evidence.end.cycles
+    assert f"decided {sum(each.decisions_committed for each in cycles):,} proposals" in text
+    assert f"{sum(each.orders_sent for each in cycles):,} orders were sent" in text
+    assert f"In all {len(cycles)} recorded cycles" in text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("state", "reason", "sent_by_cycles", "counts"),
+    [
+        (OrderState.DENIED, LATE_VETO_REASONS[Veto.MEMORY], 2, (2, 2, 0)),
+        (OrderState.DENIED, "no fresh quote", 3, (2, 2, 1)),
+        (OrderState.DENIED, NEVER_COMMITTED, 2, (2, 2, 1)),
+        (OrderState.FILLED, "", 2, (3, 3, 0)),
+    ],
+    ids=["vetoed after the commit", "denied by the gateway", "never committed", "its cycle died with the leader"],
+)
+def test_orders_are_counted_as_verify_counts_them(state, reason, sent_by_cycles, counts, tmp_path):
+    sitting = load()[0]
+    cycles = [replace(each, orders_sent=0 if k else sent_by_cycles) for k, each in enumerate(sitting.cycles)]
+    filled = replace(sitting.orders[0], step=cycles[0].step, state=OrderState.FILLED, reason="")
+    third = replace(filled, client_order_id="c", step=cycles.pop(9).step, state=state, reason=reason)
+    orders = [filled, replace(filled, client_order_id="b"), third]
+    summary = summary_of_all(read_evidence(recorded_session(tmp_path / "session", cycles, orders=orders)))
+    assert (summary.orders_sent, summary.orders_filled, summary.orders_denied) == counts
+
+
+@pytest.mark.slow
+def test_a_report_says_that_a_strategy_was_silent(tmp_path):
+    evidence = read_evidence(recorded_session(tmp_path / "session"))
+    told = (StrategyStatus("mine.py", "", 357, 62, "mine.py, line 7: ValueError", 0),)
+    end = replace(evidence.end, nodes=tuple(replace(node, strategies=told) for node in evidence.end.nodes))
+    assert "no signals at 62 of 357 steps" in to_markdown(document_of(make_report(replace(evidence, end=end), {})))
+
+
+@pytest.mark.slow
+def test_pnl_and_report_agree_when_the_session_went_on_after_its_last_order(tmp_path):
+    with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    session, (snapshot, *_) = Session(tmp_path), load()
+    with closing(SessionRecording(recording_file(session))) as recording:
+        recording.append([Moment(snapshot, (replace(snapshot.cycles[0], step=400),))])
+    earned = equity_curve(session)
+    out = pnl_text(session)
+    assert f"equity {earned.equity[-1]:,.2f}," in out
+    assert f"({earned.drawdown.max():.2%})" in out
+    assert "valued at the close of step 400 (" in out
+
+
+@pytest.mark.slow
+def test_a_report_names_the_setting_behind_each_changed_trade(tmp_path):
+    evidence = read_evidence(recorded_session(tmp_path / "session"))
+    report = make_report(replace(evidence, changes=(ChangeCount("cut", "position limit", 20),)), {})
+    text = to_markdown(document_of(report)).replace("\\", "")
+    assert "position_notional_max" in text
+    assert "The counts are incomplete" in text, "an earlier release recorded this session"
+    assert to_dict(report)["changes"]["cut"] == 20
