@@ -1,6 +1,10 @@
 """`tradetui bench idle` and `bench memory`: what a swarm costs that is left to trade.
 
 A local exchange runs in the benchmark's own process, and is not counted.
+
+`memory.swarm` is the proportional set size of all processes with the monitor, which counts each shared page once. Other
+Python programs lower it, because they share the libraries' pages. `memory.anonymous` is the part that no file backs.
+The rows of single processes are resident sizes, which do not add up.
 """
 
 from __future__ import annotations

@@ -257,7 +257,11 @@ class LateOpinions:
 
 @dataclass(frozen=True, slots=True)
 class Withdrawal:
-    """A Raft leader's retraction of decisions that it committed in one round, and that its peers then refused."""
+    """A Raft leader's retraction of decisions that it committed in one round, and that its peers then refused.
+
+    It reopens the step for the successor. If the leader dies before it, the step stays decided with its targets and
+    stops. Its orders are still denied, except on a recording, where a node that remembers no refusal checks the limits.
+    """
 
     epoch: int
     term: int

@@ -1,6 +1,10 @@
-"""The strategies' remembered values in the log; docs/internals/plans.md says which batches carry them.
+"""The strategies' remembered values in the log.
 
 The state machine keeps each strategy's values as bytes, which only `core.strategy.remembered` decodes.
+
+A step can be split into batches, and its leader can fail between two. The successor then starts from the values before
+that step, but may see an account that the decided orders have changed. The values therefore travel in every batch that
+has an order, and in that of the last instrument, and the first such batch sets them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
-"""The leader's side of single-round execution (toggle `o`); docs/internals/single-round.md explains the protocol.
+"""The leader's side of single-round execution (toggle `o`); docs/internals/consensus.md explains the protocol.
 
 The entry holds no opinions. They go to the gateway with the certificate, and into the log with the next entry. The
 gateway decides each order once: it sends it, or reports it as vetoed, which closes the decision in the log.
+
+If the leader dies after the commit, each node repeats its opinion for the successor. A node that has forgotten it
+vetoes, or judges a user's strategy on a recording again. Except in Byzantine mode, a silent node counts as joining any
+veto. The deadline is set before the round, so an order expires if the quorum is lost for longer than its lifetime.
 """
 
 from __future__ import annotations

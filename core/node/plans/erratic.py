@@ -2,6 +2,9 @@
 
 With few possible plans, two followers often agree against the leader by accident, and would replace one leader after
 another. The evidence against that is a difference from an honest node, which no faulty node can fake.
+
+While a node is erratic, it is divergent and refuses no plan for its result. A refused leader is no occasion, so a
+faulty leader can neither start nor prolong that state.
 """
 
 from __future__ import annotations

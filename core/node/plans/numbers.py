@@ -2,6 +2,10 @@
 
 Processors and libraries round differently. Comparing orders with a tolerance would not help, because a last digit can
 decide a whole lot. So the tolerance applies to the strategy's result, and the orders must then be exactly equal.
+
+The leader's numbers may change a quantity, price or stop distance by the tolerance, or by one lot or tick, and may drop
+an order at its threshold. They may neither add an order or a rebalance, nor change whether a stop triggers. A faulty
+leader can bias a remembered running sum by the tolerance at each step.
 """
 
 from __future__ import annotations

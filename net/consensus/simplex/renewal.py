@@ -7,8 +7,17 @@ committing and no next view comes. The nodes therefore move to view v + n, which
 2. Every node that sees both of its votes does the same, and keeps voting in v meanwhile.
 3. A quorum of these *advance votes* starts view v + n, as any quorum of NULLIFY votes starts the following view.
 
-This module only chooses when to cast NULLIFY votes, which cannot affect safety.
-docs/internals/consensus.md has the argument.
+This module only chooses when to cast NULLIFY votes, and the proofs never depend on that. They need three facts:
+
+- A NULLIFY vote truthfully reports the node's votes in its view. An advance vote reports none, and the node has not
+  been in that view. It is synced and kept at a checkpoint, so it binds a restarted node too.
+- A node votes for no proposal in a view that it gave up. The returning node votes in v + n, never in v. If a renewal
+  fails and view v + n - 1 is reached later, those that gave it up in advance abstain in it.
+- A view's first block extends everything that may have been committed. Each voter checks a quorum of NULLIFY votes for
+  every view from v to v + n - 1, as after n failed leaders.
+
+A faulty node cannot change the leader this way, and its requests are rate-limited. Nor can it keep a faulty leader in
+office, because a voter agrees only after the leader has committed what it owes.
 """
 
 from __future__ import annotations

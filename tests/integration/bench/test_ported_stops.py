@@ -1,6 +1,7 @@
 """Stops within the bar trigger on the same bars as in backtesting.py, on the prices that come with that package.
 
-`pytest -s` prints the differences, which docs/internals/benchmarking.md explains.
+`pytest -s` prints the differences. tradetui rounds a level to a tick, away from the entry, and pays the fee to close a
+position that is open at the end.
 """
 
 from __future__ import annotations

@@ -1,7 +1,15 @@
 """Five common strategies end within 0.5 % of bt or backtesting.py, on real daily prices.
 
 Each is written once for each side, in that side's own idiom. Ours get only the arguments for the account, cash,
-costs, period and fill time. `pytest -s` prints the differences, which docs/internals/benchmarking.md explains.
+costs, period and fill time. `pytest -s` prints the differences, which have these causes:
+
+- A spot account budgets a purchase at its limit price, 0.2 % above the close, and so keeps a little cash.
+- tradetui pays the fee to close its positions at the end, and bt leaves them open.
+- bt applies the weights to the equity before fees, and tradetui to the equity after them.
+- Both round to whole shares.
+
+Fills at the next open agree less closely, because backtesting.py computes a quantity from that open, and tradetui from
+the close before it. Over a hundred reversals of the whole account, that can add up to 1 % or more.
 """
 
 from __future__ import annotations

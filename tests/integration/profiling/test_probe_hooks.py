@@ -1,4 +1,9 @@
-"""The probe's hooks beside threads without locks, debuggers, coverage tools and reloaded code."""
+"""The probe's hooks beside threads without locks, debuggers, coverage tools and reloaded code.
+
+Not covered are sentry-sdk, `coverage run --branch`, and CPython's own tests of threading, asyncio tasks, generators,
+`inspect` and `pickle`. After a change of the hooks, run those with and without timed functions. With recompiling, pdb's
+`step`, and `next` after a return, enter the probe, and a `breakpoint()` that ends a function stops at its `def`.
+"""
 
 from __future__ import annotations
 

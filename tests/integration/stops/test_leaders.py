@@ -15,7 +15,7 @@ from tests.support.tiers import sized
 pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.parametrize("stage", ["bft"], indirect=True)]
 
 BOUND_S = 15
-"""The bound of docs/internals/leader-watch.md."""
+"""The bound of docs/internals/consensus.md."""
 
 
 @pytest.mark.ci_cases("signature-bft")

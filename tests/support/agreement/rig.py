@@ -29,7 +29,7 @@ DEFAULT = "baseline"
 RAFT = "optimised,m=raft"
 AUTO = "optimised"
 PATIENCE_S = 20.0
-"""The 15 s of docs/internals/leader-watch.md, and time for the successor."""
+"""The 15 s of docs/internals/consensus.md, and time for the successor."""
 LATER_WAIT_S = 4.0
 BEFORE_CLOSE_S = 0.5
 DELIVERY_S = 0.02

@@ -1,4 +1,4 @@
-"""The ways in which a leader misbehaves in a single round. docs/internals/single-round.md says what stops each."""
+"""The ways in which a leader misbehaves in a single round. `core.node.optimistic.vote_gate` says what stops each."""
 
 from __future__ import annotations
 

@@ -32,9 +32,9 @@ from tests.support.waiting import until
 CONSENSUS_BOUND_S = 3.0
 """The progress timeout of 1 s, and 2 s for the change of view."""
 WATCH_BOUND_S = 17.0
-"""The 15 s of docs/internals/leader-watch.md, and 2 s for the change of view."""
+"""The 15 s of docs/internals/consensus.md, and 2 s for the change of view."""
 VETOED_STEPS_MAX = 10
-"""The 9 cycles of docs/internals/leader-watch.md, and one by which the reports of the vetoes may lag."""
+"""The 9 cycles of docs/internals/consensus.md, and one by which the reports of the vetoes may lag."""
 RECOVERY_S = 3.0
 """The time that a successor gets to end the open orders and to send a due exit."""
 RESUMING_CYCLES_MAX = 30
