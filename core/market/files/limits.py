@@ -1,4 +1,4 @@
-"""Limits on a market file's size and on how far it may expand. `docs/reference/security.md` has the main ones."""
+"""Limits on a market file's size and on how far it may expand. `docs/reference/limits.md` has the main ones."""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@ Every start of a gateway is a generation, appointed by a log entry, much as Kafk
 decision names the one generation that may send it. A successor only looks up a predecessor's orders at the venue, so no
 order is sent twice, whatever happens to disks and clocks. Generation 0 is the gateway of log versions 1 and 2, which no
 entry appoints.
+
+A replaced gateway that has not yet learned of its successor can still send the decisions that name it, once each and
+before their deadlines. If a malicious leader passes it a decision that the log has denied, the fill shows only in the
+account's balances.
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ says.
 A toggle change that names a different consensus mode includes the operator's switch order (`net.consensus.epoch`),
 signed for the running epoch. The log keeps the order until that epoch ends, so any leader can carry it out, and no
 leader can switch without it.
+
+If the operator withdraws a switch, a leader that already holds the order may still carry it out until that epoch ends.
 """
 
 from __future__ import annotations

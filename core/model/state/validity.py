@@ -1,4 +1,9 @@
-"""Checks whether a payload is well formed. The result depends only on the market, the log version and the members."""
+"""Checks whether a payload is well formed. The result depends only on the market, the log version and the members.
+
+Without a Byzantine vote, that is in Raft mode and for ordinary entries in auto mode, nobody verifies the signatures of
+an entry's opinions. In auto mode, nobody checks which node a batch names as its proposer, so a malicious node can count
+its own opinion twice, and pass an order within the limits that all other nodes veto.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Makes a running Python load the probe, for `tradetui profile --pid`.
 
 `sys.remote_exec` works only between equal versions of Python, so a second copy of the program's interpreter calls it.
+
+That runs the program's executable with our privileges, so another user's process is refused, even for root. The program
+then executes `entry.py` in the session: whoever could replace that private file could run code in the program.
 """
 
 from __future__ import annotations

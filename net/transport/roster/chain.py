@@ -3,6 +3,9 @@
 An operator signs each change, and it takes effect when the log commits it. Every node that applies it then countersigns
 it as a witness. Anybody who holds the previous roster can verify a change with f + 1 witnesses. So a change may come
 from any source, and a process that was down can follow the chain even if all the members it knew have been replaced.
+
+Each machine reads the first roster from its own file. If its operators are edited by hand, the nodes' state hashes
+differ.
 """
 
 from __future__ import annotations

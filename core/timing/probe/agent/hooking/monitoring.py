@@ -2,6 +2,9 @@
 
 A *block* has `enter(depth)`, which returns an `Entered`, just as for `rewriting`. Debuggers and coverage tools do not
 see the callbacks, because Python suspends all tracing during them.
+
+The program can notice two things: an exception that is raised exactly at the recursion limit becomes a
+`RecursionError`, and another tool can miss a few `INSTRUCTION` events.
 """
 
 from __future__ import annotations
