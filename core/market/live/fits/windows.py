@@ -2,6 +2,9 @@
 
 A window is therefore requested from the exchange's history. The bars that a node has streamed or agreed on are not
 used, because a node that joins or restarts has not seen them.
+
+A bar that the exchange omits, or that stays overdue, repeats the previous close with volume 0 and counts as known. A
+symbol that the exchange no longer knows gets a constant price, which counts as unknown.
 """
 
 from __future__ import annotations

@@ -20,6 +20,7 @@ from core.model.state.stops import WantedStop
 from core.orders.gateway.stops.budget import MOVES_SHARE, SHARE, OrderBudget
 
 MOVE_INTERVAL_S: Final = 30.0
+"""A stop order this young is not replaced merely to tighten it. The tighter level is watched meanwhile."""
 OWNER_PAUSE_S: Final = 60.0
 """How long the coins stay free for a sale by hand after the owner has cancelled their stop."""
 CLOSING_PAUSE_S: Final = 2.0
