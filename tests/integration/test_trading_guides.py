@@ -31,6 +31,14 @@ def test_the_first_strategy_trades(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+def test_the_first_backtest_prints_what_the_page_shows(tmp_path: Path) -> None:
+    page = guide("backtest").partition("\n## ")[0]
+    ran = run_all(page, tmp_path)
+    check(ran, {"tradetui backtest": r"final equity"})
+    assert written(page, ran) == page, "python -m tests.support.tutorial backtest"
+
+
+@pytest.mark.slow
 @pytest.mark.full
 def test_the_backtests_print_what_the_page_shows(tmp_path: Path) -> None:
     # tests/unit/core/commands/backtest/test_manual.py runs the last section.
@@ -60,18 +68,12 @@ def test_the_page_shows_a_successful_rehearsal() -> None:
 
 
 @pytest.mark.parametrize(
-    ("page", "name", "needs_live_flag"),
-    [
-        ("going-live", "local.toml", False),
-        ("going-live", "paper.toml", False),
-        ("going-live", "testnet.toml", True),
-        ("going-live", "real.toml", True),
-        ("demo-mode", "demo.toml", True),
-    ],
+    ("name", "needs_live_flag"),
+    [("local.toml", False), ("paper.toml", False), ("demo.toml", True), ("real.toml", True)],
 )
-def test_the_settings_of_each_stage_are_valid(tmp_path: Path, page: str, name: str, needs_live_flag: bool) -> None:
+def test_the_settings_of_each_stage_are_valid(tmp_path: Path, name: str, needs_live_flag: bool) -> None:
     """Read the settings without contacting their addresses."""
-    files = {match["name"]: match["content"] for match in FILE.finditer(guide(page))}
+    files = {match["name"]: match["content"] for match in FILE.finditer(guide("going-live"))}
     (tmp_path / name).write_text(files[name], encoding="utf-8")
     settings = load_settings(tmp_path / name)
     assert why_kept_here(settings) == ""

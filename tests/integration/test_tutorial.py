@@ -26,7 +26,7 @@ MEASURING = {
     "--session first": r"100 cycles in \S+ s: \S+ cycles/s, 2000 decisions, \d+ of \d+ orders filled",
 }
 """The output of the commands in measuring.md, both on the page and when they run."""
-COMPARISON = r"mostly from .*quic_consensus \+.*mean cycle time: 0\."
+COMPARISON = r"mostly from .*voting \+.*mean cycle time: 0\."
 PAUSE_CYCLES = 20
 """These cycles replace the reader's pause between two keys."""
 PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}
@@ -114,6 +114,7 @@ def test_the_tutorial_leads_to_a_profile_that_pyinstrument_opens(tmp_path: Path)
         assert terminal.wait(TIMEOUT_S) == 0, terminal.text()
     check(run_all(page, tmp_path), {"pyinstrument --load": r"Samples: +\d+.*cycle .*orders .*gateway "})
     assert list(tmp_path.glob("profiles/*/profile.html"))
+    assert list(tmp_path.glob("profiles/*/report.html"))
 
 
 @pytest.mark.slow
