@@ -49,7 +49,7 @@ class FaultControl:
             ask_first(self._app, ordered.question, partial(self._start_fault, ordered))
 
     def _start_fault(self, ordered: Ordered) -> None:
-        self._app.run_worker(partial(self._switch_fault, ordered), group="faults", exit_on_error=False)
+        self._app.start_work(partial(self._switch_fault, ordered), group="faults")
 
     async def _switch_fault(self, ordered: Ordered) -> None:
         try:
@@ -75,7 +75,7 @@ class FaultControl:
     def _start_condition(self, condition: Condition) -> None:
         if self._may_inject():  # much can change while the dialog is open
             self._app.post_message(Noted(f"switching the condition to {condition} after this cycle…"))
-            self._app.run_worker(partial(self._switch_condition, condition), group="faults", exit_on_error=False)
+            self._app.start_work(partial(self._switch_condition, condition), group="faults")
 
     async def _switch_condition(self, condition: Condition) -> None:
         try:

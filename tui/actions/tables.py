@@ -32,7 +32,7 @@ class TableSaver:
         if not self._app.may_export:
             self._app.say("cannot save from a browser: the file would be on the server")
             return
-        self._app.run_worker(partial(self._write, message), group="tables", exit_on_error=False)
+        self._app.start_work(partial(self._write, message), group="tables")
 
     async def _write(self, message: TablePanel.Saved) -> None:
         moment = time.strftime("%Y%m%d-%H%M%S", time.localtime(self._app.clock_ns() / 1e9))

@@ -80,7 +80,7 @@ class ToggleControl:
 
     def _ask_for(self, key: str) -> None:
         self._pending.keys.append(key)
-        self._app.run_worker(partial(self._send_key, key), group="keys", exit_on_error=False)
+        self._app.start_work(partial(self._send_key, key), group="keys")
         self._app.redraw()
 
     async def _send_key(self, key: str) -> None:
@@ -125,7 +125,7 @@ class ToggleControl:
 
     def keep(self, toggles: Toggles) -> None:
         """Set all toggles without asking."""
-        self._app.run_worker(partial(self._send_toggles, toggles), group="keys", exit_on_error=False)
+        self._app.start_work(partial(self._send_toggles, toggles), group="keys")
 
     async def _send_toggles(self, toggles: Toggles) -> None:
         async with self._pending.order:
@@ -198,7 +198,7 @@ class ToggleControl:
         ask_first(self._app, question, partial(self._start_change_of_control, mine))
 
     def _start_change_of_control(self, mine: bool) -> None:
-        self._app.run_worker(partial(self._change_control, mine), group="control", exclusive=True, exit_on_error=False)
+        self._app.start_work(partial(self._change_control, mine), group="control", exclusive=True)
 
     async def _change_control(self, mine: bool) -> None:
         try:

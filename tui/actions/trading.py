@@ -50,9 +50,9 @@ class TradingControl:
     def send(self, state: str) -> None:
         """Send the new trading state without asking for confirmation."""
         if state == _FLATTEN:
-            self._app.run_worker(self._flatten, group="flatten", exclusive=True, exit_on_error=False)
+            self._app.start_work(self._flatten, group="flatten", exclusive=True)
         else:
-            self._app.run_worker(partial(self._send_trading, TradingState(state)), group="trading", exit_on_error=False)
+            self._app.start_work(partial(self._send_trading, TradingState(state)), group="trading")
 
     async def _flatten(self) -> None:
         self._app.clear_notifications()

@@ -141,7 +141,7 @@ class BftWorld(ScriptedWorld):
                 for each in entries:
                     payload = each.entry.payload.decode() or f"blank{each.entry.term}"
                     self.said.append(f"{name} decides {payload} at {each.entry.index}")
-            case LeaderChanged(leader, view) if core.node not in self.liars and view > core.model.state.first_view:
+            case LeaderChanged(leader, view) if core.node not in self.liars and view > core.state.first_view:
                 self.said.append(f"{name} enters view {view} of {name_of(leader or 0)}")
             case Evidence(culprit, reason, proof):
                 proven = "proof" if proof else "suspicion"
@@ -151,11 +151,11 @@ class BftWorld(ScriptedWorld):
         core = self.cores[node]
         if node in self.liars:
             return f"{name_of(node)} lies"
-        notarized = sorted((each.index, self.names[each.digest]) for each in core.model.state.notarized.values())
+        notarized = sorted((each.index, self.names[each.digest]) for each in core.state.notarized.values())
         above = "".join(f" {name}" for _, name in notarized)
-        gave_up = ", given up" if core.model.state.nullified else ""
+        gave_up = ", given up" if core.state.nullified else ""
         tip = f" notarized{above}" if above else ""
-        return f"{name_of(node)} view {core.view}{gave_up} decided up to {core.model.state.committed_height}{tip}"
+        return f"{name_of(node)} view {core.view}{gave_up} decided up to {core.state.committed_height}{tip}"
 
     def described(self, message: ConsensusMessage) -> str:
         match message:
