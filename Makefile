@@ -145,9 +145,7 @@ baseline: $(READY)
 
 # The pages that are made from the code: commands, settings, keys, screens and spans.
 docs: $(READY)
-	$(BIN)/python -m tui.cli.reference docs/reference/commands.md docs/reference/monitor.md \
-		docs/internals/bench-commands.md
-	$(BIN)/python -m tui.cli.api_reference docs/reference/api.md
+	$(BIN)/python -m tests.reference
 
 # Needs an idle machine. PICTURES="flame cycle" retakes only those.
 screenshots: $(TESTS_READY)

@@ -4,8 +4,7 @@ One convention everywhere: the cost of matching two values is their squared diff
 steps from the diagonal (|i - j| <= band, Sakoe & Chiba 1978), and the distance is the square root of the cheapest
 path's sum. With band 0 it is the Euclidean distance; a band of length - 1 or more does not constrain.
 
-The fast form, many patterns at a time, is in `kernels.dtw_batch`; the pruned search in `kernels.dtw_topk`; paths, other
-regions and unequal lengths in `kernels.dtw_path`.
+The fast form, many patterns at a time, is in `kernels.dtw_batch`; the pruned search in `kernels.dtw_topk`.
 """
 
 from __future__ import annotations
@@ -130,10 +129,7 @@ def _each_pair(window: Any, patterns: Any, band: int) -> Any:
 def _checked_pair(a: Any, b: Any) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     first, second = checked_series("a", a), checked_series("b", b)
     if first.size != second.size:
-        raise ValueError(
-            f"a and b must have the same length, got {first.size} and {second.size};"
-            " kernels.dtw_path has a distance for unequal ones"
-        )
+        raise ValueError(f"a and b must have the same length, got {first.size} and {second.size}")
     return first, second
 
 

@@ -17,9 +17,7 @@ from kernels import (
     cache,
     dtw,
     dtw_batch,
-    dtw_path,
     dtw_sliding,
-    dtw_subsequence,
     dtw_topk,
     indicator_table,
     loss_tail,
@@ -59,12 +57,9 @@ KERNELS: Final[tuple[Kernel, ...]] = (
     Kernel("dtw_scalar", lambda: dtw.library_distances_scalar(_WINDOW, _ROWS, 1)),
 )
 
-_SERIES: Final = np.arange(64, dtype=np.float64)
 _ASSETS: Final = (np.zeros(2), np.eye(2), np.ones(2))
 
 ON_DEMAND: Final[tuple[Kernel, ...]] = (
-    Kernel("dtw_path", lambda: dtw_path.dtw_path(_SERIES, _SERIES, dtw_path.sakoe_chiba(64, 64, 1))),
-    Kernel("dtw_subsequence", lambda: dtw_subsequence.subsequence_search(_SERIES[:8], _SERIES, 1)),
     Kernel("monte_carlo", lambda: loss_tail.loss_tail(monte_carlo.monte_carlo_losses(*_ASSETS, 8, 1, degrees=3), 0.9)),
     Kernel("sobol", lambda: monte_carlo.monte_carlo_losses(*_ASSETS, 8, 1, degrees=3, sobol=True)),
     Kernel("scenarios", lambda: monte_carlo.scenario_var_es(np.zeros((1, 8), np.float32), np.ones(1), 0.9)),

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 
 from core.exchanges.local.settings import FeeSchedule
-from core.lab.bench.orders.streams import random_messages, run_plain
-from kernels import order_book as kernel
+from tests.bench.orders import order_book as kernel
+from tests.bench.orders.streams import random_messages, run_plain
 from tests.support.tiers import sized
 
 FEES = FeeSchedule(maker_ppm=500, taker_ppm=1_000)

@@ -10,8 +10,8 @@ import pytest
 from numpy.typing import NDArray
 
 from core.exchanges.local.settings import FeeSchedule
-from core.lab.bench.orders.streams import random_messages, run_plain
-from kernels import order_book as kernel
+from tests.bench.orders import order_book as kernel
+from tests.bench.orders.streams import random_messages, run_plain
 
 liquibook = pytest.importorskip("liquibook", reason="Liquibook has wheels for Linux on x86-64 only")
 

@@ -42,7 +42,7 @@ WITHOUT_A_SWARM = {
     "sim": "sim --seeds 1 --family raft --events 200 --jobs 1",
     "backtest": BACKTEST,
     "backtest --grid": f"{BACKTEST} --grid steps=2/5 --processes 1",
-    "bench": "bench wire --rounds 6",  # Every benchmark writes its file with the same function.
+    "bench": "bench toggles z --short",  # Every benchmark writes its file with the same function.
 }
 ON_A_PROGRAM = {
     "profile": f"profile {PROFILE_FLAGS} --session program -- {shlex.quote(sys.executable)} bot.py",

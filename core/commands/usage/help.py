@@ -22,7 +22,7 @@ def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None
         commands, "help", "explain a command, or list the commands or settings", example="tradetui help settings --all"
     )
     parser.add_argument(
-        "topic", nargs="*", metavar="TOPIC", help="a command such as `bench quic`, or `commands` or `settings`"
+        "topic", nargs="*", metavar="TOPIC", help="a command such as `bench toggles`, or `commands` or `settings`"
     )
     parser.add_argument(
         "--all",

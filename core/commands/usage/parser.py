@@ -21,6 +21,8 @@ class CommandParser(argparse.ArgumentParser):
 
     groups: Mapping[str, Sequence[str]] = {}
     """Subcommands by the heading under which the help lists them. By default they share one heading."""
+    moved: Mapping[str, str] = {}
+    """Where to find each former subcommand, as an error message."""
     is_top_level = False
     _words: Sequence[str] = ()
     _suggestion = ""
@@ -32,6 +34,8 @@ class CommandParser(argparse.ArgumentParser):
         words = self._words = sys.argv[1:] if args is None else list(args)
         commands = self._children()
         for word in takewhile(lambda word: word != "--" and word not in commands, words):
+            if word in self.moved:
+                self.exit(2, f"{self.prog}: {self.moved[word]}\n")
             name = word.partition("=")[0]
             known = self._option_string_actions
             if name.startswith("--") and " " not in name and not any(flag.startswith(name) for flag in known):

@@ -23,14 +23,14 @@ class Benchmark:
     rows."""
 
     function: str
-    """The benchmark's path in `core.lab.bench`. It is imported only when it runs, which keeps parsing fast."""
+    """The benchmark, as `module:function`. It is imported only when it runs, which keeps parsing fast."""
     computed: dict[str, Computed] = field(default_factory=dict)
     """Functions that compute some of the benchmark's parameters. Other parameters get the argument of the same name."""
 
     def bind(self, arguments: argparse.Namespace) -> tuple[Callable[..., Any], dict[str, object]]:
         """Return the benchmark function, and its keyword arguments: all parameters except the first, the `Run`."""
         with ended_by_interrupt():
-            function = pkgutil.resolve_name(f"core.lab.bench.{self.function}")
+            function = pkgutil.resolve_name(self.function)
         values = vars(arguments) | {name: compute(arguments) for name, compute in self.computed.items()}
         return function, {name: values[name] for name in list(inspect.signature(function).parameters)[1:]}
 

@@ -84,7 +84,7 @@ def add_bench_all(subjects: Commands) -> None:
     toggles.add_argument(
         "--short", action="store_true", help="run a shorter benchmark, with wider confidence intervals"
     )
-    measured_by(toggles, "published.toggles:bench_toggles")
+    measured_by(toggles, "core.lab.bench.published.toggles:bench_toggles")
 
 
 def _all(arguments: argparse.Namespace, console: Console) -> int:

@@ -1,4 +1,4 @@
-"""`tradetui bench probe`, cut short."""
+"""`python -m tests.bench probe`, cut short."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
-from core.lab.bench.probe import cost, overhead
 from core.lab.bench.published.page import sections_of
 from core.observe.program.wire import Config
 from core.session.store import SessionError
+from tests.bench.probe import cost, overhead
 
 pytestmark = pytest.mark.slow
 

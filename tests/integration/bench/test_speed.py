@@ -10,13 +10,13 @@ import pytest
 
 from core.lab.bench.installation import Installation
 from core.lab.bench.latency.measure import measure_block, script_client, swarm_client
-from core.lab.bench.speed.against import ALL_ON, BYZANTINE
 from core.lab.bench.speed.alone import measure_alone
 from core.lab.bench.speed.calls import count_calls
 from core.lab.bench.speed.live_steps import measure_steps
-from core.lab.bench.speed.simultaneous import measure_pair
-from core.lab.bench.speed.start import measure_backtest, measure_monitor_start
 from core.lab.bench_commands.swarms import open_latency_exchange
+from tests.bench.speed.against import ALL_ON, BYZANTINE
+from tests.bench.speed.simultaneous import measure_pair
+from tests.bench.speed.start import measure_backtest, measure_monitor_start
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 

@@ -1,4 +1,4 @@
-"""`tradetui bench timers` on a real swarm, cut short."""
+"""`python -m tests.bench timers` on a real swarm, cut short."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 from rich.console import Console
 
 from core.lab.bench.harness import Run
-from core.lab.bench.overhead.timers import FUNCTIONS, bench_timers
+from tests.bench.overhead.timers import FUNCTIONS, bench_timers
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 

@@ -1,4 +1,4 @@
-"""`tradetui bench idle` and `bench memory` on real swarms, cut short."""
+"""`python -m tests.bench idle` and `memory` on real swarms, cut short."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.support.command_line import said
+from tests.bench.commands import main
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(480)]
 
@@ -27,15 +27,14 @@ def bench(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytes
     file = tmp_path / "bench.json"
 
     def run(*words: str) -> dict[str, float]:
-        code, _, errors = said(capsys, monkeypatch, "bench", *words, "--json", str(file))
-        assert code == 0, errors
+        assert main([*words, "--json", str(file)]) == 0, capsys.readouterr().err
         return {row["name"]: row["ours"] for row in json.loads(file.read_text(encoding="utf-8"))["rows"]}
 
     return run
 
 
 def test_idle_reports_the_cpu_time_of_each_process(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.lab.bench.unattended.SETTLE_S", 0.0)
+    monkeypatch.setattr("tests.bench.unattended.SETTLE_S", 0.0)
     figures = bench("idle", "--seconds", "1")
     assert "idle.swarm" in figures
     assert sum(figures[f"idle.{process}"] for process in PROCESSES) > 0
@@ -66,10 +65,9 @@ def test_sigterm_stops_the_swarm_of_a_monitor(
         await asyncio.sleep(seconds)
 
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr("core.lab.bench.unattended._memory_readings", terminate)
-    code, _, errors = said(capsys, monkeypatch, "bench", "memory", "--pace", "3/s")
-    assert code != 0
-    assert "stopped by SIGTERM" in errors
+    monkeypatch.setattr("tests.bench.unattended._memory_readings", terminate)
+    assert main(["memory", "--pace", "3/s"]) != 0
+    assert "stopped by SIGTERM" in capsys.readouterr().err
     ended, alive = psutil.wait_procs(processes, timeout=30)
     assert ended
     assert not alive

@@ -60,5 +60,5 @@ def test_when_idle_runs_its_command(environment: dict[str, str]) -> None:
 
 
 def test_the_probes_benchmark_runs_unpinned(environment: dict[str, str]) -> None:
-    workload = REPOSITORY / "core/lab/bench/probe/workload.py"
+    workload = REPOSITORY / "tests/bench/probe/workload.py"
     run(["sh", "-c", '"$0" -P "$1" functions 1 1 1 0 </dev/null', sys.executable, workload], env=environment)

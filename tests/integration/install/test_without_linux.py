@@ -54,7 +54,7 @@ fcntl.F_FULLFSYNC, fcntl.fcntl, os.stat = 51, control, stat
 """
 FINDS_ITSELF = """
 import os, sys
-from core.lab.bench.overhead.monitor import resident_mb
+from tests.bench.overhead.monitor import resident_mb
 from core.node.operators import process_use
 from core.session.process.process_care import processor_s
 from core.session.store import is_alive

@@ -15,13 +15,13 @@ from random import Random
 
 import pytest
 
-from core.lab.bench.wire import messages, proposals
 from core.model.state.entries import PROPOSAL_LAYOUT
 from net.transport.framing import FrameError, Framer, frame
 from net.transport.settings import TransportSettings
 from net.wire.codec import WireError, decode, encode
 from net.wire.kinds import CodecKind
 from net.wire.layouts import decode_records, encode_records
+from tests.bench.wire import messages, proposals
 from tests.support.net.endpoints import Member, pair
 from tests.support.waiting import until
 

@@ -14,13 +14,13 @@ import pytest
 
 from core.commands.doctor.machine import CHECKS, DoctorError
 from core.commands.launch.system_warnings import report_small_datagrams
-from core.lab.bench.quic.measure import bench_quic
 from core.session.settings import Settings
 from core.session.store import create_session
 from net.transport.connection import connection_options
 from net.transport.loopback import IPV4
 from net.transport.loopback_probe import delivers, delivers_large_datagrams, fallback_warning
 from net.transport.settings import TransportSettings
+from tests.bench.quic.measure import bench_quic
 from tests.support.net.endpoints import each_library, pair
 
 NODES = TransportSettings(loopback_datagram_bytes=8_192)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from core.lab.bench.history.past import write_past
 from core.session.settings import load_settings
 from core.session.store import Session, create_session
+from tests.bench.history.past import write_past
 
 ORDERS = 200
 

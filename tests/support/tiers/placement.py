@@ -15,6 +15,7 @@ COMPUTING = (
     "tests/fuzz/",
     "tests/property/",
     "tests/simulation/",
+    "tests/unit/bench/kernels/",
     "tests/unit/core/observe/analysis/",
     "tests/unit/core/commands/backtest/",
     "tests/unit/core/model/state/",

@@ -73,7 +73,7 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
     [
         (("verfy",), "tradetui: there is no command 'verfy'; did you mean verify?"),
         (("run", "--cycels", "3"), "tradetui run: there is no --cycels; did you mean --cycles?"),
-        (("bench", "qick"), "tradetui bench: there is no subject 'qick'; did you mean quic?"),
+        (("bench", "cals"), "tradetui bench: there is no subject 'cals'; did you mean calls?"),
         (("keys", "roster", "f", "--role=nod"), "argument --role: there is no 'nod'; did you mean node?"),
         (
             ("members", "xyz"),
@@ -319,7 +319,7 @@ def test_a_flag_before_the_command_is_applied(flags: str, command: str, rest: st
     )
 
 
-@pytest.mark.parametrize("words", ["--nodes 5 status", "--session x sessions", "--step 5 risk", "--live bench wire"])
+@pytest.mark.parametrize("words", ["--nodes 5 status", "--session x sessions", "--step 5 risk", "--live bench calls"])
 def test_a_flag_before_a_command_that_lacks_it_is_refused(
     words: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -434,7 +434,7 @@ main()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("words", [("backtest",), ("bench", "against", "missing")])
+@pytest.mark.parametrize("words", [("backtest",), ("bench", "calls", "--of", "missing")])
 def test_an_interrupt_never_reaches_the_import_of_duckdb(tmp_path: Path, words: tuple[str, ...]) -> None:
     """DuckDB's extension module aborts the process if KeyboardInterrupt is raised while it initialises."""
     command = [sys.executable, "-c", INTERRUPTED_AT_DUCKDB, *words]

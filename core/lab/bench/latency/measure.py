@@ -28,8 +28,8 @@ from core.exchanges.local.journal import TRADER
 from core.exchanges.local.process import Venue
 from core.lab.bench.harness import Rows, Run, alternate, scratch
 from core.lab.bench.installation import Installation, python_of
-from core.lab.bench.overhead.monitor import Screen
 from core.lab.bench.rows import ROUNDS_MIN, Row, median_interval
+from core.lab.bench.screen import Screen
 from core.lab.bench.swarm import process_ids
 from core.session.credentials import load_credentials
 from core.session.process.module_command import KEY_VARIABLES

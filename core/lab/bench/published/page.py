@@ -150,8 +150,8 @@ SECTIONS = (
     ),
     Section(
         "Against another installation",
-        "`tradetui bench against PATH` runs both installations with the same Python, on the same market steps, and "
-        "with every vote synced to disk. "
+        "`python -m tests.bench against PATH` runs both installations with the same Python, on the same market "
+        "steps, and with every vote synced to disk. "
         "[Benchmarking](../internals/benchmarking.md#against-another-installation) describes each case. "
         "Throughput counts all cycles and the time between them. A cold start has no compiled kernels in its cache.",
         {
@@ -180,9 +180,10 @@ SECTIONS = (
     ),
     Section(
         "The probe",
-        "`tradetui bench probe` runs a program in alternating processes: alone, under the probe of `tradetui profile`, "
-        "and under other profilers. The cost of a span is CPU time and includes sending it; OpenTelemetry's exporter "
-        "discards its spans. Cycles are measured in wall time. Against no probe, a loss is the probe's overhead.",
+        "`python -m tests.bench probe` runs a program in alternating processes: alone, under the probe of "
+        "`tradetui profile`, and under other profilers. The cost of a span is CPU time and includes sending it; "
+        "OpenTelemetry's exporter discards its spans. Cycles are measured in wall time. Against no probe, a "
+        "loss is the probe's overhead.",
         {
             r"probe\.span\.function": "a timed function",
             r"probe\.span\.coroutine": "a timed coroutine",

@@ -1,1 +1,1 @@
-"""`tradetui bench quic`: our QUIC endpoint against other transports, and the effect of its settings."""
+"""Bare QUIC links, on which `tradetui bench toggles` measures the keys `x` and `z`."""

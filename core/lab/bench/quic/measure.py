@@ -1,115 +1,45 @@
-"""The cases of `tradetui bench quic`. Each variant has its own processes, and is measured in short, alternating
-runs."""
+"""Measures stream multiplexing and 0-RTT. Each variant has its own processes, and they take short turns."""
 
 from __future__ import annotations
 
 import asyncio
-import importlib.util
 import json
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from typing import Any, Final
 
 from core.lab.bench.cluster import Cluster
-from core.lab.bench.harness import Rows, Run, Side, alternate, scratch
+from core.lab.bench.harness import Run, alternate, scratch
 from core.lab.bench.rows import Figure, Row
-from core.lab.bench.worker import ClusterError, Worker, running_worker
-from core.session.process.module_command import module_command
-from net.transport.fast_path import qh3_trouble
-from net.transport.loopback import loopback
-from net.transport.loopback_probe import delivers_large_datagrams
+from core.lab.bench.worker import ClusterError
 
-SLICE_ROUNDS: Final = 800
 BAD_LINK: Final = "delay=20ms,loss=1%"
 PACED_PER_S: Final = 200.0
 PACED_S: Final = 4.0
-LOADS_PER_S: Final = (100, 2_000)
-LOAD_S: Final = 1.0
-STRANGERS_PER_S: Final = 50
-RECONNECTS: Final = 50
 NODE: Final = "core.lab.bench.quic.node"
-RATE: Final = Figure("rounds_per_s", "rounds/s", higher_is_better=True)
 P50, P99 = Figure("p50", "ms"), Figure("p99", "ms")
 
 
 @asynccontextmanager
-async def running(carrier: str = "endpoint", **settings: Any) -> AsyncIterator[Cluster]:
-    """Start four nodes that use `carrier`, and yield them once node 0, the leader, is connected to the others."""
+async def running_nodes(module: str, argument: str) -> AsyncIterator[Cluster]:
+    """Start four workers of `module`, and yield them once node 0, the leader, is connected to the others."""
     with scratch() as folder:
-        async with Cluster(folder, 4, NODE) as cluster:
+        async with Cluster(folder, 4, module) as cluster:
             for node in (1, 2, 3, 0):  # Node 0 is last, because a stock client does not retry a failed connection.
-                await cluster.start(node, carrier, json.dumps(settings))
+                await cluster.start(node, argument)
             deadline_s = time.monotonic() + 20.0
             while (await cluster.ask(0, do="status"))["connected"] < 3:
                 if time.monotonic() > deadline_s:
-                    raise cluster.workers[0].failure(f"cannot reach all other nodes over {carrier}")
+                    raise cluster.workers[0].failure(f"cannot reach all other nodes ({argument})")
                 await asyncio.sleep(0.02)
             yield cluster
 
 
-def _slice(cluster: Cluster, **command: Any) -> Side[dict[str, Any]]:
-    return partial(cluster.ask, 0, do="rounds", count=SLICE_ROUNDS, **command)
-
-
-async def rounds_and_round_trips(run: Run, rounds: int) -> list[Row]:
-    """Time sequential rounds with four nodes and with one peer, on our endpoint and on other transports.
-
-    The others are aioquic's asyncio server (through streams, as documented, and through protocol events), bare UDP, and
-    qh3 if it is installed.
-    """
-    carriers = {
-        "endpoint": "endpoint",
-        "aioquic streams": "aioquic+streams+asyncio",
-        "aioquic on uvloop": "aioquic",
-        "aioquic": "aioquic+asyncio",
-        "UDP": "udp",
-    }
-    if importlib.util.find_spec("qh3") is not None:
-        carriers["qh3"] = "qh3"
-    else:
-        run.say("qh3 is not installed: the measurements with qh3 are left out")
-    async with AsyncExitStack() as stack:
-        clusters = {name: await stack.enter_async_context(running(carrier)) for name, carrier in carriers.items()}
-        all_four = await alternate({name: _slice(cluster) for name, cluster in clusters.items()}, rounds)
-        one_peer = await alternate({name: _slice(cluster, peers=1) for name, cluster in clusters.items()}, rounds)
-    others = {other: f".{other.replace(' ', '_')}" for other in list(clusters)[1:]}
-    return [
-        figure.row(name + suffix, found["endpoint"], other, found[other])
-        for name, figure, found, suffixes in (
-            ("quic.rounds.n4", RATE, all_four, others | {"aioquic": ""}),
-            ("quic.round_p50.n4", P50, all_four, others),
-            ("quic.round_trip_p50", P50, one_peer, others),
-        )
-        for other, suffix in suffixes.items()
-    ]
-
-
-async def links_over_qh3(run: Run, rounds: int) -> list[Row]:
-    """Compare our links on qh3 and on aioquic: rounds with four nodes, round trips with two, and their CPU time."""
-    if trouble := qh3_trouble():
-        run.say(f"{trouble}: the measurements with qh3 are left out")
-        return []
-    async with running(quic="qh3") as qh3, running() as aioquic:
-        four = await alternate({each: partial(_with_cpu, each) for each in (qh3, aioquic)}, rounds)
-        two = await alternate({each: partial(_with_cpu, each, peers=1) for each in (qh3, aioquic)}, rounds)
-    return [
-        figure.row(f"quic.qh3.{name}", found[qh3], "aioquic", found[aioquic])
-        for name, figure, found in (
-            ("rounds.n4", RATE, four),
-            ("round_cpu.n4", Figure("cpu_us", "µs of all CPUs"), four),
-            ("round_trip_p50", P50, two),
-            ("round_trip_cpu", Figure("cpu_us", "µs of both CPUs"), two),
-        )
-    ]
-
-
-async def _with_cpu(cluster: Cluster, **command: Any) -> dict[str, Any]:
-    """Run `SLICE_ROUNDS` rounds, and add `cpu_us` to the figures: the CPU time per round of all processes together."""
-    before, figures, after = await cluster.statuses(), await _slice(cluster, **command)(), await cluster.statuses()
-    used_s = sum(after[node]["cpu_s"] - before[node]["cpu_s"] for node in after)
-    return figures | {"cpu_us": used_s / SLICE_ROUNDS * 1e6}
+def running(**settings: Any) -> AbstractAsyncContextManager[Cluster]:
+    """Start four nodes on our endpoint, with these transport settings."""
+    return running_nodes(NODE, json.dumps(settings))
 
 
 async def multiplexing(run: Run, rounds: int) -> list[Row]:
@@ -126,54 +56,11 @@ async def multiplexing(run: Run, rounds: int) -> list[Row]:
     ]
 
 
-async def batching(run: Run, rounds: int) -> list[Row]:
-    """Compare adaptive batching with a fixed timer and with no batching, by latency and datagrams at each load."""
-    rows = []
-    async with running() as cluster:
-        for per_s in LOADS_PER_S:
-            offer = partial(cluster.ask, 0, do="offered", per_s=per_s, seconds=LOAD_S)
-            found = await alternate(
-                {each: partial(offer, policy=each) for each in ("adaptive", "timer", "off")}, rounds
-            )
-            rows += [
-                figure.row(f"quic.batching.{per_s}_per_s.{figure.key}.{other}", found["adaptive"], other, found[other])
-                for other in ("timer", "off")
-                for figure in (P50, P99, Figure("datagrams", "datagrams/s at node 0"))
-            ]
-    return rows
-
-
-async def strangers(run: Run, rounds: int) -> list[Row]:
-    """Compare rounds per second with and without a flood of connections to node 0 from an unknown client."""
-
-    async def flooded(stranger: Worker) -> dict[str, Any]:
-        await stranger.ask(on=True)
-        return await _slice(cluster)() | await stranger.ask(on=False)
-
-    rows = []
-    async with running() as cluster:
-        host, port = next(entry.address for entry in cluster.roster if entry.id == 0 and entry.address)
-        for kind, answers, verb in (("blind", "0", "ignores"), ("answering", "1", "answers")):
-            command = module_command("core.lab.bench.quic.stranger", host, str(port), str(STRANGERS_PER_S), answers)
-            async with running_worker("the unknown client", command, stop_s=0) as stranger:
-                await stranger.ready()
-                with_flood: Side[dict[str, Any]] = partial(flooded, stranger)
-                found = await alternate({"flooded": with_flood, "in peace": _slice(cluster)}, rounds)
-            rows.append(RATE.row(f"quic.stranger.{kind}.rounds", found["flooded"], "in peace", found["in peace"]))
-            status = await cluster.ask(0, do="status")
-            run.say(
-                f"connection flood from clients outside the roster (each {verb} the QUIC Retry): "
-                f"{found['flooded'][-1]['opened']} connections; node 0 sent {status['retries_sent']} Retries, shed "
-                f"{status['strangers_shed']} clients and refused {status['refusals']}"
-            )
-    return rows
-
-
 async def reconnects(run: Run, rounds: int, link: str = "") -> list[Row]:
     """Restart node 0 repeatedly, and compare the time from dialling to the first response with and without 0-RTT."""
 
     async def restart(zero_rtt: bool, resumes: bool) -> dict[str, Any]:
-        await cluster.start(0, "endpoint", json.dumps({"zero_rtt": zero_rtt, "links": link}))
+        await cluster.start(0, json.dumps({"zero_rtt": zero_rtt, "links": link}))
         reply = await cluster.ask(0, do="reconnect")
         await cluster.workers[0].stop()
         if reply["resumed"] != resumes:
@@ -182,64 +69,8 @@ async def reconnects(run: Run, rounds: int, link: str = "") -> list[Row]:
 
     with scratch() as folder:
         async with Cluster(folder, 2, NODE) as cluster:
-            await cluster.start(1, "endpoint", json.dumps({"zero_rtt": True, "links": link}))
+            await cluster.start(1, json.dumps({"zero_rtt": True, "links": link}))
             await restart(True, resumes=False)  # This fetches the first session ticket.
             found = await alternate({on: partial(restart, on, on) for on in (True, False)}, rounds, warm_up=False)
     figure = Figure("first_message_ms", "ms")
     return [figure.row("quic.reconnect.first_message", found[True], "full handshake", found[False])]
-
-
-async def soak(run: Run, seconds: float) -> list[Row]:
-    """Run multiplexed rounds, four in flight, for `seconds`; report memory and open streams before and after."""
-
-    async def load(for_s: float) -> int:
-        done, ends_at = 0, time.monotonic() + for_s
-        while time.monotonic() < ends_at:
-            await _slice(cluster, in_flight=4)()
-            done += SLICE_ROUNDS
-        return done
-
-    async with running(multiplexing=True) as cluster:
-        await load(min(10.0, seconds / 4))  # Warm up, so that caches and pools are full.
-        before = await cluster.statuses()
-        run.say(f"the soak test completed {await load(seconds):,} message rounds in {seconds:g} s")
-        await asyncio.sleep(0.5)  # Wait for the last acknowledgements.
-        after = await cluster.statuses()
-    return [
-        Row(f"quic.soak.{figure}.node{node}.{when}", unit, statuses[node][figure])
-        for node in before
-        for figure, unit in (("resident_bytes", "bytes"), ("open_streams", "streams"))
-        for when, statuses in (("start", before), ("end", after))
-    ]
-
-
-CASES: Final[dict[str, Callable[[Run, int], Awaitable[list[Row]]]]] = {
-    "rounds": rounds_and_round_trips,
-    "qh3": links_over_qh3,
-    "multiplexing": multiplexing,
-    "batching": batching,
-    "strangers": strangers,
-    "reconnects": lambda run, rounds: reconnects(run, max(rounds, RECONNECTS)),
-}
-
-
-async def bench_quic(run: Run, cases: Sequence[str], rounds: int, soak_s: float) -> Rows:
-    # The workers fall back by themselves, but their warnings are not shown.
-    delivers_large_datagrams(loopback())
-    run.title = "QUIC benchmark, with separate processes on loopback"
-    run.settings = {
-        "rounds": rounds,
-        "slice_rounds": SLICE_ROUNDS,
-        "multiplexing_link": f"{BAD_LINK} (injected)",
-        "multiplexing_rounds_per_s": PACED_PER_S,
-        "loads_per_s": LOADS_PER_S,
-        "strangers_per_s": STRANGERS_PER_S,
-        "reconnects": RECONNECTS,
-        "soak_s": soak_s,
-    }
-    for name in cases:
-        if name != "none":
-            run.say(f"measuring {name}")
-            yield await CASES[name](run, rounds)
-    if soak_s:
-        yield await soak(run, soak_s)

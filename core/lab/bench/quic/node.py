@@ -1,4 +1,4 @@
-"""One worker of `tradetui bench quic`: `python -m core.lab.bench.quic.node FOLDER NODE CARRIER SETTINGS`.
+"""One worker of the QUIC benchmark: `python -m core.lab.bench.quic.node FOLDER NODE SETTINGS`.
 
 Node 0 starts rounds, and the others acknowledge each message. A round is committed once a majority, including node 0,
 has it.
@@ -17,7 +17,7 @@ from typing import Any
 
 import uvloop
 
-from core.lab.bench.quic.carriers import CODEC, Carrier, EndpointCarrier, StockCarrier, StreamCarrier, UdpCarrier
+from core.lab.bench.quic.carriers import CODEC, Carrier, EndpointCarrier
 from core.lab.bench.worker import answer_commands
 from core.session.process.process_care import resident_bytes
 from net.consensus.batch import Batch, Batcher, BatchPolicy
@@ -87,26 +87,28 @@ class TimedRounds:
 class QuicBenchNode:
     """One process of the QUIC benchmark. It runs the benchmark's commands over the transport under test."""
 
-    def __init__(self, folder: Path, node: int, carrier: str, settings: dict[str, Any]) -> None:
+    def __init__(self, folder: Path, node: int, argument: str) -> None:
         identity = Identity.load_or_create(folder / "keys" / f"node-{node}.key", node)
         roster = Roster.load(folder / "roster.toml")
         self._node = node
         self._peers = [entry.id for entry in roster if entry.id != node]
         self._rounds: TimedRounds | None = None
         self._endpoint: Endpoint | None = None
-        self._carrier: Carrier
-        if carrier == "endpoint":
-            endpoint = EndpointCarrier(
-                identity, roster, settings_of(settings), self._on_message, self._on_peer, folder / f"tickets-{node}"
-            )
-            endpoint.endpoint.early_message = lambda peer: QUESTION
-            self._carrier, self._endpoint = endpoint, endpoint.endpoint
-        elif carrier == "udp":
-            self._carrier = UdpCarrier(identity, roster, self._on_message)
-        elif carrier.endswith("+streams"):
-            self._carrier = StreamCarrier(carrier.removesuffix("+streams"), identity, roster, self._on_message)
-        else:
-            self._carrier = StockCarrier(carrier, identity, roster, self._on_message)
+        self._carrier = self._open_carrier(argument, identity, roster, folder)
+
+    def _open_carrier(self, argument: str, identity: Identity, roster: Roster, folder: Path) -> Carrier:
+        """Open our endpoint. `argument` holds its transport settings as JSON."""
+        carrier = EndpointCarrier(
+            identity=identity,
+            roster=roster,
+            settings=settings_of(json.loads(argument)),
+            on_message=self._on_message,
+            on_peer=self._on_peer,
+            tickets=folder / f"tickets-{self._node}",
+        )
+        carrier.endpoint.early_message = lambda peer: QUESTION
+        self._endpoint = carrier.endpoint
+        return carrier
 
     async def serve(self) -> None:
         await self._carrier.start()
@@ -231,9 +233,9 @@ class QuicBenchNode:
         return status
 
 
-async def _main(folder: str, node: str, carrier: str, settings: str) -> None:
-    await QuicBenchNode(Path(folder), int(node), carrier.removesuffix("+asyncio"), json.loads(settings)).serve()
+async def _main(folder: str, node: str, settings: str) -> None:
+    await QuicBenchNode(Path(folder), int(node), settings).serve()
 
 
 if __name__ == "__main__":
-    (asyncio.run if sys.argv[3].endswith("+asyncio") else uvloop.run)(_main(*sys.argv[1:]))
+    uvloop.run(_main(*sys.argv[1:]))

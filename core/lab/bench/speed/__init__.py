@@ -1,1 +1,1 @@
-"""`tradetui bench cycles`, `against` and `calls`: the cost of a cycle, also against another installation."""
+"""The speed of a swarm: Python calls (`tradetui bench calls`), and message delays per cycle."""

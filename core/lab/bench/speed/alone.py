@@ -19,8 +19,8 @@ from core.exchanges.local.journal import journal_path, read_events
 from core.lab.bench.harness import Run, alternate
 from core.lab.bench.installation import Installation
 from core.lab.bench.rows import Row, row_of_any_pairs
-from core.lab.bench.speed.cycles import Settings, period_ms, stepped_swarm
 from core.lab.bench.speed.fills import times_to_fill_ms
+from core.lab.bench.speed.stepped import Settings, period_ms, stepped_swarm
 from core.model.records import CycleRecord
 from core.session.store import SessionError
 

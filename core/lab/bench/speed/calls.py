@@ -28,7 +28,7 @@ from rich.text import Text
 from core.lab.bench.harness import Rows, Run, scratch
 from core.lab.bench.installation import Installation, python_of
 from core.lab.bench.rows import Row
-from core.lab.bench.speed.cycles import sized, stepped_swarm
+from core.lab.bench.speed.stepped import sized, stepped_swarm
 from core.lab.bench.swarm import POLL_S, cpu_by_process, process_ids
 from core.session.store import Session, SessionError
 

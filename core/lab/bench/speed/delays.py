@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from statistics import median
 from typing import Final
 
-from core.lab.bench.harness import Rows, Run
+from core.lab.bench.harness import Rows
 from core.lab.bench.installation import Installation
 from core.lab.bench.rows import ROUNDS_MIN, Row, median_interval
-from core.lab.bench.speed.alone import Speed, measure_alone, measure_in_turns, speed_rows
-from core.lab.bench.speed.cycles import Settings
+from core.lab.bench.speed.alone import Speed, measure_alone, speed_rows
+from core.lab.bench.speed.stepped import Settings
 
 NEAR_MS: Final = 20
 FAR_MS: Final = 60
@@ -66,17 +66,6 @@ def delay_rows(prefix: str, ours: LinkSpeeds, against: str, theirs: LinkSpeeds) 
     return [
         *slope_rows(f"{prefix}.delays", ours.cycle_delays(), against=against, theirs=theirs.cycle_delays()),
         *slope_rows(f"{prefix}.fill_delays", ours.fill_delays(), against=against, theirs=theirs.fill_delays()),
-    ]
-
-
-async def installation_rows(run: Run, prefix: str, other: Installation, settings: Settings, pairs: int) -> list[Row]:
-    """Compare this installation with `other` on `pairs` pairs of swarms for each link delay. Raises SessionError."""
-    sides = [(each, over_links(settings, ms)) for ms in (NEAR_MS, FAR_MS) for each in (Installation(), other)]
-    our_near, their_near, our_far, their_far = await measure_in_turns(run, sides, MEASURED_CYCLES, pairs)
-    return [
-        *delay_rows(prefix, LinkSpeeds(our_near, our_far), other.name, LinkSpeeds(their_near, their_far)),
-        *speed_rows(f"{prefix}.link{NEAR_MS}ms", our_near, other.name, their_near),
-        *speed_rows(f"{prefix}.link{FAR_MS}ms", our_far, other.name, their_far),
     ]
 
 

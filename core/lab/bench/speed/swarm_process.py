@@ -1,6 +1,6 @@
 """Starts a swarm, and stops it once standard input closes.
 
-`tradetui bench cycles` also runs this file in other releases, so it must use only what every release provides.
+Comparisons also run this file in other releases, so it must use only what every release provides.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Computes the DTW path of a stored match in plain Python.
 
-`kernels.dtw_path` returns the same path, but would load numba into the monitor to save a millisecond.
+A compiled kernel would load numba into the monitor to save a millisecond.
 """
 
 from __future__ import annotations

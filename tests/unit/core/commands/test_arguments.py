@@ -21,11 +21,6 @@ PARSER = build_parser()
         ("bench consensus --batch 0", "--batch 0: must be at least 1"),
         ("bench consensus --seconds 0", "--seconds 0.0: must be above 0"),
         ("bench consensus --failovers -1", "--failovers -1: must be at least 0"),
-        ("bench monitor --replicates 5", "--replicates 5: must be at least 6"),
-        ("bench monitor --seconds 0", "--seconds 0.0: must be above 0"),
-        ("bench quic --soak-s -1", "--soak-s -1.0: must be at least 0"),
-        ("bench wire --rounds 5", "--rounds 5: must be at least 6"),
-        ("bench probe --seconds 11", "--seconds 11.0: must be above 0 and at most 10"),
         ("bench backtest --years 1 21", "--years 21.0: must be at least 0.01 and at most 20"),
         ("replay --speed nan", "--speed nan: must be at least 0"),
         ("sim --jobs 0", "--jobs 0: must be at least 1"),
@@ -39,7 +34,7 @@ def test_a_number_out_of_range_is_refused(words, message, capsys):
 
 
 def test_the_limits_themselves_are_accepted():
-    assert PARSER.parse_args(["bench", "orders", "--latency-ms", "0", "10000"]).latency_ms == [0.0, 10_000.0]
+    assert PARSER.parse_args(["bench", "backtest", "--years", "0.01", "20"]).years == [0.01, 20.0]
 
 
 def test_the_parser_requires_as_many_rounds_as_an_interval_needs():

@@ -11,8 +11,8 @@ import pytest
 from rich.console import Console
 
 from core.lab.bench.harness import Run
-from core.lab.bench.log import bench_log
 from net.storage.log import ROOM_BYTES, SECTOR_BYTES, DurableLog, LogDamaged, LogError, LogLocked, encode
+from tests.bench.log import bench_log
 
 HEADER_BYTES = 16
 
@@ -261,7 +261,7 @@ def test_a_rewrite_that_fails_leaves_the_log_as_it_was(path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.full
 def test_the_bench_measures_stores_side_by_side(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.lab.bench.log.SLICE_S", 0.02)
+    monkeypatch.setattr("tests.bench.log.SLICE_S", 0.02)
     run = Run(Console(quiet=True))
     run.execute(bench_log(run, 6), tmp_path / "log.json")
     rows = json.loads((tmp_path / "log.json").read_text(encoding="utf-8"))["rows"]

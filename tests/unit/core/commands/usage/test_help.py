@@ -102,7 +102,7 @@ def test_a_command_that_ends_trading_says_that_positions_stay_open(command, trad
     assert "positions stay open" in " ".join(summary.split())
 
 
-@pytest.mark.parametrize("words", [(), ("run",), ("monitor",), ("profile",), ("bench", "quic")])
+@pytest.mark.parametrize("words", [(), ("run",), ("monitor",), ("profile",), ("bench", "toggles")])
 def test_the_help_command_prints_what_the_flag_prints(words, tradetui):
     assert tradetui("help", *words) == tradetui(*words, "--help")
 

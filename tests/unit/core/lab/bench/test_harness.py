@@ -42,28 +42,7 @@ def test_the_rows_before_a_failure_are_written(tmp_path: Path) -> None:
     assert document["rows"][0]["against"] is None
 
 
-@pytest.mark.parametrize(
-    "subject",
-    [
-        "against PATH",
-        *[
-            "backtest",
-            "calls",
-            "consensus",
-            "cycles",
-            "history",
-            "latency",
-            "log",
-            "monitor",
-            "orders",
-            "probe",
-            "quic",
-            "timers",
-            "toggles",
-            "wire",
-        ],
-    ],
-)
+@pytest.mark.parametrize("subject", ["backtest", "calls", "consensus", "latency", "toggles"])
 def test_a_subject_has_every_argument_of_its_benchmark(subject: str) -> None:
     arguments = build_parser().parse_args(["bench", *subject.split()])
     function, values = arguments.run.bind(arguments)

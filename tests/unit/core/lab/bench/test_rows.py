@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from core.lab.bench.rows import Row, median_interval, row_of_pairs
-from core.lab.bench.speed.cycles import row_of_blocks
+from tests.bench.speed.cycles import row_of_blocks
 
 
 def test_interval_of_the_median_has_the_published_ranks() -> None:

@@ -21,7 +21,7 @@ from core.lab.bench.latency import measure
 from core.lab.bench.latency.measure import BAR_NS, Client, first_orders_ms, rows_of
 from core.lab.bench.published.document import PublishError, read_document, to_markdown
 from core.lab.bench.rows import Row
-from core.lab.bench.speed import cycles, swarm_process
+from core.lab.bench.speed import stepped, swarm_process
 from core.lab.bench.speed.calls import Cost, counting_environment, read_calls
 from core.session.settings import ConfigError
 from core.session.store import SessionError
@@ -148,24 +148,10 @@ def test_a_part_that_does_not_fit_changes_nothing(tmp_path: Path, rows: list, ma
     assert results.read_bytes() == before
 
 
-def test_a_block_is_charged_for_the_orders_that_outlast_its_last_cycle(monkeypatch: pytest.MonkeyPatch) -> None:
-    venue_s = iter([0.0, 1.0, 2.0, 3.0])
-    record = Mock(cycle=6, leader=0, started_ns=0, wall_ms=1.0, orders_sent=1, decisions_denied=0)
-    monkeypatch.setattr(cycles, "SETTLE_S", 0.0)
-    monkeypatch.setattr(cycles, "_stages", lambda records: {})
-    monkeypatch.setattr(
-        cycles, "cpu_by_process", lambda session: {"node-0": 0.0, "gateway": 0.0, "venue": next(venue_s, 3.0)}
-    )
-    side = cycles.SteppedSwarm(
-        Mock(), Mock(cycles=[record], trade_on=AsyncMock(), snapshot=lambda: Mock(cycles_total=6))
-    )
-    assert asyncio.run(side.measure(1))["processor_ms"] == 3_000.0
-
-
 def test_leader_changes_are_counted_from_who_led_the_cycles(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cycles, "cpu_by_process", lambda session: {})
+    monkeypatch.setattr(stepped, "cpu_by_process", lambda session: {})
     client = Mock(cycles=[], trade_on=AsyncMock(), snapshot=lambda: Mock(cycles_total=100))
-    side = cycles.SteppedSwarm(Mock(), client)
+    side = stepped.SteppedSwarm(Mock(), client)
     for leaders in ([0, 0], [0, 1, 0], [2]):
         client.cycles += [Mock(cycle=cycle, leader=leader) for cycle, leader in enumerate(leaders, side.cycles + 1)]
         asyncio.run(side.block(len(leaders)))

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from core.observe.client.signals.alignment import alignment
-from kernels.dtw_path import dtw_path, sakoe_chiba
+from tests.bench.kernels.dtw_path import dtw_path, sakoe_chiba
 
 
 @pytest.mark.slow

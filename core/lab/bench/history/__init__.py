@@ -1,1 +1,0 @@
-"""`tradetui bench history`: how a long order history affects the gateway, `verify` and disk space."""

@@ -1,1 +1,0 @@
-"""`tradetui bench kernels`: our kernels against plain Python, scalar numba and other libraries."""

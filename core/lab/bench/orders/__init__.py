@@ -1,1 +1,0 @@
-"""`tradetui bench orders`: the order path and the matching engine."""

@@ -1,1 +1,0 @@
-"""`tradetui bench monitor` and `timers`: what the monitor, the recorder, span timers and their export cost."""

@@ -1,1 +1,0 @@
-"""`tradetui bench probe`: what the probe of `tradetui profile` costs the program that it times."""

@@ -1,0 +1,1 @@
+"""`python -m tests.bench history`: how a long order history affects the gateway, `verify` and disk space."""

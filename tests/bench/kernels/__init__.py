@@ -1,0 +1,1 @@
+"""`python -m tests.bench kernels`: our kernels against plain Python, scalar numba and other libraries."""

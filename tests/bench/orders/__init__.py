@@ -1,0 +1,1 @@
+"""`python -m tests.bench orders`: the order path and the matching engine."""

@@ -1,0 +1,1 @@
+"""The generators of the reference pages. `python -m tests.reference` writes all of them."""
