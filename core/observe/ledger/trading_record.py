@@ -119,7 +119,7 @@ def _write_trades(session: Session, settings: Settings, writer: EntryWriter, end
     """Enter the session's fills and transfers. If it never ran, return the name of the file that it lacks."""
     spec = writer.data.spec
     if settings.venue_address:
-        with order_sources(session, ended=ended, spec=spec) as sources:
+        with order_sources(session, every_log=False, ended=ended, spec=spec) as sources:
             if not sources.journals and not sources.books and not sources.covered():
                 return f"gateway/{JOURNAL_NAME}"
             _learn_orders(writer, sources)
@@ -135,7 +135,7 @@ def _write_trades(session: Session, settings: Settings, writer: EntryWriter, end
     # Without the nodes' records the exit reasons are unknown, but the venue's events are enough for all else.
     with (
         contextlib.suppress(OSError, ValueError, RuntimeError, sqlite3.Error),
-        order_sources(session, spec=spec) as sources,
+        order_sources(session, every_log=False, spec=spec) as sources,
     ):
         _learn_orders(writer, sources)
     writer.add_events(read_events(journal))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import random
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -65,19 +66,27 @@ class NodeBook:
         return False
 
 
-def replay_node(session: Session, node: int, log_file: Path | None = None, spec: MarketSpec | None = None) -> NodeBook:
-    """Recover a node's log exactly as the node would, and apply it.
+class RecoveredLog:
+    """A node's log, recovered exactly as the node would. Applying its entries, which `replay` does, costs far more."""
 
-    `log_file` is a copy to read instead of the node's own log; without it, the node must be stopped. `spec` saves
-    loading the market again. Raises LogError.
-    """
-    settings, roster = session.settings(), session.first_roster()
-    state = session_genesis(session, settings, spec or market_spec(session, settings))
-    identity = Identity.generate(node)  # nothing that the replay signs is sent, and the node's key stays on its host
-    with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:
-        records = log.read_all()
+    def __init__(
+        self, session: Session, node: int, log_file: Path | None = None, spec: MarketSpec | None = None
+    ) -> None:
+        """Read the log. Raises LogError.
+
+        `log_file` is a copy to read instead of the node's own log; without it, the node must be stopped. `spec` saves
+        loading the market again.
+        """
+        settings = session.settings()
+        roster = session.first_roster()
+        state = session_genesis(session, settings, spec or market_spec(session, settings))
+        identity = Identity.generate(
+            node
+        )  # nothing that the replay signs is sent, and the node's key stays on its host
+        with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:
+            self._records = log.read_all()
         replica = Replica.recover(
-            records,
+            self._records,
             node,
             state.membership.voter_keys,
             identity.sign,
@@ -89,27 +98,56 @@ def replay_node(session: Session, node: int, log_file: Path | None = None, spec:
             joining=node not in state.membership.voter_keys,
             authorities={entry.id: entry.public_key for entry in roster.of_role("operator")},
         )
-        effects = replica.start(0.0)
-    hashes: dict[int, bytes] = {}
-    orders: list[EntryOrders] = []
-    base, decisions, entries = 0, dict[str, OpenDecision](), dict[int, tuple[int, Entry]]()
-    for effect in effects:
-        if isinstance(effect, RestoreState):
-            restore_snapshot(state, effect.state)
-            base, decisions = effect.index, dict(state.open_decisions)
-        elif isinstance(effect, Commit):
-            for committed in effect.entries:
-                generation = state.generations.current.number
-                applied = state.apply(committed, committed.entry.index in effect.denied)
-                orders += filter(None, [entry_orders(state, applied, generation)])
-                entries[committed.entry.index] = (committed.epoch, committed.entry)
-                if committed.entry.index % HASH_EVERY_ENTRIES == 0:
-                    hashes[committed.entry.index] = state.state_hash()
-                decisions |= {decision.client_order_id: decision for decision in applied.accepted}
-    hashes[state.applied_index] = state.state_hash()
-    return NodeBook(
-        node, base, entries, decisions, state, hashes, _undecided(records, state.applied_index), tuple(orders)
-    )
+        self._effects = replica.start(0.0)
+        self._node = node
+        self._state = state
+        self.base_index = 0
+        """Index of the checkpoint at which the log begins; 0 if the log is complete."""
+        self.last_index = 0
+        """Index of the last committed entry."""
+        for effect in self._effects:
+            if isinstance(effect, RestoreState):
+                self.base_index = self.last_index = effect.index
+            elif isinstance(effect, Commit) and effect.entries:
+                self.last_index = effect.entries[-1].entry.index
+
+    def replay(self) -> NodeBook:
+        """Apply the committed entries. Call this only once."""
+        state = self._state
+        hashes: dict[int, bytes] = {}
+        orders: list[EntryOrders] = []
+        decisions: dict[str, OpenDecision] = {}
+        entries: dict[int, tuple[int, Entry]] = {}
+        for effect in self._effects:
+            if isinstance(effect, RestoreState):
+                restore_snapshot(state, effect.state)
+                decisions = dict(state.open_decisions)
+            elif isinstance(effect, Commit):
+                for committed in effect.entries:
+                    generation = state.generations.current.number
+                    applied = state.apply(committed, committed.entry.index in effect.denied)
+                    orders += filter(None, [entry_orders(state, applied, generation)])
+                    entries[committed.entry.index] = (committed.epoch, committed.entry)
+                    if committed.entry.index % HASH_EVERY_ENTRIES == 0:
+                        hashes[committed.entry.index] = state.state_hash()
+                    decisions |= {decision.client_order_id: decision for decision in applied.accepted}
+        hashes[state.applied_index] = state.state_hash()
+        undecided = _undecided(self._records, state.applied_index)
+        return NodeBook(self._node, self.base_index, entries, decisions, state, hashes, undecided, tuple(orders))
+
+
+def replay_node(session: Session, node: int, log_file: Path | None = None) -> NodeBook:
+    """Recover a node's log, or its copy `log_file`, and apply it. Raises LogError."""
+    return RecoveredLog(session, node, log_file).replay()
+
+
+def covering_logs(logs: Iterable[RecoveredLog]) -> list[RecoveredLog]:
+    """Leave out each log whose committed entries are all in another log. Usually a single one remains."""
+    kept: list[RecoveredLog] = []
+    for log in sorted(logs, key=lambda each: (-each.last_index, each.base_index)):
+        if not kept or log.base_index < kept[-1].base_index:
+            kept.append(log)
+    return kept
 
 
 def _undecided(records: list[bytes], decided_index: int) -> dict[tuple[int, int], tuple[Entry, ...]]:

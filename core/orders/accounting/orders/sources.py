@@ -29,7 +29,7 @@ from core.model.orders import FINAL, STOP_PREFIX, WITHOUT_ORDER, OrderRequest
 from core.model.records import OrderState
 from core.model.state.entries import REPORT_STATES
 from core.model.state.stops import StopOrders
-from core.orders.accounting.node_book import NodeBook, replay_node
+from core.orders.accounting.node_book import NodeBook, RecoveredLog, covering_logs
 from core.orders.gateway.storage.reader import JournalReader
 from core.orders.gateway.storage.rows import JOURNAL_NAME, SET_ASIDE_NOTE, Row
 from core.session.order_history import HISTORY_FOLDER, EntryOrders, HistoryFile, history_files
@@ -101,7 +101,9 @@ class OrderSources:
         session: Session,
         scratch: Path,
         stack: ExitStack,
+        *,
         as_written: bool,
+        every_log: bool,
         ended: Iterable[SettledOrder],
         spec: MarketSpec | None,
     ) -> None:
@@ -117,14 +119,14 @@ class OrderSources:
         self.settled = tuple({each.name: each for each in (*read_handed_over(session).orders, *ended)}.values())
         """The orders that ended after the session, as takeovers found."""
         # Read the logs first: in a running swarm, the journals and histories then cover at least what the logs count.
-        self.books = self._read_logs(scratch, spec)
+        self.books = self._read_logs(scratch, spec, every_log)
         self.longest = max(self.books, key=lambda book: book.state.applied_index, default=None)
         folders = sorted(session.directory.glob(f"node-*/{HISTORY_FOLDER}"))
         self._files = sorted(file for folder in folders for file in history_files(folder))
         self.journals = self._open_journals(scratch, stack, as_written)
         self._limit_journals()
 
-    def _read_logs(self, scratch: Path, spec: MarketSpec | None) -> list[NodeBook]:
+    def _read_logs(self, scratch: Path, spec: MarketSpec | None, every_log: bool) -> list[NodeBook]:
         logs = {
             int(path.parent.name.removeprefix("node-")): path for path in self._session.directory.glob("node-*/log")
         }
@@ -133,7 +135,8 @@ class OrderSources:
             shutil.copy(path, scratch / f"node-{node}" / "log")
         if logs and spec is None:
             spec = market_spec(self._session, self._session.settings())
-        return [replay_node(self._session, node, scratch / f"node-{node}" / "log", spec) for node in sorted(logs)]
+        recovered = (RecoveredLog(self._session, node, scratch / f"node-{node}" / "log", spec) for node in sorted(logs))
+        return [log.replay() for log in (recovered if every_log else covering_logs(recovered))]
 
     def _open_journals(self, scratch: Path, stack: ExitStack, as_written: bool) -> list[Journal]:
         directory, journals = self._session.directory, []
@@ -310,17 +313,24 @@ class OrderSources:
 
 @contextmanager
 def order_sources(
-    session: Session, *, as_written: bool = False, ended: Iterable[SettledOrder] = (), spec: MarketSpec | None = None
+    session: Session,
+    *,
+    as_written: bool = False,
+    every_log: bool = True,
+    ended: Iterable[SettledOrder] = (),
+    spec: MarketSpec | None = None,
 ) -> Iterator[OrderSources]:
     """Open the order records of a session, which may be running. Raises OSError, ValueError or sqlite3.Error.
 
     With `as_written`, journal rows that fail their checksum are used, to show what is wrong with them. Otherwise the
     nodes' order history replaces those rows. `ended` has the orders that a takeover has settled, and not stored yet.
-    `spec` saves loading the market again.
+    Without `every_log`, `books` omits the logs that add no committed entry. `spec` saves loading the market again.
     """
     with tempfile.TemporaryDirectory(prefix="tradetui-orders-") as folder, ExitStack() as stack:
         try:
-            sources = OrderSources(session, Path(folder), stack, as_written=as_written, ended=ended, spec=spec)
+            sources = OrderSources(
+                session, Path(folder), stack, as_written=as_written, every_log=every_log, ended=ended, spec=spec
+            )
         except (OSError, ValueError, RuntimeError) as error:
             if folder not in str(error):
                 raise

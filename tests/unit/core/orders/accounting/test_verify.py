@@ -14,7 +14,7 @@ from core.exchanges.connectors.connector import Balances
 from core.exchanges.local.events import OrderAccepted, OrderEnded
 from core.exchanges.local.journal import VenueJournal, journal_path, read_events
 from core.orders.accounting import verify
-from core.orders.accounting.node_book import NodeBook, replay_node
+from core.orders.accounting.node_book import NodeBook, RecoveredLog
 from core.orders.gateway.journal import OrderJournal, set_aside
 from core.orders.gateway.storage.rows import JOURNAL_NAME
 from core.session.settings import load_settings
@@ -59,15 +59,17 @@ def test_without_the_gateways_journal_the_nodes_copy_is_checked(tmp_path: Path, 
 
 
 def test_orders_in_doubt_at_an_outside_venue_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def with_a_doubt(*arguments) -> NodeBook:
-        book = replay_node(*arguments)
+    replay = RecoveredLog.replay
+
+    def with_a_doubt(log: RecoveredLog) -> NodeBook:
+        book = replay(log)
         book.state.generations.in_doubt["tt-lost"] = 0
         return book
 
     session = session_with_past(tmp_path)
     outside = session.settings().model_copy(update={"venue_address": "ws://127.0.0.1:9"})
     monkeypatch.setattr(Session, "settings", lambda self: outside)
-    monkeypatch.setattr("core.orders.accounting.orders.sources.replay_node", with_a_doubt)
+    monkeypatch.setattr(RecoveredLog, "replay", with_a_doubt)
     *_, balances, doubts = verify.verify(session).unchecked
     assert "orders in doubt (1, such as tt-lost)" in doubts
     assert balances.startswith("whether the log's positions and cash equal the account's")
