@@ -6,7 +6,6 @@ outlast such blocks, so on cycle times these intervals describe only the scatter
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from math import inf
 
@@ -26,18 +25,15 @@ def block_length(n: int) -> int:
     return max(1, int(n ** (1.0 / 3.0) + 0.5))
 
 
-def drawn_weights(n: int, resamples: int, random: np.random.Generator) -> Iterator[NDArray[np.float64]]:
-    """Yield how often each of `n` cycles is drawn, as float64 (resamples, cycles) in chunks of up to 100 resamples."""
+def _drawn_sums(values: NDArray[np.float64], resamples: int, random: np.random.Generator) -> NDArray[np.float64]:
+    """Return the column sums of each resample of `values` (cycles, columns), as float64 (resamples, columns)."""
+    n = len(values)
     block = block_length(n)
-    blocks = -(-n // block)
-    for first in range(0, resamples, _CHUNK):
-        rows = min(_CHUNK, resamples - first)
-        starts = random.integers(0, n, size=(rows, blocks)) + np.arange(rows)[:, None] * n
-        begun = np.bincount(starts.ravel(), minlength=rows * n).reshape(rows, n).astype(np.float64)
-        weights = begun.copy()
-        for shift in range(1, block):
-            weights += np.roll(begun, shift, axis=1)
-        yield weights
+    block_sums = np.zeros(values.shape)
+    for shift in range(block):
+        block_sums += np.roll(values, -shift, axis=0)
+    starts = random.integers(0, n, size=(resamples, -(-n // block)))
+    return np.array([block_sums[each].sum(axis=0) for each in starts])
 
 
 def drawn_indices(n: int, resamples: int, random: np.random.Generator) -> NDArray[np.int64]:
@@ -59,10 +55,10 @@ def quotient_intervals(
     n = parts.shape[0]
     if n < 2:
         raise ValueError(f"quotient_intervals: an interval needs at least 2 cycles, got {n}")
-    random = np.random.default_rng(seed)
-    drawn = [w @ parts / np.maximum(w @ whole, 1e-300)[:, None] for w in drawn_weights(n, resamples, random)]
+    sums = _drawn_sums(np.column_stack((parts, whole)), resamples, np.random.default_rng(seed))
+    quotients = sums[:, :-1] / np.maximum(sums[:, -1:], 1e-300)
     tail = (1.0 - CONFIDENCE) / 2.0
-    low, high = np.quantile(np.concatenate(drawn), (tail, 1.0 - tail), axis=0)
+    low, high = np.quantile(quotients, (tail, 1.0 - tail), axis=0)
     return low, high
 
 
