@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import hashlib
+from pathlib import Path
 from typing import cast
+from unittest.mock import Mock
 
 from core.model.orders import OrderRequest, TimeInForce, client_order_id
 from core.model.state.machine import SwarmState
-from core.orders.accounting.node_book import NodeBook, _undecided
+from core.orders.accounting.node_book import NodeBook, RecoveredLog, _undecided, covering_logs
 from net.consensus.payload_batch import encode_payloads
 from net.messages import Entry, EntryKind
 from net.storage.records import AppendRecord, BlockRecord, CommitIndexRecord, Record, encode_record
+from tests.support.sessions.stored import unpack
 
 PARENT = b"p" * 32
 
@@ -53,3 +56,23 @@ def test_an_order_is_of_an_entry_by_its_place_and_the_digest_of_its_payload() ->
     assert not book.holds_undecided(order(2, 5, 3, b"third"))
     assert not book.holds_undecided(order(2, 6, 3, b"second"))
     assert not book.holds_undecided(order(1, 5, 3, b"second"))
+
+
+@pytest.mark.parametrize(
+    ("ranges", "kept"),
+    [
+        ([(0, 9), (0, 9), (0, 9)], [(0, 9)]),
+        ([(0, 7), (0, 9), (4, 9)], [(0, 9)]),
+        ([(0, 5), (8, 9), (4, 7), (4, 6)], [(8, 9), (4, 7), (0, 5)]),
+    ],
+    ids=["equal", "one lags", "each adds entries"],
+)
+def test_a_log_is_left_out_only_if_another_has_all_its_entries(ranges: list, kept: list) -> None:
+    logs = [Mock(base_index=base, last_index=last) for base, last in ranges]
+    assert [(log.base_index, log.last_index) for log in covering_logs(logs)] == kept
+
+
+@pytest.mark.slow
+def test_a_log_knows_its_last_entry_before_it_is_replayed(tmp_path: Path) -> None:
+    log = RecoveredLog(unpack("0.7-crashed", tmp_path), 0)
+    assert log.last_index == log.replay().state.applied_index > 0
