@@ -13,9 +13,10 @@ import math
 import os
 import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from enum import Enum
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
 
@@ -57,6 +58,7 @@ TABLES = {"cycles": "started_ns", "states": "taken_ns", "events": "time_ns", "or
 
 WRITER_MEMORY_MB = 128
 STATES_IN_MEMORY_MAX = 120
+STATES_PER_READ: Final = 256
 
 WAL, HALF = ".wal", ".half"
 """Suffixes of DuckDB's write-ahead log, and of the temporary copy of the recording's newer half."""
@@ -128,6 +130,22 @@ class Moment:
     cycles: tuple[CycleRecord, ...] = ()
     events: tuple[EventRow, ...] = ()
     orders: tuple[OrderRow, ...] = ()
+
+
+class StateNotes(msgspec.Struct, frozen=True):
+    """The fields of a stored state that qualify a measurement. Decoding only these is several times faster."""
+
+    captions: tuple[str, ...] = ()
+    trading: str = "active"
+
+
+def read_state_notes(database: duckdb.DuckDBPyConnection, first_ns: int = 0) -> Iterator[tuple[int, StateNotes]]:
+    """Yield the Unix time and the notes of each state from `first_ns` on, in the order of their recording."""
+    decoder = msgspec.msgpack.Decoder(StateNotes)
+    database.execute("SELECT taken_ns, state FROM states WHERE taken_ns >= ?", (first_ns,))
+    while rows := database.fetchmany(STATES_PER_READ):
+        for taken_ns, packed in rows:
+            yield taken_ns, decoder.decode(packed)
 
 
 class SessionRecording:
@@ -412,12 +430,10 @@ class SessionRecording:
 
     def captions(self, since_ns: int) -> list[tuple[int, tuple[str, ...]]]:
         """Return (Unix ns, captions) for each recorded state, starting with the state in effect at `since_ns`."""
-        found = self._db.execute(
-            "SELECT taken_ns, state FROM states WHERE taken_ns >="
-            " coalesce((SELECT max(taken_ns) FROM states WHERE taken_ns <= ?), 0) ORDER BY taken_ns",
-            (since_ns,),
-        ).fetchall()
-        return [(int(taken_ns), tuple(map(mask_text, msgpack.unpackb(state)["captions"]))) for taken_ns, state in found]
+        first_ns = self._one("SELECT coalesce(max(taken_ns), 0) FROM states WHERE taken_ns <= ?", since_ns)
+        found = [(taken_ns, state.captions) for taken_ns, state in read_state_notes(self._db, first_ns)]
+        masked = {captions: tuple(map(mask_text, captions)) for captions in {captions for _, captions in found}}
+        return [(taken_ns, masked[captions]) for taken_ns, captions in sorted(found, key=itemgetter(0))]
 
     def toggle_changes(self) -> list[tuple[int, Toggles, Toggles]]:
         """Return (Unix ns, old, new) for each toggle change. The time is the end of the first cycle after it."""

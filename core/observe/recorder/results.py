@@ -18,18 +18,12 @@ from core.observe.analysis.results.change import CYCLES_KEPT, WARM_UP_CYCLES
 from core.observe.analysis.results.log import ResultLog, disturbances_of
 from core.observe.analysis.results.table import former_cycles
 from core.observe.recorder.cycle_table import cycles_of
-from core.observe.recorder.recording import RecordingError, SessionRecording
+from core.observe.recorder.recording import RecordingError, SessionRecording, read_state_notes
 
 NEAR_CYCLES: Final = CYCLES_KEPT + WARM_UP_CYCLES
 CYCLES_PER_READ: Final = 2_000
-STATES_PER_READ: Final = 256
 _RUN_COLUMNS: Final = ("toggles", "condition", "leader", "numpy_kernels")
 """The columns whose change ends a run. A program's recording, or that of an earlier release, lacks some."""
-
-
-class _State(msgspec.Struct):
-    captions: tuple[str, ...] = ()
-    trading: str = "active"
 
 
 class _Disturbances:
@@ -38,18 +32,17 @@ class _Disturbances:
     def __init__(self, database: duckdb.DuckDBPyConnection) -> None:
         self.changes_ns: list[int] = []
         self._values: list[tuple[str, ...]] = [()]
-        decoder = msgspec.msgpack.Decoder(_State)
         previous_ns = 0
-        database.execute("SELECT taken_ns, state FROM states")
-        while rows := database.fetchmany(STATES_PER_READ):
-            for taken_ns, packed in rows:
-                state = decoder.decode(packed)
-                found = disturbances_of(state.captions, state.trading)
+        previous = None
+        for taken_ns, notes in read_state_notes(database):
+            if notes != previous:
+                found = disturbances_of(notes.captions, notes.trading)
                 if found != self._values[-1]:
                     has_ended = len(found) < len(self._values[-1])
                     self.changes_ns.append(taken_ns if has_ended else previous_ns)
                     self._values.append(found)
-                previous_ns = taken_ns
+            previous_ns = taken_ns
+            previous = notes
 
     def during(self, record: CycleRecord) -> tuple[str, ...]:
         return self._values[bisect_right(self.changes_ns, record.started_ns)]
