@@ -15,7 +15,6 @@ from core.model.text.formats import format_amount
 from core.observe.ledger.bot_results import BotResults
 from core.observe.ledger.chain import read_ledger
 from core.observe.ledger.profit import EquityCurve, equity_curve
-from core.observe.ledger.records import SessionRecord
 from core.observe.ledger.totals import Ledger
 from core.observe.recorder.recording import RecordingError
 from core.observe.report.layout import ReportTable, Section
@@ -36,6 +35,7 @@ class Trading:
     """The session's own curve; None if it has not traded."""
     bot: BotResults | None = None
     sections: tuple[Section, ...] = ()
+    """The trading page; empty for the built-in agents."""
     problem: str = ""
     """Why there is no ledger, and hence no `bot` or `sections`."""
 
@@ -45,21 +45,21 @@ def read_trading(session: Session, last_step: int | None) -> Trading:
         ledger = read_ledger(session, last_step)
     except _UNAVAILABLE as error:
         return Trading(earned=_earned(session, None), problem=str(error))
-    # Reading a record replays the nodes' logs. That of a bot's only session serves for both.
-    earned = _earned(session, ledger.records[0] if len(ledger.records) == 1 else None)
-    sections = ledger_sections(ledger, earned, _what_traded(session.settings()))
+    earned = _earned(session, ledger if len(ledger.records) == 1 else None)
+    settings = session.settings()
+    sections = ledger_sections(ledger, earned, _what_traded(settings)) if settings.strategy else ()
     return Trading(earned=earned, bot=BotResults.of(ledger), sections=sections)
 
 
-def _earned(session: Session, record: SessionRecord | None) -> EquityCurve | None:
+def _earned(session: Session, ledger: Ledger | None) -> EquityCurve | None:
     try:
-        return equity_curve(session, record)
+        return equity_curve(session, ledger)
     except _UNAVAILABLE:  # The bot's earlier sessions may have traded nevertheless.
         return None
 
 
 def _what_traded(settings: Settings) -> str:
-    names = ", ".join(source.name for source in strategy_sources(settings.strategy)) or "The built-in agents"
+    names = ", ".join(source.name for source in strategy_sources(settings.strategy))
     market = settings.market or f"the recorded prices {Path(settings.data).name}"
     return f"{names} on {market}, {'at an outside venue' if settings.venue_address else 'with simulated fills'}."
 

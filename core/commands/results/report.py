@@ -56,7 +56,7 @@ def add_report_command(commands: Commands) -> None:
 
 
 def _report(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.results.ledger_page import read_trading
+    from core.commands.results.ledger_page import Trading, read_trading
     from core.commands.results.pnl import trading_parts
     from core.observe.report.document import document_of, document_without_timing
     from core.observe.report.evidence import TooFewCyclesError, read_evidence
@@ -71,15 +71,18 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     toggles = toggles_of(arguments.toggles)
     days = parse_days(arguments.days)
     is_traders = bool(session.settings().strategy)
-    with gathered(session, (*trading_parts(session), Part.RECORDING), console, local=arguments.local) as found:
+    # The built-in agents fill several orders per cycle, so their ledger soon costs more than the rest of the report.
+    needs_ledger = is_traders or arguments.json is not None
+    parts = trading_parts(session) if needs_ledger else ()
+    with gathered(session, (*parts, Part.RECORDING), console, local=arguments.local) as found:
         found.warn(console)
-        trading = read_trading(found.session, found.last_step)
+        trading = read_trading(found.session, found.last_step) if needs_ledger else Trading()
         if is_traders and trading.problem:
             remarks(console).print(Text(plain(f"the report has no trading result: {trading.problem}"), "yellow"))
         try:
             evidence = read_evidence(found.session, toggles)
         except TooFewCyclesError as error:
-            if not (is_traders and trading.sections) or toggles is not None:
+            if not trading.sections or toggles is not None:
                 raise
             name = session.directory.name
             values = {"session": name, **trading_fields(trading.earned, trading.bot)}

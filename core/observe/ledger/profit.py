@@ -20,7 +20,7 @@ from core.session.store import Session, SessionError
 from core.session.store.market import market_spec
 
 if TYPE_CHECKING:
-    from core.observe.ledger.records import SessionRecord
+    from core.observe.ledger.totals import Ledger
 
 STEPS_MIN = 30
 SEED = 1
@@ -87,10 +87,10 @@ class EquityCurve:
         return float((self.exposure > 0.0).mean())
 
 
-def equity_curve(session: Session, record: SessionRecord | None = None) -> EquityCurve:
+def equity_curve(session: Session, ledger: Ledger | None = None) -> EquityCurve:
     """Compute the equity curve of one session, without its transfers. Raises SessionError if nothing was traded.
 
-    `record` is the session's record without inherited positions, if the caller has read it.
+    `ledger` saves reading the trades again. It must hold no other session.
     """
     # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
     from core.observe.ledger.totals import Ledger, rows_of
@@ -98,9 +98,9 @@ def equity_curve(session: Session, record: SessionRecord | None = None) -> Equit
     from core.session.genesis import starting_portfolio
     from core.session.store.takeover import read_opening
 
-    if record is None:
-        record = read_record(session, {})
-    ledger = Ledger([record])
+    if ledger is None:
+        ledger = Ledger([read_record(session, {})])
+    (record,) = ledger.records
     history = ledger.history
     fills = ledger.fills
     rows = rows_of(fills, record.closes)

@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Final
 
 from core.model.node_status import strategy_faults, strategy_warnings
-from core.model.text.formats import ZONE, TimeForm, format_time
+from core.model.records import SwarmSnapshot
+from core.model.text.formats import ZONE, TimeForm, format_amount, format_time
 from core.model.text.plain_text import plain
 from core.model.toggles import listed
 from core.model.trade_changes import INCOMPLETE, ChangeCount
@@ -19,7 +20,7 @@ from core.observe.client.hangs.description import hang_summary
 from core.observe.report.details.cycle import cycle_sections, measured_under
 from core.observe.report.details.demonstration import demonstration_sections
 from core.observe.report.details.keys import key_details
-from core.observe.report.layout import Block, Document, Paragraph, ReportTable, Section
+from core.observe.report.layout import Block, Document, Note, Paragraph, ReportTable, Section, Tiles
 from core.observe.report.page.bottleneck import opening_section
 from core.observe.report.page.keys import keys_section, table_to_draw
 from core.observe.report.page.notes import notes_sections
@@ -35,7 +36,7 @@ def document_of(
 ) -> Document:
     """Lay out a report. `functions` is the section on a profile, if one was taken.
 
-    `ledger` is the trading page. It comes first if a user's strategy traded, and is folded in the demonstration.
+    `ledger` is the trading page, which comes first if a user's strategy traded.
     """
     evidence = report.evidence
     loop = evidence.end.loop
@@ -45,15 +46,14 @@ def document_of(
     notes = notes_sections((*_notes(report), *main_cause(slow)))
     details = [key_details(report, table), *cycle_sections(report), slow_causes_section(slow, evidence.end.hangs)]
     changes = changes_section(evidence.changes, is_complete=evidence.are_changes_complete)
-    if ledger and evidence.settings.strategy:
+    if ledger:
         title = TRADING_TITLE
         page = (*ledger, *notes, replace(opening, title=TIMING_TITLE))
         details = [changes, *findings, *details]
     else:
         title = TIMING_TITLE
         page = (opening, *findings, *notes)
-        earned = tuple(block for section in ledger if not section.is_folded for block in section.blocks)
-        details += [Section("What it earned", earned), changes]
+        details += [_recorded_totals(evidence.final), changes]
     if not evidence.settings.strategy:
         details += demonstration_sections(report)
     details.append(measured_under(report))
@@ -82,6 +82,21 @@ def _notes(report: Report) -> list[str]:
     if artificial := [each for each in captions if is_injected(each) or CaptionKind.of(each) is CaptionKind.LINK]:
         notes.append(f"Measured with {listed(artificial)}.")
     return notes
+
+
+def _recorded_totals(final: SwarmSnapshot) -> Section:
+    """Lay out the account as it was last recorded. Unlike the ledger, this takes no longer with more fills."""
+    remark = Paragraph("`tradetui pnl` has the final profit and the trades.")
+    results = final.results
+    if results is None:
+        return Section("What it earned", (remark,))
+    tiles = [("equity", format_amount(final.equity))]
+    if results.is_drawdown_exact:
+        tiles.append(("largest drawdown", f"{results.drawdown_fraction:.2%}"))
+    tiles.append(("fees", format_amount(results.fees, final.equity)))
+    tiles.append(("turnover", format_amount(results.turnover, final.equity)))
+    note = Note("This session's last recorded totals, which may lack the fills of its last second.")
+    return Section("What it earned", (Tiles(tuple(tiles)), note, remark))
 
 
 def changes_section(changes: tuple[ChangeCount, ...], *, is_complete: bool = True) -> Section:

@@ -58,6 +58,8 @@ class Evidence:
     caption_history: CaptionHistory
     market: str
     end: SwarmSnapshot
+    final: SwarmSnapshot
+    """The last recorded state. Its totals include the last orders, but the nodes may have left it."""
     toggles: Toggles
     cycles: tuple[CycleRecord, ...]
     by_toggles: dict[Toggles, tuple[CycleRecord, ...]]
@@ -180,6 +182,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         caption_history=history,
         market=end.market,
         end=replace(end, hangs=last.hangs),  # a hang that never ended comes after the last cycle
+        final=last,
         toggles=chosen,
         cycles=cycles,
         by_toggles=groups,

@@ -7,12 +7,13 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from rich.console import Console
 
 from core.commands.results.ledger_page import read_trading
 from core.model.node_status import StrategyStatus
 from core.model.orders.ends import LATE_VETO_REASONS, NEVER_COMMITTED
 from core.model.proposals import Veto
-from core.model.records import OrderState
+from core.model.records import OrderState, ResultsRow
 from core.model.toggles import BASELINE
 from core.model.trade_changes import ChangeCount
 from core.observe.ledger.profit import equity_curve
@@ -28,23 +29,42 @@ from tests.support.paths import RELEASED
 from tests.support.recorded.sitting import load
 from tests.support.sessions.pnl import pnl_text
 from tests.support.sessions.recorded import recorded_session
+from tui.cli.commands import build_parser
 
 
 @pytest.mark.slow
 def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path):
-    with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
+    with tarfile.open(RELEASED / "0.2-strategy.tar.xz") as archive:
         archive.extractall(tmp_path / "traded", filter="data")
     session = Session(tmp_path / "traded")
+    recording_file(session).unlink(missing_ok=True)
     SessionRecording(recording_file(session)).close()
     earned = equity_curve(session)
     report = make_report(read_evidence(recorded_session(tmp_path / "timed")), {})
     text = to_markdown(document_of(report, ledger=read_trading(session, None).sections))
-    assert text.index("\n---\n") < text.index("## What it earned"), "the demonstration's ledger is folded"
     assert f"valued at the close of step {earned.steps[-2]:,}" in text
     # Without a recorded cycle the curve ends at the last order, too.
     out = pnl_text(session)
     assert f"valued at the close of step {earned.steps[-2]:,}" in out
     assert "leave out any later steps, because the recording holds no cycle" in out
+
+
+@pytest.mark.slow
+def test_the_demonstration_s_page_takes_its_totals_from_the_recording_and_reads_no_ledger(tmp_path, monkeypatch):
+    session = recorded_session(tmp_path / "session")
+    sitting = load()[0]
+    results = ResultsRow(12.5, 3_456.0, 78.0, 0.0912, 0, 0, is_drawdown_exact=True)
+    with closing(SessionRecording(recording_file(session))) as recording:
+        after_ns = recording.span_ns()[1] + 10**9
+        recording.append([Moment(replace(sitting, taken_ns=after_ns, equity=9_876.5, results=results))])
+    monkeypatch.delattr("core.commands.results.ledger_page.read_ledger")
+    page = tmp_path / "report.md"
+    arguments = build_parser().parse_args(["report", str(session.directory), "--md", str(page)])
+    assert arguments.run(arguments, Console()) == 0
+    folded = page.read_text(encoding="utf-8").partition("\n---\n")[2]
+    for text in ("equity: **9,876.50**", "drawdown: **9.12%**", "fees: **12.50**", "turnover: **3,456.00**"):
+        assert text in folded
+    assert "`tradetui pnl` has the final profit" in folded
 
 
 @pytest.mark.slow

@@ -7,6 +7,8 @@ from pathlib import Path
 from typing import cast
 from unittest.mock import Mock
 
+import pytest
+
 from core.model.orders import OrderRequest, TimeInForce, client_order_id
 from core.model.state.machine import SwarmState
 from core.orders.accounting.node_book import NodeBook, RecoveredLog, _undecided, covering_logs
