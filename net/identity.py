@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 
@@ -319,9 +320,10 @@ class Roster:
         replace_file(path, text.encode(), mode=0o644)
 
 
-def prepare_key_parser() -> None:
-    """Parse a dummy key. OpenSSL sets itself up for the first key, in memory that later forks then share."""
+def prepare_openssl() -> None:
+    """Use dummy keys. OpenSSL sets itself up for its first key and cipher, in memory that later forks then share."""
     serialization.load_pem_private_key(_pem(bytes(32)), password=None)
+    AESGCM(bytes(16))
 
 
 def _pem(seed: bytes) -> bytes:
