@@ -40,7 +40,7 @@ from core.observe.recorder.signals_table import WaitingSteps
 from core.session.hosts.health import HEALTH
 from core.session.hosts.service import NOTES_MAX
 from core.session.hosts.systemd import journal
-from core.session.process.process_care import essential, give_way
+from core.session.process.process_care import essential, give_way, use_one_heap
 from core.session.process.waiting import is_set_within, wait_until
 from core.session.store import Session, SessionError
 from core.timing.rounds.model import MeasuredRounds
@@ -374,6 +374,7 @@ async def run_recorder_process(
 ) -> None:
     """Run a recorder until `stopping` is set. `mb_max` is the session's `recording_mb_max` unless it is given."""
     give_way()
+    use_one_heap()
     session = ForgivingSession(session.directory)
     settings, complain = session.settings(), functools.partial(_complain, session)
     changes = OrderChanges(ORDERS_WAITING_MAX)

@@ -188,6 +188,8 @@ class SessionRecording:
         # Without a limit, DuckDB keeps everything that it wrote in memory. Each further thread keeps some too.
         # A vacuum task would merge the new rows with the earlier ones, and so load and rewrite both at each checkpoint.
         config = {"memory_limit": f"{WRITER_MEMORY_MB} MB", "threads": "1", "max_vacuum_tasks": "0"} | STORED_FOR_ALL
+        # By default, its allocator returns freed memory to the system only in amounts above 128 MB.
+        config |= {"allocator_flush_threshold": "0 MB", "allocator_bulk_deallocation_flush_threshold": "0 MB"}
         return sql.connect(self.path, writes=[*map(self._beside, _HALF_FILES), *writes], config=config)
 
     def _refuse_views(self) -> None:

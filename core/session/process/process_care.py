@@ -19,6 +19,8 @@ from core.market.live.quiet_period import QUIET
 
 EXIT_STOPPED: Final = 79
 """Exit code of a process that an operator stopped with `tradetui stop`; a service manager must not restart it."""
+_ARENA_MAX: Final = -8
+"""Option of mallopt(3) that limits the number of heaps."""
 
 
 def essential(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -85,10 +87,8 @@ def tune_garbage_collection(thresholds: tuple[int, int, int] = SELDOM, *, collec
 COLLECT_INTERVAL_S: Final = 0.25
 """A longer interval makes each pause longer. With a shorter one, waking the process costs more than the collection."""
 GROWTH_CHECK_STEPS: Final = 40
-GROWTH_BLOCKS_MAX: Final = 50_000
-"""About 5 MB, which is the most that garbage in reference cycles can take."""
-LIVE_GROWTH_BLOCKS_MAX: Final = 20_000
-"""The limit on a live market, where garbage would gather for hours, and a collection fits between two closes."""
+GROWTH_BLOCKS_MAX: Final = 20_000
+"""About 2 MB, which is the most that garbage in reference cycles can take."""
 
 
 async def collect_in_small_steps() -> None:
@@ -102,8 +102,7 @@ async def collect_in_small_steps() -> None:
         for _ in range(GROWTH_CHECK_STEPS):
             await QUIET.sleep(COLLECT_INTERVAL_S)
             gc.collect(1)
-        growth_max = LIVE_GROWTH_BLOCKS_MAX if QUIET.is_following else GROWTH_BLOCKS_MAX
-        if sys.getallocatedblocks() > blocks + growth_max:
+        if sys.getallocatedblocks() > blocks + GROWTH_BLOCKS_MAX:
             gc.collect()
             blocks = sys.getallocatedblocks()
         release_free_memory()
@@ -113,6 +112,15 @@ def release_free_memory() -> None:
     """Return the free pages within the C heap to the system. glibc by itself returns only those at the heap's end."""
     if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
         trim(0)
+
+
+def use_one_heap() -> None:
+    """Make later threads allocate from the main C heap, because `release_free_memory` cannot shorten any other.
+
+    Threads then wait for each other to allocate, so this suits only a process that is in no hurry.
+    """
+    if set_option := getattr(ctypes.CDLL(None), "mallopt", None):
+        set_option(_ARENA_MAX, 1)
 
 
 async def release_free_memory_forever() -> None:
