@@ -127,6 +127,7 @@ class OrderJournal:
         if not self._db.execute("PRAGMA page_count").fetchone()[0]:
             self._db.execute(f"PRAGMA page_size = {PAGE_BYTES}")
         self._db.execute("PRAGMA journal_mode = WAL")
+        self._db.execute("PRAGMA cache_size = -512")  # KiB. The system caches the file too.
         self._db.execute(f"PRAGMA synchronous = {synchronous}")
         if self._db.execute("PRAGMA freelist_count").fetchone()[0] > FREE_PAGES_MAX:
             self._db.execute("VACUUM")

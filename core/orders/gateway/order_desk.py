@@ -345,8 +345,8 @@ class OrderDesk:
     def _remember(self, sender: int, names: list[str]) -> None:
         only_sender = frozenset((sender,))  # shared, because a set takes more memory than the rest of an order's entry
         for name in names:
-            earlier = self._asked_by.get(name)
-            self._asked_by[name] = only_sender if earlier is None else earlier | only_sender
+            earlier = self._asked_by.get(name, only_sender)
+            self._asked_by[name] = earlier if sender in earlier else earlier | only_sender
         while len(self._asked_by) > ORDERS_REMEMBERED:
             self._asked_by.popitem(last=False)
 

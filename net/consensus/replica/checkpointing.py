@@ -12,8 +12,8 @@ from net.consensus.replica.snapshot_transfer import CertifiedCheckpoint, Laggard
 from net.messages import CheckpointVote
 
 _OWN_CHECKPOINTS_KEPT = 4
-COVERED_KEPT_S = 120.0
-ENTRIES_KEPT_MIN = 512
+COVERED_KEPT_S = 30.0
+ENTRIES_KEPT_MIN = 128
 
 
 class Checkpointing:
