@@ -41,7 +41,7 @@ def document_of(
     evidence = report.evidence
     loop = evidence.end.loop
     table = table_to_draw(evidence.results, evidence.condition)
-    opening = opening_section(evidence.cycles, table, loop, around=evidence.requested_toggles)
+    opening = opening_section(evidence.cycles, table, evidence.end, around=evidence.requested_toggles)
     findings = (keys_section(table, loop), *(() if functions is None else (functions,)))
     notes = notes_sections((*_notes(report), *main_cause(slow)))
     details = [key_details(report, table), *cycle_sections(report), slow_causes_section(slow, evidence.end.hangs)]

@@ -6,16 +6,18 @@ from pathlib import Path
 from typing import Final
 
 from core.model.loop import Loop
-from core.model.records import SwarmSnapshot
+from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.text.formats import ZONE, TimeForm, format_time
 from core.model.text.plain_text import counted
-from core.model.toggles import from_dict, listed
+from core.model.toggles import Toggles, from_dict, listed
 from core.observe.analysis.results.table import Results
+from core.observe.analysis.rhythm import counted_cycles
 from core.observe.analysis.statistics import in_condition, under
 from core.observe.client.hangs.description import hang_summary
 from core.observe.client.profile.gathered import ProfileSummary, summary_of
 from core.observe.client.profile_snapshot import DIFF_FILE, TRACE_FILE
 from core.observe.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
+from core.observe.report.evidence import warmed_up
 from core.observe.report.layout import Document, Link, Paragraph, Section, to_html
 from core.observe.report.page.bottleneck import opening_section
 from core.observe.report.page.functions import functions_section, hot_functions
@@ -56,8 +58,7 @@ def finish_export(
     loop = snapshot.loop
     table = table_to_draw(results, snapshot.condition)
     toggles = snapshot.toggles if summary is None else from_dict(summary.toggles)
-    cycles = under(in_condition(snapshot.cycles, snapshot.condition), toggles, len(snapshot.cycles))
-    sections = [opening_section(cycles, table, loop), keys_section(table, loop)]
+    sections = [opening_section(_reported_cycles(snapshot, toggles), table, snapshot), keys_section(table, loop)]
     if profile is not None:
         page = HTML_FILE if (folder / HTML_FILE).exists() else f"b/{HTML_FILE}"
         sections.append(_functions(profile, summary, loop, Link("The whole call tree, by pyinstrument", page)))
@@ -72,6 +73,15 @@ def finish_export(
         sections=tuple(section for section in sections if section.blocks),
     )
     (folder / PAGE_FILE).write_text(to_html(document), encoding="utf-8")
+
+
+def _reported_cycles(snapshot: SwarmSnapshot, toggles: Toggles) -> list[CycleRecord]:
+    """Return the cycles under `toggles` that a report would count. Warm-up counts only while there are no others."""
+    if snapshot.program is not None:
+        return counted_cycles(snapshot.cycles, toggles, snapshot.program.counted_from_cycle)
+    limit = len(snapshot.cycles)
+    warm = under(in_condition(warmed_up(snapshot.cycles), snapshot.condition), toggles, limit)
+    return warm or under(in_condition(snapshot.cycles, snapshot.condition), toggles, limit)
 
 
 def stored_functions(session: Session, loop: Loop) -> Section | None:

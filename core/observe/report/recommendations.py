@@ -19,6 +19,7 @@ from core.observe.analysis.results.table import ResultTable
 from core.observe.analysis.what_if import amdahl
 from core.observe.report.evidence import Evidence
 from core.observe.report.optimisations import Measured, Optimisation, gain_words
+from core.observe.report.overload import overload_of
 from core.observe.report.periods import mixed_periods_text
 from core.observe.report.profile import Profile
 
@@ -154,6 +155,13 @@ def _snapshot_of(evidence: Evidence) -> SwarmSnapshot:
 
 def _about_the_data(evidence: Evidence, profile: Profile) -> Iterator[Recommendation]:
     summary = profile.summary
+    overload = overload_of(evidence.end)
+    if overload is not None and overload.is_prevailing:
+        yield Recommendation(
+            "Free a CPU and measure again before you tune a stage.",
+            f"half of the cycles or more ran on an {OVERLOAD_CAPTION}",
+            f"they waited {overload.waiting_share:.0%} of their time for a CPU",
+        )
     if mixed := mixed_periods_text(evidence.cycles):
         yield Recommendation(
             "Compare times only within a row of the table of results.",

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from math import isclose
 from statistics import fmean
 from typing import Final
 
 import numpy as np
 
 from core.model.loop import UNTIMED, Loop, SpanTree, short_names
-from core.model.records import CycleRecord
+from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.text.plain_text import byte_count, counted, duration, duration_change
 from core.model.toggles import BASELINE, Toggles
 from core.observe.analysis.experiments.fills import fill_time_text
@@ -21,7 +22,9 @@ from core.observe.analysis.results.ranking import rank_rows
 from core.observe.analysis.results.table import ResultRow, ResultTable
 from core.observe.analysis.stages import STAGES, Group, mean_stage_times_ms, plain_name
 from core.observe.analysis.statistics import span_table
+from core.observe.report.evidence import CYCLES_MIN
 from core.observe.report.layout import Block, Headline, Paragraph, Picture, ReportTable, Section, Tiles
+from core.observe.report.overload import overload_of
 from core.observe.report.page.pictures import Bar, Label, ranked_bars, stacked_bars
 from core.observe.report.periods import mixed_periods_text
 from core.observe.report.results.row_text import ResultWords, context_text
@@ -32,15 +35,18 @@ _PROGRAM_COLOURS: Final = ("consensus", "orders", "analysis", "extra")
 
 
 def opening_section(
-    cycles: Sequence[CycleRecord], table: ResultTable, loop: Loop, *, around: Toggles | None = None
+    cycles: Sequence[CycleRecord], table: ResultTable, snapshot: SwarmSnapshot, *, around: Toggles | None = None
 ) -> Section:
     """Return the opening for the largest clear gain in `table`, or else for `cycles`, which share one setting.
 
     If `around` is given, only a comparison with that setting counts.
     """
+    loop = snapshot.loop
     row = largest_gain(table, around)
+    overload = overload_warning(snapshot, None if row is None else row.gain)
     if row is None or row.gain is None:
-        return Section("", _one_setting(cycles, table, loop))
+        verdict, *figures = _one_setting(_cycles_of_row(cycles, table), table, loop)
+        return Section("", (verdict, *overload, *figures))
     picture = before_and_after(row, table, loop)
     words = ResultWords(table, loop)
     before = words.start(row)
@@ -51,7 +57,50 @@ def opening_section(
     largest = f"still {now}" if now == was else now
     start = "all optimisations off" if loop.is_swarm and row.reference == BASELINE else before
     sentence = f"That is with {start}. With {after}, the largest part is {largest}, at {now_share:.0%}."
-    return Section("", (headline, Paragraph(sentence), picture, _gain_tiles(row.gain, loop)))
+    return Section("", (headline, Paragraph(sentence), *overload, picture, _gain_tiles(row.gain, loop)))
+
+
+def overload_warning(snapshot: SwarmSnapshot, gain: Gain | None) -> tuple[Paragraph, ...]:
+    """Return the warning that follows the bottleneck, if one is due. `gain` may be older than the snapshot's cycles."""
+    if overload := overload_of(snapshot):
+        return (Paragraph(overload.sentence()),)
+    if gain is not None and gain.is_overloaded:
+        return (Paragraph("The machine was overloaded during this comparison, so times are inflated."),)
+    return ()
+
+
+def relation_to_row(cycles: Sequence[CycleRecord], table: ResultTable) -> str:
+    """Return a sentence that relates `cycles` to their setting's row in `table`; empty if they have none."""
+    row = _row_of(cycles, table)
+    if row is None or row.figures is None:
+        return ""
+    if _are_cycles_of(row.figures, cycles):
+        return f"They are those of row {row.number} of the keys."
+    return f"Row {row.number} of the keys has {duration(row.figures.cycle_ms)}: it counts only the cycles it compares."
+
+
+def _row_of(cycles: Sequence[CycleRecord], table: ResultTable) -> ResultRow | None:
+    """Return the first row that shows a time for the setting of `cycles`. A table of one row is not shown."""
+    if not cycles or len(table.rows) < 2:
+        return None
+    return next((row for row in table.rows if row.toggles == cycles[-1].toggles and row.figures is not None), None)
+
+
+def _are_cycles_of(figures: Figures, cycles: Sequence[CycleRecord]) -> bool:
+    return len(cycles) == figures.cycles and isclose(fmean(record.wall_ms for record in cycles), figures.cycle_ms)
+
+
+def _cycles_of_row(cycles: Sequence[CycleRecord], table: ResultTable) -> Sequence[CycleRecord]:
+    """Return those of `cycles` that their setting's row counts, so that both show one mean.
+
+    Return all of them if the row's cycles are too few for percentiles, or are not all among them.
+    """
+    row = _row_of(cycles, table)
+    figures = None if row is None else row.figures
+    if figures is None or figures.first_cycle is None or figures.last_cycle is None:
+        return cycles
+    shared = [record for record in cycles if figures.first_cycle <= record.cycle <= figures.last_cycle]
+    return shared if len(shared) >= CYCLES_MIN and _are_cycles_of(figures, shared) else cycles
 
 
 def largest_gain(table: ResultTable, around: Toggles | None = None) -> ResultRow | None:
@@ -132,9 +181,8 @@ def _one_setting(cycles: Sequence[CycleRecord], table: ResultTable, loop: Loop) 
     share = times_ms[span] / (fmean(record.wall_ms for record in cycles) or 1.0)
     headline = f"The bottleneck is {name}: {share:.0%} of the cycle."
     setting = f" with {loop.in_words(cycles[-1].toggles)}" if loop.keys else ""
-    caption = f"Mean of {counted(len(cycles), 'cycle')}{setting}{_under(table)}."
-    if mixed := mixed_periods_text(cycles):
-        caption += f" {mixed}"
+    footing = f"Mean of {counted(len(cycles), 'cycle')}{setting}{_under(table)}."
+    caption = " ".join(filter(None, (footing, relation_to_row(cycles, table), mixed_periods_text(cycles))))
     return Headline(headline), stage_picture(cycles, loop.spans, caption), cycle_tiles(cycles, loop)
 
 

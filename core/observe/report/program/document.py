@@ -22,7 +22,15 @@ from core.observe.client.slowdowns import slowdown_sentence, unclear_growth_note
 from core.observe.report.evidence import CYCLES_MIN
 from core.observe.report.experiment_words import effect_text, processor_words
 from core.observe.report.layout import Block, Document, Headline, Items, Paragraph, ReportTable, Section
-from core.observe.report.page.bottleneck import before_and_after, cycle_tiles, largest_gain, stage_picture
+from core.observe.report.overload import overload_of
+from core.observe.report.page.bottleneck import (
+    before_and_after,
+    cycle_tiles,
+    largest_gain,
+    overload_warning,
+    relation_to_row,
+    stage_picture,
+)
 from core.observe.report.page.functions import HotFunction, functions_section
 from core.observe.report.page.history import history_picture
 from core.observe.report.page.keys import keys_section, result_tables, table_to_draw
@@ -38,12 +46,14 @@ def document_of(report: ProgramReport, slow: SlowCauses | None = None) -> Docume
     program = report.run.program
     table = table_to_draw(report.results, Condition.NONE)
     headline, notes = _findings(report)
-    stages = stage_picture(report.cycles, report.table.tree, f"Mean own time; {_footing(report)}.")
+    caption = f"Mean own time; {_footing(report)}. {relation_to_row(report.cycles, table)}"
+    stages = stage_picture(report.cycles, report.table.tree, caption.strip())
     gain = largest_gain(table)
+    overload = overload_warning(report.run.end, None if gain is None else gain.gain)
     comparison = () if gain is None else (before_and_after(gain, table, program.loop),)
     keys = keys_section(table, program.loop)
     page = (
-        Section("", (Headline(headline), stages, cycle_tiles(report.cycles, program.loop))),
+        Section("", (Headline(headline), *overload, stages, cycle_tiles(report.cycles, program.loop))),
         replace(keys, blocks=(*keys.blocks, *comparison)),
         _top_lines(report),
         *notes_sections((*notes, *main_cause(slow))),
@@ -96,7 +106,8 @@ def _findings(report: ProgramReport) -> tuple[str, list[str]]:
         items.append(report.run.program.untimed_note)
     if report.heavy is not None:
         items.append(f"One cycle in {report.heavy.period:,} is heavy; those take {report.heavy.share:.0%} of the time.")
-    if top.name != UNTIMED:
+    overload = overload_of(report.run.end)
+    if top.name != UNTIMED and (overload is None or not overload.is_prevailing):
         gain = report.gain_if_halved(top)
         overlaps = "The largest stage overlaps others, so its share does not show what speeding it up would gain."
         items.append(
