@@ -327,7 +327,7 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
 
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
-        f"{in_words(before.toggles)}; median exclusive time per cycle; ratio: before ÷ after, above 1 is"
+        f"{in_words(before.toggles)}; median own time per cycle; ratio: before ÷ after, above 1 is"
         " faster, as in experiments; spans absent from most cycles show means and their difference;"
         f" {RANGE_NOTE}"
     )

@@ -91,11 +91,10 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
                 document, values.copy, f"only the trading result of {name}: too few cycles", arguments, console
             )
         slow = read_slow_causes(found.session, condition=evidence.condition)
-    report = make_report(evidence, days, trading.earned, trading.bot)
+    functions = stored_functions(session, evidence.end.loop)
+    report = make_report(evidence, days, trading.earned, trading.bot, has_samples=functions is not None)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
-    document = document_of(
-        report, slow, functions=stored_functions(session, evidence.end.loop), ledger=trading.sections
-    )
+    document = document_of(report, slow, functions=functions, ledger=trading.sections)
     return _write(document, lambda: to_dict(report) | _slow_field(slow), about, arguments, console)
 
 

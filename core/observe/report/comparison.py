@@ -435,7 +435,7 @@ def _of_program(session: Session) -> dict[Toggles, ProfileSeries]:
     if not found:
         raise SessionError(
             f"cannot compare {name}: it needs {SPANS_CYCLES_MIN} timed cycles with the same switches after its stages "
-            "were found; let the program run longer"
+            "were found; record a longer run"
         )
     return found
 

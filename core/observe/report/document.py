@@ -16,7 +16,7 @@ from core.model.trade_changes import INCOMPLETE, ChangeCount
 from core.observe.analysis.captions import CaptionKind, is_injected
 from core.observe.analysis.statistics import in_condition
 from core.observe.client.fits import fit_summary
-from core.observe.client.hangs.description import hang_summary
+from core.observe.client.hangs.description import hang_notes
 from core.observe.report.details.cycle import cycle_sections, measured_under
 from core.observe.report.details.demonstration import demonstration_sections
 from core.observe.report.details.keys import key_details
@@ -75,7 +75,7 @@ def _notes(report: Report) -> list[str]:
     """Return what a reader of the page alone must not miss."""
     evidence = report.evidence
     nodes = evidence.end.nodes
-    notes = hang_summary(evidence.end.hangs)
+    notes = hang_notes(evidence.end.hangs, evidence.final.traced)
     notes += [f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes))]
     notes += [f"Your strategy at the end: {text}" for text in fit_summary(evidence.end, with_unreachable=True)]
     captions = evidence.caption_history.told(in_condition(evidence.end.cycles, evidence.condition))

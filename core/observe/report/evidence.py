@@ -168,7 +168,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         raise TooFewCyclesError(
             session.directory.name,
             f"it has {len(cycles)} cycles with {in_words(chosen)}, "
-            f"a report needs {CYCLES_MIN} or more; let the swarm run longer (usable cycles, after warm-up and with "
+            f"a report needs {CYCLES_MIN} or more; record a longer session (usable cycles, after warm-up and with "
             f"all kernels compiled: {ran or 'none'}){hangs}",
         )
     history = CaptionHistory(np.array(times, np.int64), captions)

@@ -10,17 +10,18 @@ from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.text.formats import ZONE, TimeForm, format_time
 from core.model.text.plain_text import counted
 from core.model.toggles import Toggles, from_dict, listed
+from core.observe.analysis.captions import CaptionKind
 from core.observe.analysis.results.table import Results
 from core.observe.analysis.rhythm import counted_cycles
 from core.observe.analysis.statistics import in_condition, under
-from core.observe.client.hangs.description import hang_summary
+from core.observe.client.hangs.description import hang_notes
 from core.observe.client.profile.gathered import ProfileSummary, summary_of
 from core.observe.client.profile_snapshot import DIFF_FILE, TRACE_FILE
 from core.observe.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
 from core.observe.report.evidence import warmed_up
 from core.observe.report.layout import Document, Link, Paragraph, Section, to_html
 from core.observe.report.page.bottleneck import opening_section
-from core.observe.report.page.functions import functions_section, hot_functions
+from core.observe.report.page.functions import functions_section, hot_functions, waits_text
 from core.observe.report.page.keys import keys_section, result_tables, table_to_draw
 from core.observe.report.page.notes import notes_sections
 from core.observe.report.results.document import write_results
@@ -106,13 +107,16 @@ def _functions(profile: FlameFrame, summary: ProfileSummary | None, loop: Loop, 
     outside = 1.0 - sum(each.share for each in functions)
     if outside >= 0.1:  # enough to explain why the functions' shares are small
         caption += f" Waits and unsampled time take {outside:.0%}."
-    return functions_section(functions, caption, link)
+    return functions_section(functions, caption, link, waits=waits_text(profile))
 
 
 def _notes(snapshot: SwarmSnapshot, summary: ProfileSummary | None) -> list[str]:
-    notes = hang_summary(snapshot.hangs)
+    notes = hang_notes(snapshot.hangs, snapshot.traced)
     if summary is not None:
         notes += [f"{warning}." for warning in summary.warnings()]
-    if snapshot.captions:
-        notes.append(f"At the time of the export: {listed(snapshot.captions)}.")
+    lasting = [each for each in snapshot.captions if CaptionKind.of(each) in (CaptionKind.SETTING, CaptionKind.LINK)]
+    if lasting:
+        notes.append(f"Measured with {listed(lasting)}.")
+    if passing := [each for each in snapshot.captions if each not in lasting]:
+        notes.append(f"The last cycles ran with {listed(passing)}.")
     return notes

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from core.model.conditions import Condition
+from core.model.loop import UNTIMED
 from core.model.records import SwarmSnapshot
 from core.model.toggles import pressed
 from core.observe.analysis.adviser import FILL_GAIN_MIN, GAIN_MIN, Goal, Suggestion, advise, estimate_gains, untried
@@ -16,6 +17,7 @@ from core.observe.analysis.overload import OVERLOAD_CAPTION
 from core.observe.analysis.results.change import SAME_LOAD_RATIO, Context
 from core.observe.analysis.results.measures import Gain
 from core.observe.analysis.results.table import ResultTable
+from core.observe.analysis.stages import MATCHING, plain_name
 from core.observe.analysis.what_if import amdahl
 from core.observe.report.evidence import Evidence
 from core.observe.report.optimisations import Measured, Optimisation, gain_words
@@ -54,31 +56,33 @@ class GpuVerdict:
 
 
 def gpu_verdict(profile: Profile) -> GpuVerdict:
-    """Recommend a GPU only if QUIC takes under 10 % of the cycle and the `GPU_CANDIDATES` take 10 % or more."""
+    """Recommend a GPU only if consensus takes under 10 % of the cycle and the `GPU_CANDIDATES` take 10 % or more."""
     share = sum(profile.share(name) for name in GPU_CANDIDATES)
     limit = amdahl(share, GPU_SPEEDUP)
     quic = profile.quic.share
+    candidates = f"{plain_name(MATCHING.span)} and risk are {share:.1%}"
     reasons = []
     if quic >= LEAVE_BELOW:
-        reasons.append(f"QUIC is {quic:.1%} of the cycle, and no GPU speeds it up")
+        reasons.append(f"consensus is {quic:.1%} of the cycle, and no GPU speeds it up")
     if share < LEAVE_BELOW:
-        reasons.append(f"pattern matching and risk are {share:.1%}")
+        reasons.append(candidates)
     outcome = f"at {GPU_SPEEDUP:g} times their speed a cycle would be {limit:.2f} times as fast"
     if reasons:
         return GpuVerdict(False, f"Not warranted: {'; '.join(reasons)}; {outcome}.", share, limit)
-    return GpuVerdict(
-        True, f"Warranted: QUIC is {quic:.1%}, pattern matching and risk are {share:.1%}; {outcome}.", share, limit
-    )
+    return GpuVerdict(True, f"Warranted: consensus is {quic:.1%}, {candidates}; {outcome}.", share, limit)
 
 
 def recommendations(
-    evidence: Evidence, profile: Profile, found: tuple[Optimisation, ...]
+    evidence: Evidence, profile: Profile, found: tuple[Optimisation, ...], *, has_samples: bool = False
 ) -> tuple[Recommendation, ...]:
-    """Apply all rules: first those about the data, then the key to try next, then about each toggle and span."""
+    """Apply all rules: first those about the data, then the key to try next, then about each toggle and span.
+
+    `has_samples` is true if the key `e` has already profiled the session.
+    """
     snapshot = _snapshot_of(evidence)
     advice = keys_to_try(evidence, profile, found)
     gains = estimate_gains(evidence.cycles, profile.table, snapshot)
-    results = list(_about_the_data(evidence, profile))
+    results = list(_about_the_data(evidence, profile, has_samples=has_samples))
     for index, each in enumerate(advice):
         opening = "Also try" if index else "Try next"
         results.append(
@@ -153,7 +157,7 @@ def _snapshot_of(evidence: Evidence) -> SwarmSnapshot:
     )
 
 
-def _about_the_data(evidence: Evidence, profile: Profile) -> Iterator[Recommendation]:
+def _about_the_data(evidence: Evidence, profile: Profile, *, has_samples: bool) -> Iterator[Recommendation]:
     summary = profile.summary
     overload = overload_of(evidence.end)
     if overload is not None and overload.is_prevailing:
@@ -170,16 +174,17 @@ def _about_the_data(evidence: Evidence, profile: Profile) -> Iterator[Recommenda
         )
     if summary.cycles < CYCLES_WANTED:
         yield Recommendation(
-            "Run longer before you decide anything.",
+            "Record a longer session before you decide anything.",
             f"fewer than {CYCLES_WANTED} cycles under one setting",
             f"{summary.cycles} cycles",
         )
     untimed = profile.table.untimed.exclusive_share
-    if untimed >= UNTIMED_MAX:
+    if untimed >= UNTIMED_MAX and not has_samples:
+        other = f"“{plain_name(UNTIMED)}”"
         yield Recommendation(
-            "Find out what takes the time outside all spans: export a profile of the leader (key e).",
-            f"untimed at {UNTIMED_MAX:.0%} or more",
-            f"{untimed:.1%} untimed",
+            f"Find out what takes the time in {other}: export a profile (key e).",
+            f"{other} at {UNTIMED_MAX:.0%} or more",
+            f"{untimed:.1%} of the cycle",
         )
     if summary.cycle_ms_p99 >= TAIL_MAX * summary.cycle_ms_p50:
         yield Recommendation(
@@ -236,8 +241,8 @@ def _about_another_toggle(
 def _about_spans(evidence: Evidence, profile: Profile) -> Iterator[Recommendation]:
     dtw = profile.share("pattern_matching_dtw")
     rule = f"DTW under {LEAVE_BELOW:.0%} of wall time: leave it"
-    if dtw < LEAVE_BELOW:
-        yield Recommendation("Leave pattern matching alone.", rule, f"{dtw:.1%}")
+    if 0.0 < dtw < LEAVE_BELOW:
+        yield Recommendation(f"Leave {plain_name(MATCHING.span)} alone.", rule, f"{dtw:.1%}")
     serialization = profile.share("quic_message_serialization")
     if serialization < 0.01:
         yield Recommendation(

@@ -60,10 +60,16 @@ class Report:
 
 
 def make_report(
-    evidence: Evidence, days: Mapping[str, float], earned: EquityCurve | None = None, bot: BotResults | None = None
+    evidence: Evidence,
+    days: Mapping[str, float],
+    earned: EquityCurve | None = None,
+    bot: BotResults | None = None,
+    *,
+    has_samples: bool = False,
 ) -> Report:
     """Compute a session's performance report.
-    `days` estimates the working days to implement each optimisation, by toggle key; it overrides the defaults."""
+    `days` estimates the working days to implement each optimisation, by toggle key; it overrides the defaults.
+    `has_samples` is true if the key `e` has profiled the session."""
     profile = make_profile(evidence)
     found = optimisations(evidence, profile, days)
     reference = reference_profile()
@@ -73,7 +79,7 @@ def make_report(
         profile=profile,
         optimisations=found,
         experiments=measured_contrasts(evidence),
-        recommendations=recommendations(evidence, profile, found),
+        recommendations=recommendations(evidence, profile, found, has_samples=has_samples),
         gpu=gpu_verdict(profile),
         compared=_compared(profile, reference),
         flaws=known_flaws(reference),

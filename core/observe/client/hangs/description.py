@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 from core.model.hangs import Hang, HangState, final_hangs
 from core.model.text.plain_text import age, duration, plain
-from core.model.traced_cycles import PROGRAM, CycleCause
+from core.model.traced_cycles import PROGRAM, CycleCause, TracedCycle
 from core.observe.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name
+from core.own_packages import NAMES as OWN_PACKAGES
 
 _OUTCOMES: Final = {
     HangState.ENDED: "hung for {age}, then continued",
@@ -28,12 +30,16 @@ UNEVEN_FACTOR: Final = 10.0
 """If some cycles take this many times the median, as in a loop that mostly polls, the median alone would mislead."""
 
 
-def hang_text(hang: Hang) -> str:
-    """Return a text such as `cycle 61 overdue, 5 s so far: computing in fit (bot, line 10); usually 1.20 ms`."""
+def hang_text(hang: Hang, *, with_internals: bool = True) -> str:
+    """Return a text such as `cycle 61 overdue, 5 s so far: computing in fit (bot, line 10); usually 1.20 ms`.
+
+    Without `with_internals`, places in tradetui's own code are left out.
+    """
     text = f"{hang_headline(hang)}: {'waiting for a pipe' if _is_pipe(hang) else _ACTIVITIES[hang.cause]}"
-    if hang.stack:
-        text += " in " + ", called by ".join(map(place_name, hang.stack[:2]))
-    else:
+    is_whole = with_internals or hang.process == PROGRAM
+    if places := [place for place in hang.stack[:2] if is_whole or place.partition(".")[0] not in OWN_PACKAGES]:
+        text += " in " + ", called by ".join(map(place_name, places))
+    elif is_whole:
         text += ", line unknown"
     if hang.cycle is not None and hang.process != PROGRAM:
         text += f", on {process_name(hang.process)}"
@@ -64,19 +70,36 @@ def hang_headline(hang: Hang) -> str:
     return f"{subject} {_predicate(hang).format(age=lasted)}"
 
 
-def hang_sentence(hang: Hang) -> str:
-    text = hang_text(hang)
+def hang_sentence(hang: Hang, *, with_internals: bool = True) -> str:
+    text = hang_text(hang, with_internals=with_internals)
     return f"{text[0].upper()}{text[1:]}."
 
 
-def hang_summary(hangs: Iterable[Hang]) -> list[str]:
+def hang_summary(hangs: Iterable[Hang], *, with_internals: bool = True) -> list[str]:
     """Return a result's sentences: one for each serious hang, and one for the longest of the others."""
     final = final_hangs(hangs)
-    sentences = [hang_sentence(each) for each in final if each.is_serious]
+    sentences = [hang_sentence(each, with_internals=with_internals) for each in final if each.is_serious]
     if brief := [each for each in final if not each.is_serious]:
         others = " The JSON result also lists shorter hangs." if len(brief) > 1 else ""
-        sentences.append(hang_sentence(max(brief, key=lambda each: each.ms)) + others)
+        longest = max(brief, key=lambda each: each.ms)
+        sentences.append(hang_sentence(longest, with_internals=with_internals) + others)
     return sentences
+
+
+def hang_notes(hangs: Iterable[Hang], traced: Iterable[TracedCycle] | None) -> list[str]:
+    """Return the sentences for a report's front page, with the causes that the cycles' traces found afterwards."""
+    traces = {each.cycle: each for each in traced or ()}
+    explained = (hang if hang.cycle is None else _explained(hang, traces.get(hang.cycle)) for hang in hangs)
+    return hang_summary(explained, with_internals=False)
+
+
+def _explained(hang: Hang, trace: TracedCycle | None) -> Hang:
+    """Fill in an unknown cause. While a cycle hangs, its process sees what it awaits, but not why that is late."""
+    is_unknown = hang.cause is CycleCause.UNKNOWN and not hang.is_on_pipe
+    if not is_unknown or trace is None or trace.verdict is None or trace.process != hang.process:
+        return hang
+    stack = hang.stack if trace.verdict.process == hang.process else ()
+    return replace(hang, cause=trace.verdict.cause, process=trace.verdict.process, stack=stack)
 
 
 def _is_pipe(hang: Hang) -> bool:

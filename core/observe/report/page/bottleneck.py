@@ -23,11 +23,11 @@ from core.observe.analysis.results.table import ResultRow, ResultTable
 from core.observe.analysis.stages import STAGES, Group, mean_stage_times_ms, plain_name
 from core.observe.analysis.statistics import span_table
 from core.observe.report.evidence import CYCLES_MIN
-from core.observe.report.layout import Block, Headline, Paragraph, Picture, ReportTable, Section, Tiles
+from core.observe.report.layout import Block, Headline, Note, Paragraph, Picture, ReportTable, Section, Tiles
 from core.observe.report.overload import overload_of
 from core.observe.report.page.pictures import Bar, Label, ranked_bars, stacked_bars
 from core.observe.report.periods import mixed_periods_text
-from core.observe.report.results.row_text import ResultWords, context_text
+from core.observe.report.results.row_text import LOWER_BOUND, ResultWords, context_text
 
 STAGES_SHOWN: Final = 9
 _PROGRAM_COLOURS: Final = ("consensus", "orders", "analysis", "extra")
@@ -57,7 +57,7 @@ def opening_section(
     largest = f"still {now}" if now == was else now
     start = "all optimisations off" if loop.is_swarm and row.reference == BASELINE else before
     sentence = f"That is with {start}. With {after}, the largest part is {largest}, at {now_share:.0%}."
-    return Section("", (headline, Paragraph(sentence), *overload, picture, _gain_tiles(row.gain, loop)))
+    return Section("", (headline, Paragraph(sentence), *overload, picture, *_with_legend(_gain_tiles(row.gain, loop))))
 
 
 def overload_warning(snapshot: SwarmSnapshot, gain: Gain | None) -> tuple[Paragraph, ...]:
@@ -183,7 +183,12 @@ def _one_setting(cycles: Sequence[CycleRecord], table: ResultTable, loop: Loop) 
     setting = f" with {loop.in_words(cycles[-1].toggles)}" if loop.keys else ""
     footing = f"Mean of {counted(len(cycles), 'cycle')}{setting}{_under(table)}."
     caption = " ".join(filter(None, (footing, relation_to_row(cycles, table), mixed_periods_text(cycles))))
-    return Headline(headline), stage_picture(cycles, loop.spans, caption), cycle_tiles(cycles, loop)
+    return Headline(headline), stage_picture(cycles, loop.spans, caption), *_with_legend(cycle_tiles(cycles, loop))
+
+
+def _with_legend(tiles: Tiles) -> tuple[Block, ...]:
+    has_lower_bound = any("≥" in value for _, value in tiles.figures)
+    return (tiles, Note(LOWER_BOUND)) if has_lower_bound else (tiles,)
 
 
 def _under(table: ResultTable) -> str:

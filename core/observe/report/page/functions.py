@@ -7,11 +7,15 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from core.observe.report.layout import Link, Picture, ReportTable, Section
+from core.model.toggles import listed
+from core.observe.report.layout import Link, Paragraph, Picture, ReportTable, Section
 from core.observe.report.page.pictures import Bar, Label, ranked_bars
 from core.timing.stacks import FlameFrame
 
 FUNCTIONS_SHOWN: Final = 3
+SHARE_MIN: Final = 0.01
+"""A smaller share is noise in a profile of a few cycles, and is not worth optimising."""
+_PROFILER_FRAME: Final = re.compile(r".+ (stack_sampler|thread_sampling)\.py:\d+|(ProcessSampler|_Slices)\..+")
 _SOURCE_FRAME: Final = re.compile(r"(.+) (\S+:\d+)")
 
 
@@ -23,7 +27,10 @@ class HotFunction(NamedTuple):
 
 
 def hot_functions(profile: FlameFrame) -> list[HotFunction]:
-    """Rank a profile's functions by their own time, which includes the built-ins that they call, but no waits."""
+    """Rank a profile's functions by their own time, which includes the built-ins that they call, but no waits.
+
+    The profiler's own functions are left out.
+    """
     times_us: Counter[tuple[str, str]] = Counter()
     for function, self_us in _own_times_us(profile, None):
         times_us[function] += self_us
@@ -33,19 +40,47 @@ def hot_functions(profile: FlameFrame) -> list[HotFunction]:
 def _own_times_us(frame: FlameFrame, caller: tuple[str, str] | None) -> Iterator[tuple[tuple[str, str], int]]:
     source = _SOURCE_FRAME.fullmatch(frame.name)
     function = (source[1], source[2]) if source else caller
-    is_wait = frame.name.startswith("[")
-    if function is not None and not is_wait:
+    if _PROFILER_FRAME.fullmatch(frame.name):
+        function = None
+    if function is not None and not _is_wait(frame):
         yield function, frame.self_us
     for callee in frame.below:
         yield from _own_times_us(callee, function)
 
 
-def functions_section(functions: Sequence[HotFunction], caption: str, link: Link | None = None) -> Section:
-    """Return the first of the ranked `functions`. `caption` says what their shares are shares of."""
-    shown = functions[:FUNCTIONS_SHOWN]
+def _is_wait(frame: FlameFrame) -> bool:
+    return frame.name.startswith("[")
+
+
+def _wait_times_us(frame: FlameFrame) -> Counter[str]:
+    times_us = Counter({frame.name.strip("[]"): frame.self_us} if _is_wait(frame) else {})
+    for callee in frame.below:
+        times_us.update(_wait_times_us(callee))
+    return times_us
+
+
+def waits_text(profile: FlameFrame) -> str:
+    """Return a sentence on a profile's largest parts that belong to no function; empty if there are none."""
+    largest = _wait_times_us(profile).most_common(FUNCTIONS_SHOWN)
+    shares = {name: us / profile.total_us for name, us in largest if us}
+    parts = [f"{name} ({share:.0%})" for name, share in shares.items() if share >= SHARE_MIN]
+    return f"Where the time went: {listed(parts)}." if parts else ""
+
+
+def functions_section(
+    functions: Sequence[HotFunction], caption: str, link: Link | None = None, *, waits: str = ""
+) -> Section:
+    """Return the first of the ranked `functions`. `caption` says what their shares are shares of.
+
+    If none of them matters, the section has the sentence `waits` instead.
+    """
+    shown = [each for each in functions[:FUNCTIONS_SHOWN] if each.share >= SHARE_MIN]
     links = () if link is None else (link,)
-    if not shown:
+    if not functions and not waits:
         return Section("Top functions", links)
+    if not shown:
+        text = f"No function takes {SHARE_MIN:.0%} of the sampled time. {waits}"
+        return Section("Top functions", (Paragraph(text.strip()), *links))
     bars = [
         Bar(label=Label(text=name, note=place), value=Label(text=f"{share:.1%}"), parts={"own": share})
         for name, place, share in shown

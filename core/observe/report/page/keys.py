@@ -9,10 +9,10 @@ from core.model.conditions import Condition
 from core.model.loop import Loop
 from core.observe.analysis.results.change import Context
 from core.observe.analysis.results.table import ResultRow, Results, ResultTable
-from core.observe.report.layout import Block, Headline, Items, Paragraph, Picture, ReportTable, Section
+from core.observe.report.layout import Block, Headline, Items, Note, Paragraph, Picture, ReportTable, Section
 from core.observe.report.page.pictures import GainMark, Label, gain_plot
 from core.observe.report.results.document import results_sections
-from core.observe.report.results.row_text import ResultWords, gain_text, harm_of, times_text
+from core.observe.report.results.row_text import LOWER_BOUND, ResultWords, gain_text, harm_of, times_text
 
 GAINS_SHOWN: Final = 10
 _NO_GAINS: Final = (
@@ -50,7 +50,7 @@ def keys_section(table: ResultTable, loop: Loop) -> Section:
     blocks: list[Block] = [Picture(gain_plot(marks), caption, markdown)]
     if verdict := words.headline():
         blocks.insert(0, Paragraph(verdict))
-    if warnings := tuple(words.warnings()):
+    if warnings := tuple(words.warnings(with_lower_bound=False)):
         blocks.append(Items(warnings))
     return Section(words.title, tuple(blocks))
 
@@ -58,9 +58,12 @@ def keys_section(table: ResultTable, loop: Loop) -> Section:
 def result_tables(results: Results, loop: Loop, drawn: ResultTable) -> list[Block]:
     """Return every table of results in full, for the folded part. The page has the verdict on `drawn` already."""
     blocks: list[Block] = []
+    words = ResultWords(drawn, loop)
     for section in results_sections(replace(results, omissions=()), loop):
-        if section.title == ResultWords(drawn, loop).title:
+        if section.title == words.title:
             blocks += [block for block in section.blocks if isinstance(block, ReportTable)]
+            if words.has_lower_bound:
+                blocks.append(Note(LOWER_BOUND))
         else:
             blocks += [Headline(f"{section.title}."), *section.blocks]
     return [*blocks, Items(results.omissions)] if blocks and results.omissions else blocks

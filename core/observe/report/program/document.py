@@ -17,7 +17,7 @@ from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.slow_cycles import sentence
 from core.observe.analysis.statistics import cycle_parts
 from core.observe.analysis.what_if import try_lines
-from core.observe.client.hangs.description import hang_sentence, hang_summary
+from core.observe.client.hangs.description import hang_notes, hang_sentence, hang_summary
 from core.observe.client.slowdowns import slowdown_sentence, unclear_growth_notes
 from core.observe.report.evidence import CYCLES_MIN
 from core.observe.report.experiment_words import effect_text, processor_words
@@ -94,12 +94,14 @@ def _footing(report: ProgramReport) -> str:
 def _findings(report: ProgramReport) -> tuple[str, list[str]]:
     """Return the report's headline, and the notes that qualify it."""
     top = report.ranking[0]
-    headline = f"{top.name} takes {top.exclusive_share:.0%} of the total time."
+    names = short_names(report.table.tree)
+    headline = f"{names[top.name]} takes {top.exclusive_share:.0%} of the total time."
     if top.name == UNTIMED:
         headline = f"No stage covers {top.exclusive_share:.0%} of the total time; name more stages with `--span`."
     items = list(report.run.program.warnings)
     if busiest := report.run.program.busiest_outside:
-        items.insert(0, f"That covers only the cycles. Outside them, {busiest[0]} takes {busiest[1]:.0%} of the run.")
+        name = names.get(busiest[0], busiest[0])
+        items.insert(0, f"That covers only the cycles. Outside them, {name} takes {busiest[1]:.0%} of the run.")
     items += [f"{slowdown_sentence(each)}." for each in report.run.program.slowdowns]
     items += unclear_growth_notes(report.run.program)
     if report.run.program.untimed_note:
@@ -123,7 +125,7 @@ def _findings(report: ProgramReport) -> tuple[str, list[str]]:
         hangs.remove(longest)
         items.insert(0, f"The other figures cover only the completed cycles: {headline}")
         headline = hang_sentence(longest)
-    return headline, items + hang_summary(hangs)
+    return headline, items + hang_notes(hangs, report.run.end.traced)
 
 
 def _top_lines(report: ProgramReport) -> Section:

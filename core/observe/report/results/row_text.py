@@ -21,6 +21,7 @@ from core.observe.report.toggle_names import option_name, setting_name, value_na
 TITLE: Final = "What each key did"
 FACTORIAL_NOTE: Final = "A factorial experiment averages each toggle's times over the others."
 UNKNOWN: Final = "–"
+LOWER_BOUND: Final = "≥ marks a lower bound: some orders expired or were overdue."
 
 
 def context_text(context: Context) -> str:
@@ -95,6 +96,11 @@ class ResultWords:
     @property
     def title(self) -> str:
         return TITLE if self.table.context == UNDISTURBED else f"{TITLE}, {context_text(self.table.context)}"
+
+    @property
+    def has_lower_bound(self) -> bool:
+        """Whether a row's time to the fill is marked with ≥."""
+        return any(row.figures and row.figures.orders and row.figures.orders.lost for row in self.table.rows)
 
     def name(self, toggles: Toggles) -> str:
         if self.loop.is_swarm:
@@ -195,7 +201,7 @@ class ResultWords:
         text = ", and ".join(clauses)
         return text[:1].upper() + text[1:]
 
-    def warnings(self, *, with_overload: bool = True) -> Iterator[str]:
+    def warnings(self, *, with_overload: bool = True, with_lower_bound: bool = True) -> Iterator[str]:
         rows = self.table.rows
         for row in rows:
             against = f" against row {row.reference_number}" if row.is_continuation else ""
@@ -210,7 +216,7 @@ class ResultWords:
             yield f"{_rows_text(overloaded)}: the machine was overloaded, so times are inflated."
         if compiling := [row for row in rows if row.figures is not None and row.figures.is_compiling]:
             yield f"{_rows_text(compiling)}: kernels were still being compiled, so times are rough."
-        if any(row.figures and row.figures.orders and row.figures.orders.lost for row in rows):
-            yield "≥ marks a lower bound: some orders expired or were overdue."
+        if with_lower_bound and self.has_lower_bound:
+            yield LOWER_BOUND
         if passed := self.table.passed_settings:
             yield f"Too brief to get a row: {passed} {'setting' if passed == 1 else 'settings'}."

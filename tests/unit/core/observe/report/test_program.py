@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from core.model.hangs import Hang
-from core.model.loop import Span, SpanTree
+from core.model.loop import Span, SpanTree, function_of
 from core.model.program import Slowdown
 from core.model.toggles import BASELINE, pressed
 from core.model.traced_cycles import PROGRAM, CycleCause
@@ -32,7 +32,7 @@ def test_the_report_ranks_a_rare_stage_first_and_keeps_names_as_text(tmp_path, c
     assert code == 0, error
 
     text, found = md.read_text(encoding="utf-8"), json.loads(values.read_text(encoding="utf-8"))
-    assert f"**{WMA} takes 65% of the total time.**" in text
+    assert f"**{function_of(WMA)} takes 65% of the total time.**" in text
     assert "One cycle in 12 is heavy" in text
     assert "thread, in fit, +2.4 s parallel" in text
     assert "no difference in 120 calls" in text
@@ -66,7 +66,7 @@ def test_a_hang_that_never_ended_is_the_headline(tmp_path, capsys, monkeypatch):
     said(capsys, monkeypatch, "report", session, f"--md={tmp_path / 'r.md'}")
     text = (tmp_path / "r.md").read_text(encoding="utf-8")
     assert "**Cycle 25 was still unfinished after 1 min 46 s" in text
-    assert f"only the completed cycles: {WMA} takes" in text
+    assert f"only the completed cycles: {function_of(WMA)} takes" in text
     assert "Left out: cycle 25" in text.partition("Why cycles were slow")[2]
 
 

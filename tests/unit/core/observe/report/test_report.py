@@ -404,7 +404,7 @@ def test_all_together_is_measured_by_key_9_from_any_profile(session, change):
 
 def test_each_recommendation_says_its_rule(report):
     rules = {each.text: each.rule for each in report.recommendations}
-    assert rules["Leave pattern matching alone."] == "DTW under 10% of wall time: leave it"
+    assert rules["Leave patterns (DTW) alone."] == "DTW under 10% of wall time: leave it"
     assert rules["Switch batching on (key b)."] == "measured, interval above 1"
     assert all(each.rule and each.evidence for each in report.recommendations)
     assert not report.gpu.warranted

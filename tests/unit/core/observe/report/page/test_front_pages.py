@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 from statistics import fmean
+from tempfile import mkdtemp
 
 import pytest
+from msgspec.structs import replace as replace_struct
 
+from core.model.hangs import Hang, HangState
+from core.model.spans import INDEX
 from core.model.text.plain_text import duration
 from core.model.toggles import BASELINE, OPTIMISED
+from core.model.traced_cycles import CycleCause
+from core.observe.analysis.experiments.fills import OrderTotals
 from core.observe.analysis.results.table import Results
 from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
@@ -16,12 +23,15 @@ from core.observe.report.export import PAGE_FILE, finish_export
 from core.observe.report.layout import Headline, Section, to_html
 from core.observe.report.overload import overload_of
 from core.observe.report.page.bottleneck import opening_section
+from core.observe.report.page.functions import functions_section, hot_functions, waits_text
 from core.observe.report.program import document as program_document
 from core.observe.report.program.findings import make_program_report
 from core.observe.report.report import make_report
+from core.timing.stacks import flame
 from tests.support.program import FakeProgram
 from tests.support.report_pages import must_be_one_page, words_of
 from tests.support.sessions.recorded import recorded_session
+from tests.support.sessions.traced import slow
 
 pytestmark = pytest.mark.slow
 
@@ -42,7 +52,8 @@ def front(page: str) -> str:
     return " ".join(words_of(page.partition("<details")[0]))
 
 
-def exported(folder, snapshot, results=None) -> str:
+def exported(parent, snapshot, results=None) -> str:
+    folder = Path(mkdtemp(dir=parent))
     finish_export(folder, snapshot, results or Results(), profile=None, summary=None, with_slow_cycles=False)
     return (folder / PAGE_FILE).read_text(encoding="utf-8")
 
@@ -105,3 +116,68 @@ def test_the_tile_has_the_mean_of_its_row_or_says_why_not(evidence):
 def test_an_export_leaves_out_the_same_warm_up_as_the_report(evidence, tmp_path):
     count = len(evidence.by_toggles[evidence.end.toggles])
     assert f"Mean of {count} cycles" in front(exported(tmp_path, evidence.end))
+
+
+def test_a_hang_has_the_cause_from_its_trace_and_only_the_users_places(evidence, tmp_path):
+    ours = "core.node.leader.coordination:Coordinator.commit:106"
+    hangs = (
+        Hang("node-1", 33, 0, 24e3, CycleCause.UNKNOWN, (ours,), 1400.0, HangState.ENDED),
+        Hang("node-1", 40, 0, 12e3, CycleCause.COMPUTING, ("mine:signal:7", ours), 1400.0, HangState.ENDED),
+    )
+    traced = (replace_struct(slow(33, 23e3, CycleCause.CPU_QUEUE, process="node-2"), process="node-1"),)
+    end = replace(evidence.end, hangs=hangs, traced=traced)
+    for text in map(front, swarm_pages(replace(evidence, end=end, final=end), tmp_path)):
+        assert "Cycle 33 hung for 24 s, then continued: waiting for a CPU, on node 2; usually 1.40 s." in text
+        assert "computing in signal (mine, line 7), on node 1" in text
+        assert "Coordinator" not in text
+
+
+def test_noise_and_the_profiler_are_not_top_functions():
+    folded = b"c;a a.py:1 5\nc;StackSampler.unsubscribe stack_sampler.py:114;len 95\nc;[waiting for a CPU] 900\n"
+    profile = flame(folded)
+    (paragraph,) = functions_section(hot_functions(profile), "", waits=waits_text(profile)).blocks
+    assert paragraph.text == "No function takes 1% of the sampled time. Where the time went: waiting for a CPU (90%)."
+    (picture,) = functions_section(hot_functions(flame(folded + b"c;b b.py:2 50\n")), "").blocks
+    assert [name for name, *_ in picture.table.rows] == ["b"]
+
+
+def advice(evidence, **options) -> str:
+    return " ".join(each.text for each in make_report(evidence, {}, **options).recommendations)
+
+
+def test_a_profile_is_advised_only_if_none_was_taken(evidence):
+    cycles = tuple(replace(each, wall_ms=2 * each.wall_ms, untimed_ms=each.wall_ms) for each in evidence.cycles)
+    evidence = replace(evidence, cycles=cycles)
+    assert "the time in “other”: export a profile" in advice(evidence)
+    assert "export a profile" not in advice(evidence, has_samples=True)
+
+
+def test_a_stage_that_never_ran_gets_no_advice(evidence):
+    def without_patterns(record):
+        own_ms = record.exclusive_ms.copy()
+        own_ms[[INDEX["pattern_matching_dtw"], INDEX["pattern_matching_dtw_single"]]] = 0.0
+        return replace(record, exclusive_ms=own_ms)
+
+    evidence = replace(evidence, toggles=BASELINE, cycles=evidence.by_toggles[BASELINE])
+    assert "Leave patterns (DTW) alone." in advice(evidence)
+    assert "patterns" not in advice(replace(evidence, cycles=tuple(map(without_patterns, evidence.cycles))))
+
+
+def test_a_lower_bound_is_explained_on_the_front_page_that_shows_it(evidence, tmp_path):
+    def with_lost_order(figures):
+        return replace(figures, orders=OrderTotals(orders=9, unfilled=0, expired=1, waiting=0, mean_ms=50.0))
+
+    table = evidence.results.present
+    first, row = table.rows
+    row = replace(row, gain=replace(row.gain, before=with_lost_order(row.gain.before)))
+    table = replace(table, rows=(replace(first, figures=with_lost_order(first.figures)), row))
+    for shown, has_bound in ((table, True), (unclear(table), False)):
+        results = replace(evidence.results, tables=(shown,))
+        for text in map(front, swarm_pages(replace(evidence, results=results), tmp_path)):
+            assert ("≥" in text.replace("≥ marks", "")) == has_bound
+            assert ("≥ marks a lower bound" in text) == has_bound
+
+
+def test_an_export_says_with_what_it_was_measured(program, tmp_path):
+    end = replace(program.run.end, captions=("an automatically chosen cycle",))
+    assert "Measured with an automatically chosen cycle." in front(exported(tmp_path, end))
