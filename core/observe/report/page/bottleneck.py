@@ -93,14 +93,15 @@ def _are_cycles_of(figures: Figures, cycles: Sequence[CycleRecord]) -> bool:
 def _cycles_of_row(cycles: Sequence[CycleRecord], table: ResultTable) -> Sequence[CycleRecord]:
     """Return those of `cycles` that their setting's row counts, so that both show one mean.
 
-    Return all of them if the row's cycles are too few for percentiles, or are not all among them.
+    Return all of them if the row's cycles are a small minority, or are not all among them.
     """
     row = _row_of(cycles, table)
     figures = None if row is None else row.figures
     if figures is None or figures.first_cycle is None or figures.last_cycle is None:
         return cycles
     shared = [record for record in cycles if figures.first_cycle <= record.cycle <= figures.last_cycle]
-    return shared if len(shared) >= CYCLES_MIN and _are_cycles_of(figures, shared) else cycles
+    is_enough = len(shared) >= min(CYCLES_MIN, len(cycles) / 2)
+    return shared if is_enough and _are_cycles_of(figures, shared) else cycles
 
 
 def largest_gain(table: ResultTable, around: Toggles | None = None) -> ResultRow | None:

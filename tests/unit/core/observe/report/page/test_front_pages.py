@@ -16,7 +16,8 @@ from core.model.text.plain_text import duration
 from core.model.toggles import BASELINE, OPTIMISED
 from core.model.traced_cycles import CycleCause
 from core.observe.analysis.experiments.fills import OrderTotals
-from core.observe.analysis.results.table import Results
+from core.observe.analysis.results.measures import Figures
+from core.observe.analysis.results.table import Results, ResultTable
 from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
 from core.observe.report.export import PAGE_FILE, finish_export
@@ -111,6 +112,15 @@ def test_the_tile_has_the_mean_of_its_row_or_says_why_not(evidence):
     *_, bars, tiles = opening_section(later, table, evidence.end).blocks
     assert dict(tiles.figures)["mean cycle"] == duration(fmean(each.wall_ms for each in later))
     assert f"Row {row.number} of the keys has {duration(row.figures.cycle_ms)}" in bars.caption
+
+
+@pytest.mark.parametrize(("counted", "shown"), [(19, 19), (5, 32)])
+def test_a_short_row_gives_the_tile_its_cycles_unless_they_are_a_small_minority(evidence, counted, shown):
+    cycles = evidence.by_toggles[OPTIMISED][:32]
+    first, row = unclear(evidence.results.present).rows
+    table = ResultTable(rows=(first, replace(row, figures=Figures.of(cycles[:counted], 1.0))))
+    *_, bars, _ = opening_section(cycles, table, evidence.end).blocks
+    assert bars.caption.startswith(f"Mean of {shown} cycles")
 
 
 def test_an_export_leaves_out_the_same_warm_up_as_the_report(evidence, tmp_path):
