@@ -57,7 +57,7 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
     program = (
         "import sys, atexit\n"
         f"atexit.register(lambda: print([name for name in {heavy} if name in sys.modules], file=sys.stderr))\n"
-        "sys.argv = ['tradetui', 'help', 'commands']\n"
+        "sys.argv = ['tradetui', 'help', 'commands', '--all']\n"
         "from tui.cli.commands import main\n"
         "main()\n"
     )
@@ -65,7 +65,7 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
     assert (ran.returncode, ran.stderr) == (0, "[]\n")
     places = [ran.stdout.index(f"\n{heading}:") for heading in GROUPS]
     assert places == sorted(places)
-    assert places[1] < ran.stdout.index("\n  verify ") < places[2]
+    assert places[2] < ran.stdout.index("\n  verify ") < places[3]
 
 
 @pytest.mark.parametrize(
