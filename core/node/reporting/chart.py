@@ -35,7 +35,8 @@ class ChartHistory(LogFollower):
         state = self._state
         step = max(state.decided_step.tolist())
         if step >= 0:
-            slot, closes = step % STEPS_MAX, self._results.closes
+            slot = step % STEPS_MAX
+            closes = self._results.closes
             equity = state.portfolio.equity(state.marks if closes is None else closes)
             self._steps[slot], self._equity[slot] = step, equity * state.spec.quantum
 
@@ -46,7 +47,8 @@ class ChartHistory(LogFollower):
             raise ValueError(f"cannot draw a chart: {symbol!r} is not traded in this session")
         if not 1 <= steps <= STEPS_MAX:
             raise ValueError(f"cannot chart {steps} steps: must be 1 to {STEPS_MAX}")
-        layout, step = self._data.layout, self._trader.step
+        layout = self._data.layout
+        step = self._trader.step
         last = layout.row_of(step)
         if self._awaits_first_bar(last):
             last -= 1

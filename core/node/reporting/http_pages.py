@@ -80,7 +80,8 @@ class ControlPages:
         return HttpAnswer(404, "text/plain", b"there are /status, /metrics and /events\n")
 
     def _metrics(self) -> str:
-        report, endpoint = self._reporter.report(()), self._endpoint
+        report = self._reporter.report(())
+        endpoint = self._endpoint
         metrics = _Metrics()
         metrics.add("tradetui_cycles_total", "counter", "Trading cycles done.", report.cycles_total)
         metrics.add("tradetui_decisions_total", "counter", "Decisions committed.", report.decisions_total)

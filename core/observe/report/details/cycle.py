@@ -116,7 +116,8 @@ def _never_zero(value: float, digits: int) -> str:
 
 
 def measured_under(report: Report) -> Section:
-    s, under = report.profile.summary, under_what(report.evidence)
+    s = report.profile.summary
+    under = under_what(report.evidence)
     under["cycle"] = (
         f"median {s.cycle_ms_p50:.2f} ms ({s.cycle_ms_p50_low:.2f}–{s.cycle_ms_p50_high:.2f}), mean"
         f" {s.cycle_ms_mean:.2f} ms, p95 {s.cycle_ms_p95:.2f} ms"

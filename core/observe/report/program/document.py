@@ -158,7 +158,8 @@ def _whole_run(report: ProgramReport) -> Section:
 
 
 def _stages(report: ProgramReport) -> Section:
-    names, ran = short_names(report.table.tree), {row.name: row.cycles_run for row in report.table.rows}
+    names = short_names(report.table.tree)
+    ran = {row.name: row.cycles_run for row in report.table.rows}
     rows = tuple(
         (
             names[stage.name],
@@ -190,7 +191,8 @@ def _stages(report: ProgramReport) -> Section:
 
 
 def _slowest(report: ProgramReport) -> Section:
-    names, items = short_names(report.table.tree), []
+    names = short_names(report.table.tree)
+    items = []
     explained = {each.cycle: sentence(each) for each in report.run.end.traced or () if each.verdict is not None}
     for record in report.slowest:
         shares = [(name, own_ms / record.wall_ms) for name, own_ms in cycle_parts(record)[:PARTS_SHOWN]]

@@ -76,7 +76,10 @@ class ActiveGateway:
         self._has_stepped_down = False
         self.journal = journal
         self.generation = handover.generation.number
-        guard, feed, wire, scale = context.guard, context.feed, context.swarm.wire, scale_of(context.spec)
+        guard = context.guard
+        feed = context.feed
+        wire = context.swarm.wire
+        scale = scale_of(context.spec)
         self._rules = self._follow_rules(connector, handover)
         self.gateway: OrderGateway[Committed] = OrderGateway(
             context.settings,

@@ -44,7 +44,9 @@ class Failover:
 
     def __init__(self, context: GatewayContext, switch: KillSwitch, make_connector: Callable[[], Connector]) -> None:
         """Start as a standby. Raises the errors of `make_connector`."""
-        self._context, self._switch, self._make_connector = context, switch, make_connector
+        self._context = context
+        self._switch = switch
+        self._make_connector = make_connector
         self._swarm, self._members, self._feed = context.swarm, context.swarm.members, context.feed
         self._was_full = False
         self._clock_offset_s = _clock_offset_s()
