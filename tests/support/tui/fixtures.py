@@ -355,8 +355,8 @@ def empty_snapshot() -> SwarmSnapshot:
 
 
 @cache
-def _working_directory() -> tempfile.TemporaryDirectory[str]:
-    """Return the folder that stands in for a monitor's working directory, so that no test writes into the checkout."""
+def _exports() -> tempfile.TemporaryDirectory[str]:
+    """Return the folder that holds the exports of all fake clients, so that no test writes into the checkout."""
     return tempfile.TemporaryDirectory()
 
 
@@ -521,7 +521,9 @@ class FakeClient:
             await self.export_gate.wait()
         if self.export_error is not None:
             raise self.export_error
-        folder = Path(_working_directory().name) / directory / "20251115-143000"
+        # As in the product, no two exports share a folder.
+        working_directory = Path(tempfile.mkdtemp(dir=_exports().name))
+        folder = working_directory / directory / "20251115-143000"
         folder.mkdir(parents=True, exist_ok=True)
         return folder
 
