@@ -9,7 +9,6 @@ from typing import Final
 
 REQUIREMENTS: Final = {
     "ccxt": "ccxt>=4.5.64 protobuf>=5.29.3",
-    "fast": "qh3>=2.1.2,<2.2",
     "feather": "pyarrow>=17",
     "mining": "distributed>=2025.1",
     "otel": "opentelemetry-proto>=1.30",

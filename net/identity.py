@@ -1,26 +1,20 @@
 """Process identities: one Ed25519 key per process, and the roster of all members' public keys.
 
-The same key signs votes and the self-signed TLS 1.3 certificate. Votes use PyNaCl (20 µs to sign, 54 µs to verify) or
-qh3 (half of that); the certificate uses `cryptography`, which aioquic requires. A certificate proves only possession of
-the key: peers are pinned by public key, never by name, date or issuer.
+The same key signs votes and the self-signed TLS 1.3 certificate. Votes use PyNaCl (20 µs to sign, 54 µs to verify);
+the certificate uses `cryptography`, which aioquic requires. A certificate proves only possession of the key: peers are
+pinned by public key, never by name, date or issuer.
 """
 
 from __future__ import annotations
 
 import datetime
 import stat
-import sys
 import time
 import tomllib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from functools import cache, lru_cache
-from importlib import import_module
-from importlib.machinery import PathFinder
-from importlib.metadata import PackageNotFoundError, version
-from importlib.util import find_spec, module_from_spec
+from functools import lru_cache
 from pathlib import Path
-from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -93,7 +87,7 @@ class Identity:
         return bytes(self.signing_key.verify_key)
 
     def sign(self, data: bytes) -> bytes:
-        signature = quick_signature(bytes(self.signing_key), data) or self.signing_key.sign(data).signature
+        signature = self.signing_key.sign(data).signature
         KNOWN_SIGNATURES.add(self.public_key, data, signature)
         return signature
 
@@ -110,90 +104,19 @@ def verify_signature(public_key: bytes, data: bytes, signature: bytes) -> bool:
         return False
     if KNOWN_SIGNATURES.has(public_key, data, signature):
         return True
-    is_valid = is_surely_signed(public_key, data, signature) or _libsodium_verifies(public_key, data, signature)
+    is_valid = libsodium_verifies(public_key, data, signature)
     if is_valid:
         KNOWN_SIGNATURES.add(public_key, data, signature)
     return is_valid
 
 
-def _libsodium_verifies(public_key: bytes, data: bytes, signature: bytes) -> bool:
+def libsodium_verifies(public_key: bytes, data: bytes, signature: bytes) -> bool:
+    """Verify a signature without consulting the known ones. Simulations replace this function."""
     try:
         VerifyKey(public_key).verify(data, signature)
     except BadSignatureError:
         return False
     return True
-
-
-# Signatures with qh3, if the extra `fast` is installed. It takes at most half the time of libsodium.
-# Both libraries produce the same signatures, but they disagree on the validity of a few maliciously crafted ones, and
-# replicas must agree on every certificate. So libsodium is authoritative: qh3 accepts only signatures that libsodium
-# would accept too, and all others are passed to libsodium.
-
-QH3_SERIES: Final = "2.1."
-"""The qh3 versions (extra `fast`) whose private API this module and `net/transport/qh3_connection.py` support."""
-
-PUBLIC_KEY_HEAD: Final = bytes.fromhex("302a300506032b6570032100")
-_SEED_HEAD: Final = bytes.fromhex("302e020100300506032b657004220420")
-"""The DER prefixes that precede the 32 bytes of a public key and of a private key (RFC 8410)."""
-_ED25519: Final = 0x0807
-"""The TLS signature scheme code of Ed25519 (RFC 8446 §4.2.3)."""
-_PRIME: Final = 2**255 - 19
-_ORDER_8: Final = 0x05FC536D880238B13933C6D305ACDFD5F098EFF289F4C345B027B2C28F95E826
-_SMALL_ORDER: Final = frozenset((0, 1, _PRIME - 1, _ORDER_8, _PRIME - _ORDER_8))
-"""The y coordinates of all points whose order is 8 or less."""
-
-
-@cache
-def _library() -> ModuleType | None:
-    """Import qh3's crypto module on first use; return None without a supported version."""
-    try:
-        known = version("qh3").startswith(QH3_SERIES)
-    except PackageNotFoundError:
-        return None
-    return _import_without_package("qh3._hazmat") if known else None
-
-
-def _import_without_package(name: str) -> ModuleType:
-    """Import a self-contained extension module. Running qh3's `__init__` first would take another 30 ms."""
-    package = find_spec(name.partition(".")[0])
-    spec = None if package is None else PathFinder.find_spec(name, package.submodule_search_locations)
-    if name in sys.modules or spec is None or spec.loader is None:
-        return import_module(name)
-    module = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    sys.modules[name] = module
-    return module
-
-
-def is_surely_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:
-    """Verify `signature` (64 bytes) over `data` with the optional qh3 library. True means that it is valid; False means
-    that it is invalid or that qh3 could not check it."""
-    library: Any = _library()
-    if library is None or not (_is_beyond_doubt(signature[:32]) and _is_beyond_doubt(public_key)):
-        return False
-    try:
-        library.verify_with_public_key(PUBLIC_KEY_HEAD + public_key, _ED25519, data, signature)
-    except (library.CryptoError, library.SignatureError):
-        return False
-    return True
-
-
-def _is_beyond_doubt(point: bytes) -> bool:
-    """Return whether libsodium accepts this 32-byte curve point in a key or a signature."""
-    y = int.from_bytes(point, "little") & (1 << 255) - 1
-    return y < _PRIME and y not in _SMALL_ORDER
-
-
-def quick_signature(seed: bytes, data: bytes) -> bytes | None:
-    """Sign `data` with qh3, using the private key of the 32-byte `seed`; return None if qh3 is not installed."""
-    key = _private_key(seed)
-    return None if key is None else key.sign(data)
-
-
-@lru_cache(maxsize=8)
-def _private_key(seed: bytes) -> Any:
-    library: Any = _library()
-    return None if library is None else library.Ed25519PrivateKey(_SEED_HEAD + seed)
 
 
 def self_signed_certificate(identity: Identity) -> tuple[x509.Certificate, Ed25519PrivateKey]:

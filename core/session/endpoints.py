@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from core.session.settings import ConfigError, Settings
+from core.session.settings import Settings
 from core.session.store import GATEWAY_ID, SessionError, gateway_name, is_gateway
 from net.identity import IdentityError, Roster, RosterEntry, parse_address
 from net.transport.loopback import host_port, is_loopback
@@ -19,13 +19,8 @@ def timer_scale(settings: Settings) -> float:
 def transport_settings(settings: Settings) -> TransportSettings:
     """Return the transport settings of nodes and gateways. Toggles are applied separately, as they change.
 
-    On emulated links the timeouts grow by several round trips. Raises ConfigError if the library named by `quic` cannot
-    be used.
+    On emulated links the timeouts grow by several round trips.
     """
-    from net.transport.fast_path import qh3_trouble  # imports QUIC, which most users of this module do not need
-
-    if settings.quic == "qh3" and (trouble := qh3_trouble()):
-        raise ConfigError(f"quic = {settings.quic!r}: {trouble}")
     links = parse_links(settings.link)
     slowest_s = max(
         model.delay_s + model.jitter_s + model.transmission_s(LOOPBACK_DATAGRAM_BYTES_MAX)
@@ -37,7 +32,6 @@ def transport_settings(settings: Settings) -> TransportSettings:
         links=links,
         loopback_datagram_bytes=LOOPBACK_DATAGRAM_BYTES_MAX,
         congestion_control=settings.congestion_control,
-        quic=settings.quic,
         dead_after_s=0.5 * patience + 8 * slowest_s,
         monitor_dead_after_s=3.0 + 8 * slowest_s,
         unanswered_dial_s=1.0 * patience + 8 * slowest_s,

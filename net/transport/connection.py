@@ -44,8 +44,6 @@ DATAGRAM_OVERHEAD_BYTES: Final = 64
 PACKETS_PER_KEY: Final = 1 << 22
 """Number of packets sent before a key update is requested. AES-GCM allows twice as many (RFC 9001 §6.6)."""
 
-NO_EXPORTER_YET: Final = "keying material cannot be exported before the handshake completes"
-
 _ONE_RTT: Final = tls.Epoch.ONE_RTT
 
 _VERSIONS: Final = frozenset(QuicConfiguration(is_client=False).supported_versions)
@@ -108,7 +106,7 @@ class LinkConnection(QuicConnection):
         Raises RuntimeError before the handshake has derived the master secret.
         """
         if self._exporter is None:
-            raise RuntimeError(NO_EXPORTER_YET)
+            raise RuntimeError("keying material cannot be exported before the handshake completes")
         return self._exporter.derive(label, context, length)
 
     def peer_public_key(self) -> bytes | None:
@@ -219,21 +217,6 @@ _MAX_STREAM_DATA: Final = 4 << 20
 _MAX_DATAGRAM_FRAME: Final = 65_535
 
 
-def connection_options(settings: TransportSettings, address: Address, *, is_client: bool) -> dict[str, Any]:
-    """Return the options that aioquic and qh3 share, for a connection to or from `address`."""
-    return {
-        "alpn_protocols": [ALPN] if is_client else [ALPN, HTTP3_ALPN],
-        "connection_id_length": CONNECTION_ID_BYTES,
-        "idle_timeout": IDLE_TIMEOUT_S,
-        "initial_rtt": _INITIAL_ROUND_TRIP_S,
-        "is_client": is_client,
-        "max_data": _MAX_DATA,
-        "max_datagram_frame_size": _MAX_DATAGRAM_FRAME,
-        "max_datagram_size": _datagram_bytes(settings, address),
-        "max_stream_data": _MAX_STREAM_DATA,
-    }
-
-
 def _datagram_bytes(settings: TransportSettings, address: Address) -> int:
     if not is_loopback(address):
         return settings.datagram_bytes
@@ -242,11 +225,6 @@ def _datagram_bytes(settings: TransportSettings, address: Address) -> int:
     if delivers_large_datagrams(host):
         return settings.loopback_datagram_bytes
     return min(settings.loopback_datagram_bytes, settings.datagram_bytes)
-
-
-def dialler_options(peer: int) -> dict[str, Any]:
-    """Return the TLS options for dialling `peer`. CA checks are off, as the key is compared with the roster."""
-    return {"server_name": f"member-{peer}.tradetui.invalid", "verify_mode": ssl.CERT_NONE}
 
 
 class Configurations:
@@ -270,10 +248,24 @@ class Configurations:
         return known
 
     def dialler(self, address: Address, peer: int, ticket: tls.SessionTicket | None) -> QuicConfiguration:
-        return replace(self._common(address, is_client=True), session_ticket=ticket, **dialler_options(peer))
+        """Return the configuration for dialling `peer`. CA checks are off, as the key is compared with the roster."""
+        return replace(
+            self._common(address, is_client=True),
+            server_name=f"member-{peer}.tradetui.invalid",
+            session_ticket=ticket,
+            verify_mode=ssl.CERT_NONE,
+        )
 
     def _common(self, address: Address, *, is_client: bool) -> QuicConfiguration:
         return QuicConfiguration(
+            alpn_protocols=[ALPN] if is_client else [ALPN, HTTP3_ALPN],
             congestion_control_algorithm=self._settings.congestion_control,
-            **connection_options(self._settings, address, is_client=is_client),
+            connection_id_length=CONNECTION_ID_BYTES,
+            idle_timeout=IDLE_TIMEOUT_S,
+            initial_rtt=_INITIAL_ROUND_TRIP_S,
+            is_client=is_client,
+            max_data=_MAX_DATA,
+            max_datagram_frame_size=_MAX_DATAGRAM_FRAME,
+            max_datagram_size=_datagram_bytes(self._settings, address),
+            max_stream_data=_MAX_STREAM_DATA,
         )

@@ -22,10 +22,10 @@ from net.identity import MONITOR_ROLES, Roster, RosterEntry
 from net.messages import FetchEntries, GossipDigest, Message, ReadIndex
 from net.transport import framing
 from net.transport.admission import Admitted
-from net.transport.connection import CONNECTION_ID_BYTES, initial_header
+from net.transport.connection import CONNECTION_ID_BYTES, LinkConnection, initial_header
 from net.transport.fast_path import connection_type
 from net.transport.http import Http3Server
-from net.transport.link import CLOSED, UP, Connection, Link, stream_kind
+from net.transport.link import CLOSED, UP, Link, stream_kind
 from net.transport.loopback import is_loopback
 from net.transport.peers import Peer, PeerLinks
 from net.transport.settings import (
@@ -402,7 +402,7 @@ class Endpoint(PeerLinks):
             redeemed.append(held[1])
             return held[0]
 
-        quic = connection_type(self.settings.quic)(
+        quic = connection_type()(
             configuration=self._configurations.acceptor(address),
             ack_delay_s=self.settings.ack_delay_s,
             original_destination_connection_id=admitted.original_destination_id,
@@ -458,7 +458,7 @@ class Endpoint(PeerLinks):
             peer.early = None
         return True
 
-    def serve_http(self, quic: Connection) -> Http3Server | None:
+    def serve_http(self, quic: LinkConnection) -> Http3Server | None:
         return None if self.http_answer is None else Http3Server(quic, self.http_answer)
 
     def _hand_up(self, peer: int, message: Message) -> None:

@@ -72,6 +72,14 @@ def test_a_session_that_crashed_on_the_fast_path_trades_on(tmp_path: Path) -> No
     trade_on(session)
 
 
+def test_a_session_that_ran_on_another_quic_library_trades_on(tmp_path: Path) -> None:
+    session = unpack("0.7-crashed", tmp_path)
+    stored = session.settings_file.read_text(encoding="utf-8")
+    assert 'quic = "aioquic"' in stored
+    session.settings_file.write_text(stored.replace('quic = "aioquic"', 'quic = "qh3"'), encoding="utf-8")
+    trade_on(session)
+
+
 async def holdings(account: VirtualAccount) -> dict[str, object]:
     """Return the account's balances and its resting orders."""
     orders = await account.request("openOrders.status")

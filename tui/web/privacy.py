@@ -15,7 +15,7 @@ PAGE_SETTINGS: Final = frozenset(
         *("nodes", "step", "pace", "cycles", "lot_sizes", "toggles", "rules", "durability", "keys"),
         *("pattern_count", "strategy_time_max_ms", "window_steps", "warping_window_fraction", "gpu"),
         *("starting_cash", "account", "starting_holdings", "batch_max", "batch_wait_ms", "batch_policy"),
-        *("link", "quic", "congestion_control", "orders_in_flight", "election_timeout_ms"),
+        *("link", "congestion_control", "orders_in_flight", "election_timeout_ms"),
         *("checkpoint_interval_entries", "fix_heartbeat_s", "fix_reset", "fix_questions"),
         *("venue_latency_ms", "venue_jitter_ms", "venue_reject_rate", "venue_drop_rate", "venue_disconnect_rate"),
         *("venue_cancel_on_disconnect", "venue_halts", "venue_spread_bps", "venue_depth_notional"),

@@ -29,7 +29,6 @@ from core.session.store import running_sessions, sessions_root
 from kernels import cache
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.instruction_sets import available
-from net.transport.fast_path import qh3_trouble
 from net.transport.loopback import family_of, loopback
 from net.transport.loopback_probe import delivers, fallback_warning
 from net.transport.settings import LOOPBACK_DATAGRAM_BYTES_MAX, TransportSettings
@@ -66,16 +65,6 @@ def _installed(name: str) -> bool:
 
 def _path_taken(library: str) -> Check:
     return lambda _: path_taken(library)
-
-
-def _links(settings: Settings) -> str:
-    """Report the QUIC library that the setting `quic` selects. Fail if it selects qh3 and qh3 is unusable."""
-    trouble = qh3_trouble()
-    if settings.quic == "qh3":
-        if trouble:
-            raise DoctorError(f"the setting quic is set to qh3, but {trouble}")
-        return f"run on qh3 {metadata.version('qh3')}, selected by the setting quic"
-    return f"run on {settings.quic}; qh3 would take less CPU time: {trouble or 'set quic to qh3'}"
 
 
 def _cores(_: Settings) -> str:
@@ -208,7 +197,6 @@ CHECKS: tuple[tuple[str, Check], ...] = (
     ("python", _python),
     ("packages", _packages),
     *((library, _path_taken(library)) for library in KNOWN_VERSIONS),
-    ("links", _links),
     ("cores", _cores),
     ("ports", _ports),
     ("tuning", lambda _: describe_tuning()),

@@ -43,7 +43,7 @@ from net.storage.files import replace_file, sync_file, sync_folder
 from net.transport.loopback import family_of, host_port, is_loopback
 from net.transport.roster.chain import RosterChain
 
-_TUNING: Final = ("http_port", "quic", "gpu", "recording_mb_max", "alert_rate_max_minute", "restart_delay_ms")
+_TUNING: Final = ("http_port", "gpu", "recording_mb_max", "alert_rate_max_minute", "restart_delay_ms")
 _NEEDED_BY: Final = {
     "headlines": ("node",),
     "market_address": ("node", "gateway", "recorder"),
@@ -256,6 +256,7 @@ def _earlier_choices(session: Session, invitation: Invitation) -> dict[str, Any]
     values, names = session.settings().all_values(), list(private_settings())
     if _was_genuine(session, invitation) or _has_run(session):
         names += [*_TUNING, *(name for name, masked in invitation.withheld.items() if mask_url(values[name]) == masked)]
+        names.append("quic")  # The setting is retired, but a stored session may hold its host's choice.
         for name, each in invitation.inputs.items():
             if (path := input_path(name, values[name])) and (not each.is_included or digest_of(path) == each.digest):
                 names.append(name)

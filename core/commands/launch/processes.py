@@ -60,13 +60,12 @@ def preload() -> None:
     import core.observe.recorder.process
     import core.orders.gateway.process
     import core.strategy.model_process.member  # noqa: F401
-    from net.identity import prepare_openssl, quick_signature
+    from net.identity import prepare_openssl
     from net.transport.fast_path import connection_type
 
     connection_type()  # imports the class that each member would otherwise import for its first link
     default_backend()  # likewise, for its first handshake
     prepare_openssl()
-    quick_signature(bytes(32), b"")  # imports qh3, if it is installed
     if all_compiled():
         KernelSwitch()
 

@@ -130,10 +130,6 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     If `owned`, the swarm stops when this process exits for any reason; otherwise it runs until `tradetui stop`. The
     supervisor has its own process group, so that Ctrl-C reaches only the calling command.
     """
-    if settings.quic != "aioquic":
-        from core.session.endpoints import transport_settings
-
-        transport_settings(settings)  # This refuses a QUIC library that is not installed.
     if session is None:
         session = new_session(settings)
     must_own_positions(session)

@@ -50,11 +50,6 @@ def add_consensus_bench(subjects: Commands) -> None:
         "number of interleaved repetitions of the benchmark; 6 or more give confidence intervals",
         low=1,
     )
-    consensus.add_argument(
-        "--qh3",
-        action="store_true",
-        help="also measure node links that use the QUIC library qh3 (installed with the `fast` extra)",
-    )
     add_number(
         consensus,
         "--failovers N",

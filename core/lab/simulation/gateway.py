@@ -163,7 +163,7 @@ def sandbox(world: World) -> Iterator[None]:
         (time, "monotonic", scheduler.monotonic),
         (time, "time_ns", scheduler.time_ns),
         (os, "urandom", world.noise.randbytes),
-        (identity, "is_surely_signed", is_signed),
+        (identity, "libsodium_verifies", is_signed),
         (process, "load_identity", lambda session, name, gateway_id: Key(gateway_id)),
         (process, "TracedEndpoint", lambda *arguments, tickets: running().bind(*arguments[4:6])),
         (process, "market_data", lambda session, settings: SimpleNamespace(spec=world.spec)),

@@ -36,7 +36,7 @@ _INT64_MAX: Final = 2**63 - 1
 URL_SETTINGS: Final = ("headlines", "market_address", "venue_address")
 """Settings that can hold a URL with secrets. `model_dump` masks them and omits `on_alert`."""
 
-RETIRED_SETTINGS: Final = ("fast_path",)
+RETIRED_SETTINGS: Final = ("fast_path", "quic")
 """Settings that only stored sessions may have. They are accepted wherever settings are read, but listed nowhere."""
 
 DEFAULT_WORDS: Final = {"strategy": "built-in", "capital": "all", "on_alert": "none"}
@@ -130,10 +130,10 @@ class Settings(BaseSettings):
     `0-1:delay=40ms;1-2:loss=1%`."""
     http_port: Annotated[int, Field(ge=0, le=65_000)] = 0
     """Node k serves plain HTTP on loopback at this port + k, for Prometheus; 0: HTTP/3 only."""
-    quic: Literal["aioquic", "qh3"] = "aioquic"
-    """QUIC library of nodes and gateway: `aioquic`, or `qh3` (extra `fast`), which uses less CPU time."""
+    quic: str = "aioquic"
+    """Retired. The QUIC library with which a stored session began. Every session now runs on aioquic."""
     congestion_control: Literal["reno", "cubic"] = "reno"
-    """QUIC congestion control; qh3 always uses cubic."""
+    """QUIC congestion control."""
     orders_in_flight: Annotated[int, Field(ge=1, le=64)] = 8
     """Maximum number of orders awaiting the venue's response when parallel orders are on."""
     election_timeout_ms: Annotated[float, Field(ge=50, le=60_000)] = 600.0
@@ -507,8 +507,6 @@ class Settings(BaseSettings):
             found.append(f"venue jitter {self.venue_jitter_ms:g} ms (injected)")
         if parse_links(self.link):
             found.append(f"links {self.link} (injected)")
-        if self.quic != "aioquic":
-            found.append(f"links over {self.quic}")
         if self.congestion_control != "reno":
             found.append(f"congestion control {self.congestion_control}")
         if self.batch_policy is not BatchPolicy.ADAPTIVE:

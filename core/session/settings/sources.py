@@ -213,7 +213,7 @@ def write_settings(settings: Settings, path: Path) -> None:
     # One tomlkit document of all settings would take many times as long, at every start of a new session.
     text = "# The settings this session resolved to.\n"
     for name in Settings.model_fields:
-        if name in RETIRED_SETTINGS and not getattr(settings, name):
+        if name in RETIRED_SETTINGS and getattr(settings, name) == STORED_DEFAULTS[name]:
             continue
         value = tomlkit.item(storable(getattr(settings, name)))
         text += f"\n# {description_of(name)}\n{name} = {value.as_string()}\n"

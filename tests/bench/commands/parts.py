@@ -16,7 +16,7 @@ from core.lab.bench_commands.benchmark import Benchmark, measured_by
 from core.session.process.consoles import print_error
 from core.session.process.output_file import add_json_flag
 
-QUIC_CASES = ("rounds", "qh3", "multiplexing", "batching", "strangers", "reconnects")
+QUIC_CASES = ("rounds", "multiplexing", "batching", "strangers", "reconnects")
 PROBE_CASES: Final = ("span", "cycle", "fast")
 GROUPS: Final = ("batch", "nearest", "topk", "sliding", "pair", "path", "subsequence", "risk")
 

@@ -72,17 +72,10 @@ def add_bench_cycles(subjects: Commands) -> None:
     add_number(cycles, "--instruments N", [20, 100], "numbers of instruments with which to benchmark the cycle", low=1)
     add_number(cycles, "--nodes N", [4], "numbers of nodes with which to benchmark the cycle")
     add_number(cycles, "--patterns N", [1_000], "pattern library sizes with which to benchmark the cycle", low=1)
-    others = cycles.add_mutually_exclusive_group()
-    others.add_argument(
+    cycles.add_argument(
         "--against",
         metavar="PYTHON",
         help="Python interpreter of another tradetui installation, to be measured alternately with this installation",
-    )
-    others.add_argument(
-        "--qh3",
-        action="store_true",
-        help="compare the QUIC libraries qh3 (installed with the `fast` extra) and aioquic by measuring them "
-        "alternately",
     )
     add_number(
         cycles,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.util
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
@@ -25,7 +24,6 @@ from core.lab.bench.quic.measure import (
 from core.lab.bench.rows import Figure, Row
 from core.lab.bench.worker import Worker, running_worker
 from core.session.process.module_command import module_command
-from net.transport.fast_path import qh3_trouble
 from net.transport.loopback import loopback
 from net.transport.loopback_probe import delivers_large_datagrams
 
@@ -45,8 +43,7 @@ def _slice(cluster: Cluster, **command: Any) -> Side[dict[str, Any]]:
 async def rounds_and_round_trips(run: Run, rounds: int) -> list[Row]:
     """Time sequential rounds with four nodes and with one peer, on our endpoint and on other transports.
 
-    The others are aioquic's asyncio server (through streams, as documented, and through protocol events), bare UDP, and
-    qh3 if it is installed.
+    The others are aioquic's asyncio server (through streams, as documented, and through protocol events), and bare UDP.
     """
     carriers = {
         "aioquic streams": "aioquic+streams+asyncio",
@@ -54,10 +51,6 @@ async def rounds_and_round_trips(run: Run, rounds: int) -> list[Row]:
         "aioquic": "aioquic+asyncio",
         "UDP": "udp",
     }
-    if importlib.util.find_spec("qh3") is not None:
-        carriers["qh3"] = "qh3"
-    else:
-        run.say("qh3 is not installed: the measurements with qh3 are left out")
     async with AsyncExitStack() as stack:
         clusters = {"endpoint": await stack.enter_async_context(running())}
         for name, carrier in carriers.items():
@@ -74,32 +67,6 @@ async def rounds_and_round_trips(run: Run, rounds: int) -> list[Row]:
         )
         for other, suffix in suffixes.items()
     ]
-
-
-async def links_over_qh3(run: Run, rounds: int) -> list[Row]:
-    """Compare our links on qh3 and on aioquic: rounds with four nodes, round trips with two, and their CPU time."""
-    if trouble := qh3_trouble():
-        run.say(f"{trouble}: the measurements with qh3 are left out")
-        return []
-    async with running(quic="qh3") as qh3, running() as aioquic:
-        four = await alternate({each: partial(_with_cpu, each) for each in (qh3, aioquic)}, rounds)
-        two = await alternate({each: partial(_with_cpu, each, peers=1) for each in (qh3, aioquic)}, rounds)
-    return [
-        figure.row(f"quic.qh3.{name}", found[qh3], "aioquic", found[aioquic])
-        for name, figure, found in (
-            ("rounds.n4", RATE, four),
-            ("round_cpu.n4", Figure("cpu_us", "µs of all CPUs"), four),
-            ("round_trip_p50", P50, two),
-            ("round_trip_cpu", Figure("cpu_us", "µs of both CPUs"), two),
-        )
-    ]
-
-
-async def _with_cpu(cluster: Cluster, **command: Any) -> dict[str, Any]:
-    """Run `SLICE_ROUNDS` rounds, and add `cpu_us` to the figures: the CPU time per round of all processes together."""
-    before, figures, after = await cluster.statuses(), await _slice(cluster, **command)(), await cluster.statuses()
-    used_s = sum(after[node]["cpu_s"] - before[node]["cpu_s"] for node in after)
-    return figures | {"cpu_us": used_s / SLICE_ROUNDS * 1e6}
 
 
 async def batching(run: Run, rounds: int) -> list[Row]:
@@ -171,7 +138,6 @@ async def soak(run: Run, seconds: float) -> list[Row]:
 
 CASES: Final[dict[str, Callable[[Run, int], Awaitable[list[Row]]]]] = {
     "rounds": rounds_and_round_trips,
-    "qh3": links_over_qh3,
     "multiplexing": multiplexing,
     "batching": batching,
     "strangers": strangers,

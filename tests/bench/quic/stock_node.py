@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib
 import ssl
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import aioquic.asyncio
 import uvloop
+from aioquic.quic.configuration import QuicConfiguration
+from aioquic.quic.events import StreamDataReceived
 
 from core.lab.bench.quic.carriers import CODEC, Carrier, OnMessage
 from core.lab.bench.quic.node import QuicBenchNode
@@ -29,16 +31,12 @@ SOCKET_BUFFER_BYTES = 4 << 20
 
 
 class StockCarrier:
-    """A carrier that uses the unmodified asyncio `connect` and `serve` of aioquic or qh3, with one stream per peer.
+    """A carrier that uses the unmodified asyncio `connect` and `serve` of aioquic, with one stream per peer.
 
     Messages are read from the protocol's events, the faster of the library's two interfaces.
     """
 
-    def __init__(self, library: str, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
-        """Raises ImportError if `library` is not installed."""
-        self._asyncio: Any = importlib.import_module(f"{library}.asyncio")
-        self._configurations: Any = importlib.import_module(f"{library}.quic.configuration")
-        self._events: Any = importlib.import_module(f"{library}.quic.events")
+    def __init__(self, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
         self._identity = identity
         self._roster = roster
         self._on_message = on_message
@@ -54,7 +52,7 @@ class StockCarrier:
             configuration = self._configuration(is_client=False)
             certificate, key = self_signed_certificate(self._identity)
             configuration.certificate, configuration.private_key = certificate, key
-            server = await self._asyncio.serve(
+            server = await aioquic.asyncio.serve(
                 *entry.address, configuration=configuration, create_protocol=self._protocol(0)
             )
             self._open.callback(server.close)
@@ -62,7 +60,7 @@ class StockCarrier:
         for other in self._roster:
             if other.address is None or other.id == 0:
                 continue
-            context = self._asyncio.connect(
+            context = aioquic.asyncio.connect(
                 *other.address,
                 configuration=self._configuration(is_client=True),
                 create_protocol=self._protocol(other.id),
@@ -71,20 +69,20 @@ class StockCarrier:
             self._streams[other.id] = (protocol, protocol._quic.get_next_available_stream_id())
 
     def _configuration(self, *, is_client: bool) -> Any:
-        return self._configurations.QuicConfiguration(
+        return QuicConfiguration(
             alpn_protocols=[ALPN], is_client=is_client, idle_timeout=600.0, verify_mode=ssl.CERT_NONE
         )
 
     def _protocol(self, peer: int) -> Any:
-        carrier, received = self, self._events.StreamDataReceived
+        carrier = self
 
-        class Protocol(self._asyncio.QuicConnectionProtocol):  # type: ignore[misc,name-defined]
+        class Protocol(aioquic.asyncio.QuicConnectionProtocol):
             def __init__(self, *arguments: Any, **named: Any) -> None:
                 super().__init__(*arguments, **named)
                 self.framer = framing.Framer(1 << 24)
 
             def quic_event_received(self, event: Any) -> None:
-                if isinstance(event, received):
+                if isinstance(event, StreamDataReceived):
                     carrier._streams.setdefault(peer, (self, event.stream_id))
                     for body in self.framer.feed(event.data):
                         carrier._on_message(peer, decode(body))
@@ -105,8 +103,8 @@ class StockCarrier:
 class StreamCarrier(StockCarrier):
     """A `StockCarrier` that uses asyncio's StreamReader and StreamWriter, as aioquic's documentation shows."""
 
-    def __init__(self, library: str, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
-        super().__init__(library, identity, roster, on_message)
+    def __init__(self, identity: Identity, roster: Roster, on_message: OnMessage) -> None:
+        super().__init__(identity, roster, on_message)
         self._writers: dict[int, asyncio.StreamWriter] = {}
         self._reading: set[asyncio.Task[None]] = set()
 
@@ -118,7 +116,7 @@ class StreamCarrier(StockCarrier):
     def _protocol(self, peer: int) -> Any:
         def with_handler(*arguments: Any, **named: Any) -> Any:
             named["stream_handler"] = lambda reader, writer: self._take(peer, reader, writer)
-            return self._asyncio.QuicConnectionProtocol(*arguments, **named)
+            return aioquic.asyncio.QuicConnectionProtocol(*arguments, **named)
 
         return with_handler
 
@@ -173,8 +171,8 @@ class StockNode(QuicBenchNode):
         if argument == "udp":
             return UdpCarrier(identity, roster, self._on_message)
         if argument.endswith("+streams"):
-            return StreamCarrier(argument.removesuffix("+streams"), identity, roster, self._on_message)
-        return StockCarrier(argument, identity, roster, self._on_message)
+            return StreamCarrier(identity, roster, self._on_message)
+        return StockCarrier(identity, roster, self._on_message)
 
 
 async def _main(folder: str, node: str, carrier: str) -> None:

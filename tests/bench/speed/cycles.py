@@ -1,6 +1,6 @@
 """Measures a cycle's time by stage, and the CPU time of all processes, by size of market, swarm and pattern library.
 
-To compare with another installation or QUIC library, a second swarm is started and the two trade in turns.
+To compare with another installation, a second swarm is started and the two trade in turns.
 """
 
 from __future__ import annotations
@@ -33,7 +33,6 @@ from core.model.cores import usable_cores
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
 from core.observe.analysis.what_if import family
-from core.session.endpoints import transport_settings
 from core.session.settings import ConfigError, load_settings
 
 BLOCK_CYCLES_MIN: Final = 4
@@ -125,28 +124,25 @@ async def bench_cycles(
     nodes: Sequence[int],
     patterns: Sequence[int],
     against: str | None,
-    qh3: bool,
     rounds: int,
     seconds: float,
     load: int,
     toggles: str,
 ) -> Rows:
-    settings: dict[str, Any] = {"toggles": toggles} | ({"quic": "qh3"} if qh3 else {})
+    settings: dict[str, Any] = {"toggles": toggles}
     run.title, run.settings = f"{usable_cores()} cores", {**settings, "load": load}
-    sides: list[tuple[Installation, dict[str, str]]] = [(Installation(), {})]
+    sides = [Installation()]
     if against is not None:
-        sides.append((Installation("other installation", python_of(against)), {}))
-    if qh3:
-        sides.append((Installation("aioquic"), {"quic": "aioquic"}))
+        sides.append(Installation("other installation", python_of(against)))
     if len(sides) > 1 and rounds < ROUNDS_MIN:
         raise ConfigError(f"--rounds {rounds}: must be at least {ROUNDS_MIN} to compute a 95 % interval")
-    transport_settings(load_settings(**settings))  # Rejects qh3 if it is not installed.
-    for installation, _ in sides:
+    load_settings(**settings)  # Rejects invalid toggles before the kernels are compiled.
+    for installation in sides:
         installation.compile_kernels()
     for market, members, library in itertools.product(instruments, nodes, patterns):
         name = f"cycle.instruments{market}.nodes{members}.patterns{library}" + (f".load{load}" if load else "")
         run.say(f"measuring {name}")
         with scratch() as folder:
             values = sized({**settings, "nodes": members}, folder, market, library)
-            rows = await compare_swarms([(each, values | own) for each, own in sides], rounds, seconds, load)
+            rows = await compare_swarms([(each, values) for each in sides], rounds, seconds, load)
         yield [replace(row, name=f"{name}.{row.name}") for row in rows]

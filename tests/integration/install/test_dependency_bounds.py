@@ -15,7 +15,6 @@ from tests.support.tui.installed import use_every_monitor
 pytestmark = pytest.mark.prove
 
 LIBRARY_TESTS = (
-    "tests/unit/net/transport/test_qh3_connection.py",
     "tests/unit/core/exchanges/connectors/ccxt/test_exchange.py",
     "tests/unit/core/exchanges/connectors/test_preflight_ccxt.py",
     "tests/unit/core/timing/test_otlp.py",
@@ -42,10 +41,9 @@ def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 
 @pytest.mark.swarm
-@pytest.mark.parametrize("quic", ["aioquic", "qh3"])
-def test_the_allowed_versions_trade_and_report(python: Path, quic: str, tmp_path: Path) -> None:
+def test_the_allowed_versions_trade_and_report(python: Path, tmp_path: Path) -> None:
     tradetui, options = python.with_name("tradetui"), outside(tmp_path)
-    (tmp_path / "settings.toml").write_text(f'quic = "{quic}"\ntoggles = "optimised"\n', encoding="utf-8")
+    (tmp_path / "settings.toml").write_text('toggles = "optimised"\n', encoding="utf-8")
     trade = [tradetui, "run", "--cycles", "40", "--config", "settings.toml", "--session", "session"]
     assert "40 cycles in" in run(trade, **options)
     run([tradetui, "verify", "session"], **options)

@@ -11,7 +11,7 @@ import aioquic
 import pytest
 
 from net.transport.connection import SUPPORTED_AIOQUIC
-from tests.support.installing import run, uv
+from tests.support.installing import uv
 from tests.support.paths import REPOSITORY
 
 TESTS = (
@@ -36,25 +36,10 @@ def test_the_transport_runs_on_another_known_version(version: str, tmp_path: Pat
     uv("pip", "install", "--python", sys.executable, "--no-deps", "--target", tmp_path, *packages)
     path = os.pathsep.join(filter(None, (str(tmp_path), os.environ.get("PYTHONPATH"))))
     tests = subprocess.run(
-        (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-k", "not qh3", *TESTS),
+        (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *TESTS),
         cwd=REPOSITORY,
         env=os.environ | {"PYTHONPATH": path},
         capture_output=True,
         text=True,
     )
     assert tests.returncode == 0, tests.stdout
-
-
-@pytest.mark.slow
-@pytest.mark.full
-def test_qh3_completes_a_handshake_beside_the_newest_aioquic(tmp_path: Path) -> None:
-    uv("pip", "install", "--python", sys.executable, "--no-deps", "--target", tmp_path, "aioquic>=1.8,<1.10")
-    pytest_command = [
-        sys.executable,
-        "-m",
-        "pytest",
-        "-p",
-        "no:cacheprovider",
-        "tests/unit/net/transport/test_qh3_connection.py",
-    ]
-    assert "1 passed" in run(pytest_command, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": str(tmp_path)})

@@ -19,7 +19,6 @@ from core.session.store import OPERATOR_ID
 from net.consensus.epoch import Epoch, make_epoch, sign_change, sign_switch
 from net.consensus.membership import Member, Membership, decode_membership
 from net.messages import Mode
-from net.transport.settings import QuicLibrary
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
@@ -217,12 +216,9 @@ def test_nodes_a_hundred_thousand_decisions_behind_catch_up(tmp_path: Path, mode
     asyncio.run(catch_up(tmp_path / "cluster", mode, 100_000))
 
 
-@pytest.mark.parametrize(
-    "quic", [("aioquic",), ("qh3", "aioquic", "aioquic", "aioquic")], ids=["aioquic", "one on qh3"]
-)
-def test_a_killed_leader_is_replaced_and_comes_back_in_each_mode(tmp_path: Path, quic: tuple[QuicLibrary, ...]) -> None:
+def test_a_killed_leader_is_replaced_and_comes_back_in_each_mode(tmp_path: Path) -> None:
     async def run() -> None:
-        async with running_cluster(tmp_path / "cluster", 4, "RAFT", quic=quic) as cluster:
+        async with running_cluster(tmp_path / "cluster", 4, "RAFT") as cluster:
             dice, submitted = random.Random(3), 0
             for mode in ("RAFT", "BFT"):
                 await switch(cluster, await cluster.leader(), mode)

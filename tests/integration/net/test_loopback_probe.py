@@ -16,12 +16,13 @@ from core.commands.doctor.machine import CHECKS, DoctorError
 from core.commands.launch.system_warnings import report_small_datagrams
 from core.session.settings import Settings
 from core.session.store import create_session
-from net.transport.connection import connection_options
+from net.identity import Identity
+from net.transport.connection import Configurations
 from net.transport.loopback import IPV4
 from net.transport.loopback_probe import delivers, delivers_large_datagrams, fallback_warning
 from net.transport.settings import TransportSettings
 from tests.bench.quic.measure import bench_quic
-from tests.support.net.endpoints import each_library, pair
+from tests.support.net.endpoints import pair
 
 NODES = TransportSettings(loopback_datagram_bytes=8_192)
 SEND = socket.socket.sendto
@@ -46,7 +47,7 @@ def limit_datagrams(monkeypatch: pytest.MonkeyPatch, bytes_max: int, fate: str =
 
 
 def test_an_ordinary_loopback_keeps_large_datagrams(caplog: pytest.LogCaptureFixture) -> None:
-    assert connection_options(NODES, (IPV4, 1), is_client=True)["max_datagram_size"] == 8_192
+    assert Configurations(Identity.generate(0), NODES).acceptor((IPV4, 1)).max_datagram_size == 8_192
     assert not caplog.messages
 
 
@@ -59,7 +60,6 @@ def test_one_lost_datagram_is_no_size_limit(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize("fate", ["lost", "refused", "truncated"])
 def test_a_monitor_connects_to_a_node_with_one_warning(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, fate: str

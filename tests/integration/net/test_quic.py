@@ -13,17 +13,16 @@ import uvloop
 
 from net.identity import Identity, Roster, RosterEntry
 from net.messages import Application, Channel, Message, Phase, Vote
-from net.transport import connection, qh3_connection
+from net.transport import connection
 from net.transport.endpoint import Endpoint
 from net.transport.fast_path import PLAIN_LIBRARIES
 from net.transport.link import ROUND_STREAMS, Link
 from net.transport.one_rtt.writing import SteadyConnection
-from net.transport.qh3_connection import Qh3Connection
 from net.transport.roster.follower import member_addresses
 from net.transport.settings import PeerEventKind, TransportSettings
 from net.transport.udp import Address
 from net.wire.codec import CodecKind
-from tests.support.net.endpoints import Member, each_library, pair, roster_of, started
+from tests.support.net.endpoints import Member, pair, roster_of, started
 from tests.support.waiting import until
 
 Runner = Callable[[Coroutine[Any, Any, None]], None]
@@ -38,7 +37,6 @@ def telemetry(size: int) -> Application:
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 @pytest.mark.parametrize("multiplexing", [False, True], ids=["one stream", "multiplexed"])
 def test_messages_arrive_whole_and_once_both_ways(run: Runner, multiplexing: bool) -> None:
@@ -62,7 +60,6 @@ def test_messages_arrive_whole_and_once_both_ways(run: Runner, multiplexing: boo
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize("multiplexing", [False, True])
 def test_eight_mebibytes_pass_flow_control(multiplexing: bool) -> None:
     async def scenario() -> None:
@@ -100,7 +97,6 @@ def test_24_mebibytes_pass_over_one_link(plain: str, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
-@each_library
 def test_what_was_delivered_is_heard_although_the_link_is_closed_at_once() -> None:
     large = Application(Channel.ORDER, 0, 0, 0, 0, b"", bytes(2_000_000))
 
@@ -120,14 +116,11 @@ def test_what_was_delivered_is_heard_although_the_link_is_closed_at_once() -> No
 
 
 @pytest.mark.slow
-@each_library
 def test_keys_are_renewed_under_load(monkeypatch: pytest.MonkeyPatch) -> None:
     renewed: list[object] = []
-    for module in (connection, qh3_connection):
-        monkeypatch.setattr(module, "PACKETS_PER_KEY", 40)
-    for kind in (SteadyConnection, Qh3Connection):
-        renew = kind.request_key_update
-        monkeypatch.setattr(kind, "request_key_update", lambda quic, renew=renew: (renewed.append(quic), renew(quic)))
+    monkeypatch.setattr(connection, "PACKETS_PER_KEY", 40)
+    renew = SteadyConnection.request_key_update
+    monkeypatch.setattr(SteadyConnection, "request_key_update", lambda quic: (renewed.append(quic), renew(quic)))
 
     async def scenario() -> None:
         async with pair(TransportSettings(heartbeat_s=0.02)) as (a, b):
@@ -144,7 +137,6 @@ def test_keys_are_renewed_under_load(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_more_rounds_at_once_than_the_peer_allows_streams() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
@@ -157,7 +149,6 @@ def test_more_rounds_at_once_than_the_peer_allows_streams() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_rounds_share_a_fixed_number_of_lasting_streams() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
@@ -173,7 +164,6 @@ def test_rounds_share_a_fixed_number_of_lasting_streams() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_a_peer_may_open_a_stream_for_each_message() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
@@ -191,7 +181,6 @@ def test_a_peer_may_open_a_stream_for_each_message() -> None:
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize("before", [False, True])
 def test_orders_keep_their_order_when_multiplexing_is_switched(before: bool) -> None:
     async def scenario() -> None:
@@ -207,7 +196,6 @@ def test_orders_keep_their_order_when_multiplexing_is_switched(before: bool) -> 
     asyncio.run(scenario())
 
 
-@each_library
 def test_every_switch_takes_effect_between_two_messages() -> None:
     async def scenario() -> None:
         async with pair() as (a, b):
@@ -245,7 +233,6 @@ def test_broadcast_encodes_once_and_reaches_everybody(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.slow
-@each_library
 def test_the_lower_id_dials_and_an_operator_always_does() -> None:
     async def scenario() -> None:
         identities = [Identity.generate(number) for number in (0, 1, 100, 200)]
@@ -272,7 +259,6 @@ def test_the_lower_id_dials_and_an_operator_always_does() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_a_peer_that_vanishes_is_noticed_and_its_successor_is_dialled() -> None:
     async def scenario() -> None:
         async with pair() as (a, b):
@@ -294,7 +280,6 @@ def test_a_peer_that_vanishes_is_noticed_and_its_successor_is_dialled() -> None:
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_restarted_dialler_replaces_its_stale_connection() -> None:
     async def scenario() -> None:
         patient = TransportSettings(dead_after_s=60.0)
@@ -314,7 +299,6 @@ def test_a_restarted_dialler_replaces_its_stale_connection() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_a_peer_that_stalls_for_300_ms_keeps_its_link() -> None:
     async def scenario() -> None:
         async with pair() as (a, b):
@@ -335,7 +319,6 @@ def test_a_peer_that_stalls_for_300_ms_keeps_its_link() -> None:
     asyncio.run(scenario())
 
 
-@each_library
 def test_an_own_stall_is_not_held_against_the_peers() -> None:
     async def scenario() -> None:
         async with pair() as (a, b):
@@ -351,7 +334,6 @@ def test_an_own_stall_is_not_held_against_the_peers() -> None:
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_slow_peer_sheds_beyond_its_bounds_and_gets_what_was_taken() -> None:
     async def scenario() -> None:
         tight = TransportSettings(window_bytes=64 << 10, queue_messages_max=8, queue_bytes_max=1 << 20)
@@ -413,7 +395,6 @@ def three_members() -> tuple[list[Member], list[str]]:
     return [Member(identity, roster_of(identities), TransportSettings()) for identity in identities], reported
 
 
-@each_library
 def test_a_link_that_breaks_as_it_is_to_send_takes_none_with_it(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         (speaker, first, second), reported = three_members()
@@ -439,7 +420,6 @@ def test_a_link_that_breaks_as_it_is_to_send_takes_none_with_it(monkeypatch: pyt
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_link_that_breaks_on_an_event_takes_none_with_it_that_was_heard_in_the_same_turn(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -496,7 +476,6 @@ def test_the_instrument_is_told_of_both_halves() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_a_reconnect_resumes_with_early_data_when_asked_to() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(zero_rtt=True)) as (a, b):
@@ -522,7 +501,6 @@ def test_a_reconnect_resumes_with_early_data_when_asked_to() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_an_acceptor_without_resumption_gives_a_full_handshake() -> None:
     async def scenario() -> None:
         settings = TransportSettings(zero_rtt=True)
@@ -537,7 +515,6 @@ def test_an_acceptor_without_resumption_gives_a_full_handshake() -> None:
     asyncio.run(scenario())
 
 
-@each_library
 def test_the_acknowledgement_rides_with_the_reply() -> None:
     """With a delay of minutes, only an acknowledgement inside the reply's datagram can have come when the reply has."""
 
@@ -549,8 +526,6 @@ def test_the_acknowledgement_rides_with_the_reply() -> None:
             b.endpoint._on_message = lambda peer, message: b.endpoint.send(peer, message)  # type: ignore[assignment,return-value]
             a.endpoint._on_message = lambda peer, message: unacknowledged.append(link.quic.unacknowledged_bytes())
             for number in range(1, 7):
-                # qh3 acknowledges no sooner than 1 ms after its last send. After a stall, `until` can return earlier.
-                await asyncio.sleep(0.003)
                 assert a.endpoint.send(1, vote(number))
                 await until(lambda want=number: len(unacknowledged) == want, what="the reply")
             assert unacknowledged[1:] == [0] * 5  # the end of the handshake may still be under way beside the first
@@ -569,7 +544,6 @@ def test_much_is_acknowledged_while_it_comes() -> None:
     asyncio.run(scenario())
 
 
-@each_library
 @pytest.mark.slow
 def test_a_link_to_whoever_looks_on_is_quieter_and_its_end_is_noticed_later() -> None:
     async def scenario() -> None:
@@ -597,7 +571,6 @@ def test_a_link_to_whoever_looks_on_is_quieter_and_its_end_is_noticed_later() ->
     asyncio.run(scenario())
 
 
-@each_library
 @pytest.mark.slow
 def test_one_way_load_does_not_pass_for_silence() -> None:
     """The receiver says nothing but acknowledgements, and its pings are rarer than the patience of the sender."""

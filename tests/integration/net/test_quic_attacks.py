@@ -16,10 +16,10 @@ from net.messages import Phase, Vote
 from net.transport import framing
 from net.transport.connection import SUPPORTED_AIOQUIC, LinkConnection
 from net.transport.framing import FrameError, Framer, frame
-from net.transport.link import Connection, HandshakeRefusal, Link, LinkState
+from net.transport.link import HandshakeRefusal, Link, LinkState
 from net.transport.settings import PeerEventKind, TransportSettings
 from net.wire.codec import CodecKind, encode
-from tests.support.net.endpoints import Member, each_library, pair, roster_of, started
+from tests.support.net.endpoints import Member, pair, roster_of, started
 from tests.support.waiting import until
 
 MESSAGE = Vote(1, Phase.NOTARIZE, 1, 1, b"d" * 32, 0, b"s" * 64)
@@ -72,7 +72,6 @@ def addressed_to_another(scene: Scene) -> None:
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize(
     ("attack", "reason"),
     [
@@ -120,7 +119,6 @@ async def attempt(
     return acceptor
 
 
-@each_library
 def test_nothing_but_the_proof_is_read_on_the_control_stream(monkeypatch: pytest.MonkeyPatch) -> None:
     message = frame(encode(MESSAGE, CodecKind.MSGPACK_COLUMNS))
     acceptor = asyncio.run(attempt(monkeypatch, lambda link: link.write_control(message)))
@@ -128,7 +126,6 @@ def test_nothing_but_the_proof_is_read_on_the_control_stream(monkeypatch: pytest
     assert acceptor.endpoint.messages_received == acceptor.endpoint.messages_malformed == 0
 
 
-@each_library
 def test_nothing_is_read_on_another_stream_before_the_proof(monkeypatch: pytest.MonkeyPatch) -> None:
     def speak(link: Link) -> None:
         link.quic.send_stream_data(link.quic.get_next_available_stream_id(is_unidirectional=True), b"x" * 100, True)
@@ -138,7 +135,6 @@ def test_nothing_is_read_on_another_stream_before_the_proof(monkeypatch: pytest.
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize(
     "data",
     [
@@ -155,13 +151,11 @@ def test_a_malformed_proof_is_refused(monkeypatch: pytest.MonkeyPatch, data: byt
 
 
 @pytest.mark.slow
-@each_library
 def test_who_proves_nothing_is_closed_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     acceptor = asyncio.run(attempt(monkeypatch, lambda link: None, TransportSettings(proof_s=0.2)))
     assert set(acceptor.endpoint.refusals) == {HandshakeRefusal.NO_PROOF}
 
 
-@each_library
 def test_a_relayed_proof_is_worthless_on_another_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     """The very bytes that one connection accepted are refused on the next: they are bound to its TLS exporter."""
     proofs: list[bytes] = []
@@ -179,7 +173,6 @@ def test_a_relayed_proof_is_worthless_on_another_connection(monkeypatch: pytest.
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_proof_that_was_made_for_a_relay_convinces_nobody_behind_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """Member 1 takes the relay for member 2 and proves to it who it is; the relay hands that very proof to member 2.
 
@@ -221,7 +214,6 @@ def test_a_proof_that_was_made_for_a_relay_convinces_nobody_behind_it(monkeypatc
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_certificate_is_worth_nothing_without_its_key() -> None:
     """An impostor shows the pinned certificate, which is no secret, and signs the handshake with a key of its own."""
 
@@ -242,7 +234,6 @@ def test_a_certificate_is_worth_nothing_without_its_key() -> None:
     asyncio.run(scenario())
 
 
-@each_library
 def test_an_impostor_acceptor_is_refused_before_the_dialler_says_a_word() -> None:
     async def scenario() -> None:
         honest = [Identity.generate(0), Identity.generate(1)]
@@ -259,7 +250,6 @@ def test_an_impostor_acceptor_is_refused_before_the_dialler_says_a_word() -> Non
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_ticket_counts_only_from_a_link_that_was_up() -> None:
     """An impostor can hand out a ticket before its certificate is looked at; resuming would then skip the pin."""
 
@@ -279,7 +269,6 @@ def test_a_ticket_counts_only_from_a_link_that_was_up() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_a_replayed_ticket_gets_nothing() -> None:
     """The first flight of a resumed dial, copied and sent again: no early data is read, no identity vouched for."""
 
@@ -331,7 +320,6 @@ def test_a_replayed_ticket_gets_nothing() -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_a_ticket_of_another_identity_is_refused() -> None:
     async def scenario() -> None:
         identities = [Identity.generate(number) for number in (0, 1, 2)]
@@ -355,7 +343,6 @@ def test_a_ticket_of_another_identity_is_refused() -> None:
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_dialler_that_gives_up_is_no_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Link, "_send_proof", lambda link, acceptor: None)
 
@@ -378,7 +365,6 @@ def test_a_dialler_that_gives_up_is_no_refusal(monkeypatch: pytest.MonkeyPatch) 
     asyncio.run(scenario())
 
 
-@each_library
 def test_a_hostile_length_from_a_proven_peer_ends_its_link_and_a_bad_message_does_not() -> None:
     async def scenario() -> None:
         async with pair() as (a, b):
@@ -397,7 +383,6 @@ def test_a_hostile_length_from_a_proven_peer_ends_its_link_and_a_bad_message_doe
     asyncio.run(scenario())
 
 
-@each_library
 def test_noise_on_the_socket_is_counted_and_disturbs_nobody() -> None:
     async def scenario() -> None:
         source = random.Random(7)
@@ -452,7 +437,6 @@ def test_this_aioquic_is_known_and_has_the_private_fields_that_one_file_touches(
     asyncio.run(scenario())
 
 
-@each_library
 def test_both_ends_know_what_a_proof_is_bound_to_and_whose_certificate_it_was() -> None:
     async def scenario() -> None:
         async with pair() as (a, b):
@@ -473,7 +457,7 @@ def test_both_ends_know_what_a_proof_is_bound_to_and_whose_certificate_it_was() 
     asyncio.run(scenario())
 
 
-def quic_of(member: Member, peer: int) -> Connection:
+def quic_of(member: Member, peer: int) -> LinkConnection:
     link = member.endpoint._peers[peer].link
     assert link is not None
     return link.quic

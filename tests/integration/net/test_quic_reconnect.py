@@ -15,7 +15,7 @@ from net.messages import Channel, GossipDelta, GossipDigest, GossipVersion, Mess
 from net.transport.endpoint import Endpoint
 from net.transport.settings import TransportSettings
 from net.transport.tickets import TICKETS_MAX, TicketStore
-from tests.support.net.endpoints import Member, each_library, on_its_library, pair, roster_of, started
+from tests.support.net.endpoints import Member, pair, roster_of, started
 from tests.support.waiting import until
 
 QUESTION = GossipDigest((GossipVersion(0, 1, 2),))
@@ -37,7 +37,7 @@ class Kept:
             self.identities[number],
             self.roster,
             listen,
-            on_its_library(self.identities[number], RESUMING),
+            RESUMING,
             lambda peer, message: self.heard(member, peer, message),
             member.events.append,
             tickets=self.folder / str(number),
@@ -61,7 +61,6 @@ async def connected(dialler: Member, acceptor: Member) -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_a_restarted_dialler_resumes_and_is_answered_before_its_proof(tmp_path: Path) -> None:
     async def scenario() -> None:
         kept = Kept(tmp_path)
@@ -71,7 +70,7 @@ def test_a_restarted_dialler_resumes_and_is_answered_before_its_proof(tmp_path: 
                 await connected(dialler, acceptor)
                 assert not dialler.endpoint.links()[0].resumed
                 assert acceptor.messages == [(0, QUESTION)], "said again over the full handshake"
-            (ticket,) = tmp_path.glob("0*/held-*")  # each library has its own folder
+            (ticket,) = tmp_path.glob("0/held-*")
             assert ticket.stat().st_mode & 0o777 == 0o600
             again = kept.member(0)
             async with started(again):
@@ -86,7 +85,6 @@ def test_a_restarted_dialler_resumes_and_is_answered_before_its_proof(tmp_path: 
 
 
 @pytest.mark.slow
-@each_library
 def test_a_restarted_acceptor_still_takes_its_ticket_once(tmp_path: Path) -> None:
     async def scenario() -> None:
         kept = Kept(tmp_path)
@@ -104,7 +102,6 @@ def test_a_restarted_acceptor_still_takes_its_ticket_once(tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-@each_library
 def test_early_data_that_is_rejected_is_said_again(tmp_path: Path) -> None:
     async def scenario() -> None:
         kept = Kept(tmp_path)
@@ -124,7 +121,6 @@ def test_early_data_that_is_rejected_is_said_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize(
     "message",
     [
@@ -161,7 +157,6 @@ def expired(roster: Roster) -> Roster:
 
 
 @pytest.mark.slow
-@each_library
 @pytest.mark.parametrize(
     ("change", "refusal"), [(gone, "unknown identity"), (expired, "expired roster entry")], ids=["gone", "expired"]
 )
@@ -186,7 +181,6 @@ def test_a_ticket_of_one_that_is_no_member_any_more_vouches_for_nothing(
     asyncio.run(scenario())
 
 
-@each_library
 @pytest.mark.slow
 def test_a_dial_that_nobody_answers_keeps_its_ticket(tmp_path: Path) -> None:
     async def scenario() -> None:
@@ -202,7 +196,6 @@ def test_a_dial_that_nobody_answers_keeps_its_ticket(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@each_library
 def test_the_store_redeems_once_bounds_itself_and_survives_damage(tmp_path: Path) -> None:
     async def tickets() -> list:
         async with pair(RESUMING) as (a, _):
@@ -228,13 +221,12 @@ def test_the_store_redeems_once_bounds_itself_and_survives_damage(tmp_path: Path
         assert not (tmp_path / "tickets" / "held-1").exists()
 
 
-@each_library
 def test_gossip_digests_ride_in_datagrams_when_multiplexed() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
             assert a.endpoint.send(1, QUESTION)
             await until(lambda: b.messages == [(0, QUESTION)], what="the digest")
-            assert b.endpoint.links()[0].open_streams <= 1, "the control stream alone"
+            assert b.endpoint.links()[0].open_streams == 1, "the control stream alone"
             assert b.endpoint.send(0, ANSWER)
             await until(lambda: a.messages == [(1, ANSWER)], what="the answer, on a stream")
             large = GossipDigest(tuple(GossipVersion(k, 1, 2) for k in range(2_000)))

@@ -5,7 +5,6 @@ Imports take most of the CPU time of a short run, so they happen once, as under 
 
 from __future__ import annotations
 
-import contextlib
 import ctypes
 import importlib
 import os
@@ -38,8 +37,6 @@ def preload() -> None:
     time.sleep = lambda seconds: select.select([], [], [], seconds)
     for module in PRELOADED:
         importlib.import_module(module)
-    with contextlib.suppress(ImportError):
-        importlib.import_module("qh3")  # verifies signatures where it is installed
     if all_compiled():
         KernelSwitch()
     tune_garbage_collection()

@@ -4,25 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
-
-import pytest
 
 from net.identity import Identity, Roster, RosterEntry
 from net.messages import Message
 from net.transport.endpoint import Endpoint
-from net.transport.settings import PeerEvent, PeerEventKind, QuicLibrary, TransportSettings
+from net.transport.settings import PeerEvent, PeerEventKind, TransportSettings
 from tests.support.waiting import until
-
-LIBRARIES: tuple[QuicLibrary, QuicLibrary] = ("aioquic", "aioquic")
-"""What members with an even and with an odd id run on."""
-
-each_library = pytest.mark.usefixtures("quic_libraries")
-"""For a test that is to hold on every QUIC library, and between two of them."""
-
-
-def on_its_library(identity: Identity, settings: TransportSettings) -> TransportSettings:
-    return replace(settings, quic=LIBRARIES[identity.id % 2])
 
 
 class Member:
@@ -35,7 +22,7 @@ class Member:
             identity,
             roster,
             ("127.0.0.1", 0),
-            on_its_library(identity, settings),
+            settings,
             lambda peer, message: self.messages.append((peer, message)),
             self.events.append,
         )

@@ -37,7 +37,7 @@ main()
         pytest.param("sessions", "textual numba aiohttp", marks=pytest.mark.slow),
         pytest.param(
             "backtest --strategy docs/examples/moving_averages.py --from 2022-01-01",
-            "textual aioquic aiohttp websockets qh3 uvloop pyinstrument cryptography.x509 "
+            "textual aioquic aiohttp websockets uvloop pyinstrument cryptography.x509 "
             "core.node core.orders.gateway core.observe.client core.observe.recorder",
             marks=pytest.mark.slow,
         ),

@@ -32,4 +32,4 @@ def test_the_command_installs_into_this_environment(
 ) -> None:
     monkeypatch.setattr(sys, "executable", "/my env/python")
     monkeypatch.setattr("net.extras.find_spec", lambda name: has_pip)
-    assert shlex.split(install_command("fast")) == [*installer, REQUIREMENTS["fast"]]
+    assert shlex.split(install_command("feather")) == [*installer, REQUIREMENTS["feather"]]

@@ -16,8 +16,8 @@ PEER = Identity.generate(1)
 
 @pytest.fixture
 def library(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    spy = Mock(wraps=identity.is_surely_signed)
-    monkeypatch.setattr(identity, "is_surely_signed", spy)
+    spy = Mock(wraps=identity.libsodium_verifies)
+    monkeypatch.setattr(identity, "libsodium_verifies", spy)
     return spy
 
 

@@ -25,7 +25,7 @@ def test_every_command_and_setting_is_in_it():
     assert all(f"## tradetui {name}\n" in text for name in commands)
     rows = text.partition("## Settings")[2].splitlines()[6:]
     assert [row.split(" | ")[0] for row in rows] == [
-        f"| `{name}`" for name in Settings.model_fields if name != "fast_path"
+        f"| `{name}`" for name in Settings.model_fields if name not in ("fast_path", "quic")
     ]
     assert "--fast-path" not in text
     assert "%%" not in text

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,6 @@ from core.lab.bench.cluster import Cluster
 from core.lab.bench.worker import ClusterError
 from core.session.store import OPERATOR_ID
 from net.identity import Identity, RosterEntry
-from net.transport.settings import QuicLibrary
 
 SPARES = 2
 """Number of extra nodes that have a key and an address but are not initial members."""
@@ -23,25 +22,14 @@ Statuses = dict[int, dict[str, Any]]
 
 
 class ConsensusCluster(Cluster):
-    """A cluster of replica processes, each with its own log and QUIC endpoint.
+    """A cluster of replica processes, each with its own log and QUIC endpoint."""
 
-    The QUIC libraries in `quic` are assigned to the replicas round-robin.
-    """
-
-    def __init__(
-        self,
-        folder: Path,
-        nodes: int,
-        mode: str,
-        durability: str,
-        settings: dict[str, Any],
-        quic: Sequence[QuicLibrary] = ("aioquic",),
-    ) -> None:
+    def __init__(self, folder: Path, nodes: int, mode: str, durability: str, settings: dict[str, Any]) -> None:
         self.nodes = nodes
         self.operator = Identity.load_or_create(folder / "keys" / "operator.key", OPERATOR_ID)
         operator = RosterEntry(OPERATOR_ID, "operator", "operator", self.operator.public_key)
         super().__init__(folder, nodes + SPARES, "core.lab.bench.consensus.node", (operator,))
-        config = {"nodes": nodes, "mode": mode, "durability": durability, "settings": settings, "quic": quic}
+        config = {"nodes": nodes, "mode": mode, "durability": durability, "settings": settings}
         (folder / "bench.json").write_text(json.dumps(config), encoding="utf-8")
 
     async def leader(self, timeout_s: float = 30.0) -> int:
@@ -65,15 +53,10 @@ class ConsensusCluster(Cluster):
 
 @asynccontextmanager
 async def running_cluster(
-    folder: Path,
-    nodes: int,
-    mode: str,
-    durability: str = "fdatasync",
-    quic: Sequence[QuicLibrary] = ("aioquic",),
-    **settings: Any,
+    folder: Path, nodes: int, mode: str, durability: str = "fdatasync", **settings: Any
 ) -> AsyncIterator[ConsensusCluster]:
     """Start a cluster, yield it once it has a leader, and kill its processes on exit."""
-    async with ConsensusCluster(folder, nodes, mode, durability, settings, quic) as cluster:
+    async with ConsensusCluster(folder, nodes, mode, durability, settings) as cluster:
         await asyncio.gather(*map(cluster.start, range(nodes)))
         await cluster.leader()
         yield cluster

@@ -23,7 +23,6 @@ from core.lab.bench.rows import ROUNDS_MIN, Figure, Row, Samples
 from core.lab.bench.worker import ClusterError
 from net.transport.loopback import loopback
 from net.transport.loopback_probe import delivers_large_datagrams
-from net.transport.settings import QuicLibrary
 
 WARM_UP_S = 0.7
 PEER_NODES = 4
@@ -41,7 +40,7 @@ class Case:
     """One benchmark configuration: `in_flight` concurrent proposals of `batch` payloads each.
 
     Payloads that queue at the leader share a log entry. `sequential` selects the baseline, in which a decision finishes
-    all rounds before the next starts and every vote goes to every node. `quic` is the QUIC library of the links.
+    all rounds before the next starts and every vote goes to every node.
     """
 
     mode: str
@@ -50,7 +49,6 @@ class Case:
     batch: int
     durable: bool
     sequential: bool = False
-    quic: QuicLibrary = "aioquic"
 
     @property
     def disk(self) -> str:
@@ -59,20 +57,7 @@ class Case:
     @property
     def label(self) -> str:
         disk = ("durable" if self.durable else "in memory") + (", sequential" if self.sequential else "")
-        disk += ", qh3" if self.quic == "qh3" else ""
         return f"{self.mode.lower()} n={self.nodes} {self.in_flight}×{self.batch} {disk}"
-
-
-def _with_variants(cases: list[Case], qh3: bool) -> Iterator[Case]:
-    """Yield each case, and a sequential baseline for each standard pipelined case.
-
-    `qh3` adds a copy of every case that uses this library.
-    """
-    baselines = [replace(case, in_flight=1, sequential=True) for case in cases if case == _pipelined(case.mode)]
-    for case in (*cases, *baselines):
-        yield case
-        if qh3:
-            yield replace(case, quic="qh3")
 
 
 def _pipelined(mode: str) -> Case:
@@ -89,7 +74,6 @@ async def bench_consensus(
     durability: Sequence[str],
     seconds: float,
     repetitions: int,
-    qh3: bool = False,
     failovers: int = 0,
 ) -> Rows:
     """Measure every combination of the arguments, and other installed consensus systems under comparable loads."""
@@ -97,7 +81,8 @@ async def bench_consensus(
     delivers_large_datagrams(loopback())
     modes, durable = [mode.upper() for mode in modes], [each == "strict" for each in durability]
     combinations = [Case(*values) for values in itertools.product(modes, nodes, in_flight, batch, durable)]
-    cases = list(dict.fromkeys(_with_variants(combinations, qh3)))
+    baselines = [replace(case, in_flight=1, sequential=True) for case in combinations if case == _pipelined(case.mode)]
+    cases = list(dict.fromkeys(combinations + baselines))
     peers = {case: [peer for peer in installed_peers() if _comparable(case, peer)] for case in cases}
 
     async def measure(label: str, side: Side[dict[str, Any]]) -> dict[str, float]:
@@ -119,7 +104,7 @@ async def bench_consensus(
     run.settings["results"] = [{"case": asdict(case), **result} for case, result in results.items()]
     run.details.append(_table(results))
     for case in filter(_comparable, cases):
-        name = f"{case.mode.lower()}.{case.disk}.{case.batch}" + (".qh3" if case.quic == "qh3" else "")
+        name = f"{case.mode.lower()}.{case.disk}.{case.batch}"
         rows = [
             RATE.row(name, found[case], p.name, found[p.name, case.batch])
             for p in peers[case]
@@ -146,12 +131,8 @@ def _comparable(case: Case, peer: PeerSystem | None = None) -> bool:
 
 
 def _rows_against_our_own(case: Case, found: Mapping[object, Samples]) -> Iterator[Row]:
-    """Yield rows that compare `case` with our own variants: aioquic, sequential, or Byzantine mode."""
+    """Yield rows that compare `case` with our own variants: sequential, or Byzantine mode."""
     ours = found[case]
-    if case.quic == "qh3":
-        name = case.label.replace(",", "").replace(" ", ".")
-        for suffix, figure in (("", RATE), (".latency", LATENCY), (".cpu", CPU)):
-            yield figure.row(name + suffix, ours, "aioquic", found[replace(case, quic="aioquic")])
     if case == _pipelined(case.mode):
         sequential = found[replace(case, in_flight=1, sequential=True)]
         yield RATE.row(f"{case.mode.lower()}.pipelined", ours, "sequential", sequential)
@@ -166,7 +147,7 @@ async def _load_cluster(case: Case, seconds: float) -> dict[str, Any]:
     load = {"first_id": 1, "in_flight": case.in_flight, "batch": case.batch, "warm_up_s": WARM_UP_S, "seconds": seconds}
     with scratch() as folder:
         durability = "fdatasync" if case.durable else "none"
-        async with running_cluster(folder, case.nodes, case.mode, durability, (case.quic,), **settings) as cluster:
+        async with running_cluster(folder, case.nodes, case.mode, durability, **settings) as cluster:
             return await cluster.ask(await cluster.leader(), do="load", **load)
 
 

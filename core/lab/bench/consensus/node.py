@@ -131,10 +131,8 @@ class BenchNode:
         assert entry is not None
         assert entry.address is not None
         self._identity = identity
-        quic = config["quic"]
         transport = TransportSettings(
             codec=CodecKind.MSGPACK_COLUMNS,
-            quic=quic[node % len(quic)],
             loopback_datagram_bytes=LOOPBACK_DATAGRAM_BYTES_MAX,
         )
         self._endpoint = Endpoint(identity, roster, entry.address, transport, self._on_message, lambda event: None)

@@ -43,4 +43,4 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
 
     patch.setattr(load, "_load", load_once)
     patch.setattr(tomllib, "loads", loads)
-    patch.setattr(identity, "is_surely_signed", lru_cache(maxsize=16_384)(identity.is_surely_signed))
+    patch.setattr(identity, "libsodium_verifies", lru_cache(maxsize=16_384)(identity.libsodium_verifies))

@@ -7,27 +7,21 @@ import re
 import subprocess
 import sys
 import tomllib
-from importlib.metadata import PackageNotFoundError
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.version import Version
 
-from core.commands.doctor.machine import DoctorError, _links, _vectors
-from core.commands.launch.start import start_swarm
+from core.commands.doctor.machine import _vectors
 from core.session.process import libraries
 from core.session.process.libraries import KNOWN_VERSIONS, fast_path, path_taken
-from core.session.settings import ConfigError, Settings
+from core.session.settings import Settings
 from kernels.instruction_sets import available
 from kernels.simd import INSTRUCTIONS
-from net.identity import Identity, Roster, RosterEntry
 from net.transport.connection import LinkConnection
-from net.transport.endpoint import Endpoint
 from net.transport.fast_path import PLAIN_LIBRARIES, connection_type
 from net.transport.one_rtt.writing import SteadyConnection
-from net.transport.qh3_connection import Qh3Connection
-from net.transport.settings import TransportSettings
 from tests.support.paths import REPOSITORY
 
 PRIVATE_PARTS = {
@@ -36,7 +30,6 @@ PRIVATE_PARTS = {
     "numba": "kernels/compiled.py",
     "pycapnp": "net/wire/capnp_columns.py",
     "pyinstrument": "core/observe/program/samples.py",
-    "qh3": "net/transport/qh3_connection.py",
     "textual": "tui/textual_mends.py",
     "textual-serve": "tui/web/server.py",
 }
@@ -45,7 +38,7 @@ PRIVATE_PARTS = {
 
 def allowed_versions(library: str) -> SpecifierSet:
     project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    requirements = map(Requirement, project["dependencies"] + project["optional-dependencies"]["fast"])
+    requirements = map(Requirement, project["dependencies"])
     return next(each.specifier for each in requirements if each.name == library)
 
 
@@ -98,35 +91,6 @@ def test_links_take_the_path_of_the_version_and_of_the_environment(monkeypatch: 
     monkeypatch.delenv(PLAIN_LIBRARIES)
     monkeypatch.setattr("aioquic.__version__", "99.0")
     assert connection_type() is LinkConnection
-
-
-def test_a_setting_has_links_run_on_qh3_and_doctor_says_so() -> None:
-    assert connection_type("qh3") is Qh3Connection
-    assert _links(Settings()).startswith("run on aioquic; qh3 ")
-    assert _links(Settings(quic="qh3")).startswith("run on qh3 2.1.")
-    assert "links over qh3" in Settings(quic="qh3").captions()
-
-
-@pytest.mark.parametrize(
-    ("installed", "reason"), [("", "qh3 is not installed"), ("3.0.0", "qh3 3.0.0 is not supported")]
-)
-def test_without_a_known_qh3_nothing_starts_on_it(installed: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    def version(name: str) -> str:
-        if not installed:
-            raise PackageNotFoundError(name)
-        return installed
-
-    monkeypatch.setattr("net.transport.fast_path.version", version)
-    way_out = rf"{reason}.*pip install .*'qh3>="
-    with pytest.raises(ConfigError, match=way_out):
-        start_swarm(Settings(quic="qh3"), owned=True)
-    with pytest.raises(DoctorError, match=way_out):
-        _links(Settings(quic="qh3"))
-    identity = Identity.generate(0)
-    roster = Roster([RosterEntry(0, "node", "node", identity.public_key)])
-    with pytest.raises(ValueError, match=way_out):
-        Endpoint(identity, roster, ("", 0), TransportSettings(quic="qh3"), lambda *_: None, lambda _: None)
-    assert "pip install" in _links(Settings())
 
 
 @pytest.mark.slow

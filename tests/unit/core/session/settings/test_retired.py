@@ -9,7 +9,7 @@ import pytest
 from core.commands.launch.required import check_required
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.model.rules import NEWEST_RULES
-from core.session.settings import ConfigError, load_settings, read_settings, write_settings
+from core.session.settings import ConfigError, load_settings, read_settings, read_toml, write_settings
 from core.session.store.creation import create_session
 
 
@@ -33,6 +33,13 @@ def test_a_settings_file_names_the_fast_path_only_if_the_session_began_with_it(w
     write_settings(load_settings(fast_path=was_on), path)
     assert ("fast_path" in path.read_text()) is was_on
     assert read_settings(path).fast_path is was_on
+
+
+def test_a_new_session_accepts_only_the_quic_library_that_remains_and_does_not_store_it(tmp_path):
+    with pytest.raises(ConfigError, match=r"`quic` is retired.*remove the setting"):
+        create_session(load_settings(quic="qh3"), tmp_path / "refused")
+    session = create_session(load_settings(quic="aioquic"), tmp_path / "accepted")
+    assert "quic" not in read_toml(session.settings_file)
 
 
 def test_a_retired_setting_is_refused_before_anything_starts():
