@@ -89,8 +89,10 @@ def test_later_prices_change_no_fit_and_no_order(tmp_path: Path, seed: int) -> N
     closes = walks(random)
     last = int(random.integers(62, ROWS - 10))
     terms = {"fit_history": int(random.integers(2, 40)), "refit_every": int(random.integers(0, 20))}
+    other = walks(random)
+    other *= closes[last] / other[last]  # A jump between the two walks could look like a split.
     seen = []
-    for prices in (closes, np.vstack([closes[: last + 1], walks(random)[last + 1 :]])):
+    for prices in (closes, np.vstack([closes[: last + 1], other[last + 1 :]])):
         fits: list[Market] = []
         outcome = run(model(PATHS[seed % 3], fits, **terms), write_panel(tmp_path / "a.csv", prices), "close")
         # A pickle holds everything that the fit can reach from its market.

@@ -68,7 +68,7 @@ def test_a_busy_loop_runs_without_the_hook_for_most_of_a_profile(monkeypatch):
 
 
 def test_a_long_job_is_freed_of_the_hook_and_still_sampled(monkeypatch):
-    monkeypatch.setattr(thread_sampling, "FULL_SAMPLING_NS", 1_000_000)
+    monkeypatch.setattr(thread_sampling, "FULL_SAMPLING_NS", sys.maxsize)
     samples = []
     monkeypatch.setattr(thread_sampling, "running_profiles", [samples])
     looks = threading.Semaphore(0)
@@ -80,6 +80,9 @@ def test_a_long_job_is_freed_of_the_hook_and_still_sampled(monkeypatch):
 
     with thread_sampling.sampled_thread():
         work()
+        assert sys.getprofile() is not None
+        monkeypatch.setattr(thread_sampling, "FULL_SAMPLING_NS", 0)
+        time.sleep(0.002)
         assert sys.getprofile() is None
         looks = threading.Semaphore(0)
         later_work()
