@@ -199,7 +199,7 @@ class Settings(BaseSettings):
     """A node vetoes an order that takes value at risk (one step, 97.5 %) beyond this fraction of equity; 0: see
     `default_limits`."""
     daily_loss_fraction_max: Annotated[float, Field(gt=0, le=1)] = 0.25
-    """After losing this fraction of equity within one UTC day of market time, a node only allows reducing positions."""
+    """While the loss in a UTC day of market time exceeds this fraction of equity, positions can only be reduced."""
     clock_skew_max_ms: Annotated[float, Field(gt=0, le=60_000)] = 1_000.0
     """A node vetoes proposals whose time differs from its own clock by more than this."""
     kill_after_link_loss_s: Annotated[float, Field(ge=0, le=86_400)] = 30.0

@@ -65,7 +65,7 @@ def test_orders_of_before_a_clock_was_set_back_count_no_more() -> None:
     assert check(risk, BUY, proposed_ns=earlier, now_ns=earlier) == [Veto.NONE]
 
 
-def test_daily_loss_lets_only_what_reduces_pass_until_the_day_ends() -> None:
+def test_daily_loss_lets_only_what_reduces_pass_while_it_exceeds_the_limit() -> None:
     risk = PreTradeRisk(PreTradeLimits(daily_loss_fraction_max=0.1))
     assert check(risk, BUY) == [Veto.NONE]
     assert check(risk, BUY, cash=EQUITY * 90 // 100) == [Veto.NONE]
