@@ -97,7 +97,7 @@ def parse_choices(text: str) -> Choices:
             allowed = ", ".join(f"{name}={'|'.join(values)}" for name, values in _CHOICES.items())
             raise ValueError(
                 f"the data_reading option {part!r} is not one of {allowed}, price=COLUMN, unit=1e-9, "
-                f"without=NAME, from=2024-01-31, until=2024-12-31, timezone=America/New_York, or {EXACT} alone"
+                f"without=NAME, from=2024-01-01, until=2025-01-01, timezone=America/New_York, or {EXACT} alone"
             )
     return choices
 
