@@ -53,7 +53,8 @@ ON_A_PROGRAM = {
 EXPERIMENT = {"experiment": "experiment s --replicates 6 --toggles optimised"}
 SWEEP = {"sweep": "sweep sweep.toml"}
 KEYED_BY_DATA = re.compile(
-    r"(\.cycles_under_captions|\.link_round_trip_ms|\.slowest_cycles\[\]\.own_ms|^sim .*\.counts|^bench .*\.settings)$"
+    r"(\.by_exit_reason|\.cycles_under_captions|\.link_round_trip_ms|\.slowest_cycles\[\]\.own_ms"
+    r"|^sim .*\.counts|^bench .*\.settings)$"
 )
 """Objects whose keys are not field names, but depend on what happened in the run."""
 
