@@ -51,6 +51,8 @@ UNBOOKED_LOTS: Final = "of its lots are trades of another order"
 """Follows a number in the reason for the end of an order with fills whose trade ids the venue had used before."""
 RESTED_BEFORE: Final = "it rested at the venue under an earlier gateway"
 """The reason for the unknown state of an inherited stop order that the venue had acknowledged."""
+NOT_JOURNALLED: Final = "its gateway ended before journalling it"
+"""The reason for the unknown state of an inherited stop order that was never sent. It then follows `NEVER_REACHED`."""
 EXPIRY_REASONS: Final = {
     "REJECTED": "rejected by the matching engine",
     "EXCHANGE_CANCELED": "cancelled by the exchange",
@@ -128,6 +130,10 @@ def cause_of(reason: str) -> Cause | None:
 def is_withdrawn(reason: str) -> bool:
     """Return whether the kill switch took the order out of the gateway's queue."""
     return reason.removeprefix(f"{NEVER_REACHED}: ").startswith((WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE))
+
+
+def was_not_journalled(reason: str) -> bool:
+    return reason.endswith(NOT_JOURNALLED)
 
 
 def cash_cut(lots: int) -> str:

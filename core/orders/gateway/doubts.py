@@ -8,7 +8,8 @@ An order is also in doubt while the venue reports it with a status that the conn
 that doubt.
 
 A stop order is in doubt whenever a lookup misses it. Its deadline may be weeks old, so `SETTLE_MS` counts from the
-first miss, and the order must also be missing from the list of open orders.
+first miss, and the order must also be missing from the list of open orders. One lookup suffices if the journal proves
+that the order was never sent (`OrderJournal.is_original`).
 """
 
 from __future__ import annotations

@@ -23,6 +23,8 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Any, Final, Literal, NoReturn, TypeAlias, TypeVar
 
+import psutil
+
 from core.exchanges.connectors.connector import Balances
 from core.model.orders import FINAL, OPEN, ExecutionReport, Order
 from core.model.records import OrderState
@@ -242,6 +244,20 @@ class OrderJournal:
         """Return a value stored with `write(values=...)`, or `default`."""
         found = self._select("meta WHERE name = ?", name)
         return json.loads(found[0][1]) if found else default
+
+    def is_original(self) -> bool:
+        """Return whether these are the very files that `mark_original` marked, and the machine has run ever since.
+
+        Only then does a missing row prove anything: a copy, a restored backup or a power cut may have lost it.
+        """
+        return bool(self.read_value("original") == self._identity())
+
+    def mark_original(self) -> None:
+        self.write(values={"original": self._identity()})
+
+    def _identity(self) -> list[float]:
+        # A copy may reuse an inode's number, but cannot have the change time of the lock file, which is never written.
+        return [psutil.boot_time(), os.fstat(self._lock).st_ctime_ns, (self._directory / JOURNAL_NAME).stat().st_ino]
 
     def order(self, client_order_id: str) -> Order | None:
         with self._mutex:

@@ -37,6 +37,7 @@ from core.model.orders.ends import (
     CANCELLED_BY_GATEWAY,
     LACKS_CASH,
     NEVER_REACHED,
+    NOT_JOURNALLED,
     RESTED_BEFORE,
     may_follow_rule_change,
     may_refuse_successor,
@@ -154,17 +155,23 @@ class Placement:
         An order that is already in the journal keeps its state and fills, and takes its deadline from `orders`. Pass a
         stop order that has rested as ACCEPTED. Raises sqlite3.Error.
         """
+        is_original = self._ledger.journal.is_original()
         for order in orders:
             known = self._ledger.get(order.request.client_order_id)
             if known is None:
                 sent = replace(order, state=OrderState.SUBMITTED)
-                reason = RESTED_BEFORE if order.state is OrderState.ACCEPTED else "an earlier gateway may have sent it"
+                reason = "an earlier gateway may have sent it"
+                if order.state is OrderState.ACCEPTED:
+                    reason = RESTED_BEFORE
+                elif is_original and order.request.trigger_ticks:
+                    reason = NOT_JOURNALLED  # Its position must not stay without a stop until the deadline has passed.
                 self._ledger.mark(sent, OrderState.UNKNOWN, reason)
             elif known.state not in FINAL:
                 self._ledger.stage(replace(known, request=order.request))
             if known is None or known.state not in FINAL:
                 self._funds.sent(order.request)
         self.commit()
+        self._ledger.journal.mark_original()  # Only now does it have every order that may have been sent.
 
     # `outbox.CashGate`
 

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from core.exchanges.local.rejects import injected_reject
+from core.model.orders.ends import NOT_JOURNALLED
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, KEPT, RESTS, SOLD, Stage, at_100
 from tests.support.tiers import sized
 from tests.support.waiting import until
@@ -17,6 +18,7 @@ pytestmark = [pytest.mark.virtual, pytest.mark.slow]
 
 LISTED = "USDT: a stop order for 100 at 95 rests"
 DOUBT_S_MAX = 40
+RESTART_S_MAX = 4
 
 
 @pytest.mark.ci_cases("bft-unconfirmed-resumed")
@@ -83,6 +85,24 @@ def test_a_gateway_dies_with_its_disk_after_sending_a_stop(stage: Stage, has_arr
                 assert int(each["timestamp"]) > int(first["timestamp"]) + int(first["recvWindow"])
             swarm.exchange.move(94, 100)
             await swarm.stays_flat(BOUGHT, FIRED)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("bft")
+def test_a_stop_that_its_gateway_signed_but_never_received_is_replaced_at_once(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            members = swarm.rig.swarm
+            leader = swarm.rig.nodes[swarm.rig.leader]
+            swarm.want(signals=1)
+            closing = asyncio.ensure_future(swarm.rig.close_bar())
+            await until(lambda: leader._state.stops.orders, what="the stop's commit", every_s=0.001)
+            members.kill("gateway")
+            await closing
+            await swarm.expect(BOUGHT, RESTS, within_s=RESTART_S_MAX)
+            await members.told(NOT_JOURNALLED)
+            assert len(swarm.requests.stops()) == 1
 
     asyncio.run(play())
 

@@ -30,7 +30,7 @@ from core.exchanges.connectors.connector import (
 )
 from core.exchanges.connectors.settings import GatewaySettings
 from core.model.orders import FINAL, OPEN, PREFIX, STOP_PREFIX, Order, OrderRequest, RefusedTransition, TimeInForce
-from core.model.orders.ends import FORGOTTEN, NEVER_REACHED, RESTED_BEFORE, Cause, cause_of
+from core.model.orders.ends import FORGOTTEN, NEVER_REACHED, RESTED_BEFORE, Cause, cause_of, was_not_journalled
 from core.model.records import OrderState as S
 from core.orders.gateway.doubts import DoubtWatch, Sender
 from core.orders.gateway.ledger import OrderLedger
@@ -156,18 +156,22 @@ class OrderReconciler:
         `signed_until_ms` is the latest time at which this process can have signed the order, on the gateway's clock.
         """
         try:
-            if await self.look_up(order) or self._watch(order):
+            if await self.look_up(order):
                 return
         except ConnectorError:
             self._watch(order)
             raise
-        if order.request.trigger_ticks:
+        if was_not_journalled(order.reason):
+            self.expire(self._current(order))
+        elif self._watch(order):
+            return
+        elif order.request.trigger_ticks:
             self._doubts.adopt_missing_stop(self._current(order))
             self._sender.commit()
-            return
-        await self._connector.cannot_arrive(signed_until_ms)
-        if not await self.look_up(order):
-            self.expire(self._current(order))
+        else:
+            await self._connector.cannot_arrive(signed_until_ms)
+            if not await self.look_up(order):
+                self.expire(self._current(order))
 
     async def look_up(self, order: Order) -> bool:
         """Query an order, and journal its state and fills. Return whether the venue knows it. Raises ConnectorError."""
@@ -197,6 +201,8 @@ class OrderReconciler:
             return
         was_there = order.venue_order_id or order.cumulative_quantity or order.state in _ACKNOWLEDGED
         reason = FORGOTTEN if was_there or order.reason == RESTED_BEFORE else NEVER_REACHED
+        if was_not_journalled(order.reason):
+            reason += f": {order.reason}"
         self._listener.found_difference(_difference(order, "does not know it", f"expired: {reason}"))
         self._ledger.mark(order, S.EXPIRED, reason)
         self._sender.commit()

@@ -19,6 +19,7 @@ from core.model.orders.ends import (
     is_outside_band,
     is_withdrawn,
     may_follow_rule_change,
+    was_not_journalled,
     was_overtaken_by_stop,
 )
 from core.model.protection import CAUSES, ROUTINE_CAUSES, StopCause, StopCheck
@@ -300,7 +301,7 @@ class StopKeeper:
             return True
         if self.is_recording:
             return order.state is OrderState.REJECTED
-        if is_withdrawn(order.reason) or was_overtaken_by_stop(order.reason):
+        if is_withdrawn(order.reason) or was_overtaken_by_stop(order.reason) or was_not_journalled(order.reason):
             return False
         return not self._context.deadlines.is_half_over(order.request.deadline_ms, self._context.settings.now_ms())
 

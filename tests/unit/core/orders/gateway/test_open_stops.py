@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from contextlib import closing
 from dataclasses import replace
 
@@ -136,6 +137,21 @@ def test_a_missing_stop_ends_only_after_lookups_can_no_longer_lag(tmp_path, dead
         assert desk.order(ADOPTED).reason == FORGOTTEN
 
     run(tmp_path, work, start=False)
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize("is_original", [True, False])
+def test_only_the_original_journal_proves_that_a_stop_was_never_sent(tmp_path, is_original):
+    with closing(OrderJournal(tmp_path / "original")) as journal:
+        journal.mark_original()
+    shutil.copytree(tmp_path / "original", tmp_path / "copy")
+
+    async def work(desk: StopDesk) -> None:
+        desk.gateway.inherit([Order(ADOPTED, OrderState.INITIALISED)])
+        await desk.gateway.start()
+        assert desk.order(ADOPTED).state is (OrderState.EXPIRED if is_original else OrderState.UNKNOWN)
+
+    run(tmp_path / ("original" if is_original else "copy"), work, start=False)
 
 
 def test_triggers_and_touches_survive_archiving_and_a_restart(tmp_path):
