@@ -7,6 +7,8 @@ import math
 
 import pytest
 
+from core.model.records import StopState
+from core.observe.client.positions.protection import stops_off
 from core.observe.client.stop_notices import stops_at_start
 from tests.support.status import read_status
 from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, RESTS, SOLD, Stage, at_100
@@ -176,5 +178,26 @@ def test_dust_that_cannot_be_sold_is_no_wanted_position(stage) -> None:
             assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
             await swarm.trade(signals=1, sizes=0.03)
             assert "below the venue's minimum" in await swarm.command("status")
+
+    asyncio.run(play())
+
+
+def test_dust_has_no_stop_that_could_fail_even_before_the_log_has_the_sale(stage) -> None:
+    async def play() -> None:
+        async with stage.situation(exchange=("--fees-in", "received"), kept=0) as swarm:
+            members = swarm.rig.swarm
+            await swarm.buy()
+            await swarm.shown_as("resting")
+            swarm.requests.before_next("LIMIT", lambda: members.kill(f"node-{swarm.rig.leader}"))
+            swarm.want(signals=0)
+            await swarm.rig.close_bar()
+            stops_found_off = {}
+
+            def is_booked() -> bool:
+                stops_found_off.update(stops_off(members.snapshot()))
+                return members.snapshot().positions[0].stop is StopState.DUST
+
+            await until(is_booked, what=swarm.rig.summary)
+            assert stops_found_off == {}
 
     asyncio.run(play())

@@ -112,7 +112,7 @@ class StopKeeper:
             self._wanted.position_changed(at, report.sequence)
             self._coins.forget(at)
             stop = self._wanted.stops.get(at)
-            if stop is not None and (is_stop or name == TOUCH or not self._has_position(at, stop.side)):
+            if stop is not None and (is_stop or name == TOUCH or self._has_closed(report, stop.side)):
                 self._wanted.drop(at)
                 self._touches.pop(at, None)
         if is_stop and (order := self._gateway.order(name)) is not None:
@@ -328,6 +328,16 @@ class StopKeeper:
 
     def _has_position(self, instrument: int, order_side: int) -> bool:
         return self._context.guard.portfolio.positions.item(instrument) * order_side < 0
+
+    def _has_closed(self, report: ExecutionReport, order_side: int) -> bool:
+        """Return whether a report has left no position, or is of an exit that has left only dust."""
+        at = report.instrument
+        if not self._has_position(at, order_side):
+            return True
+        grid = self._grids.of(at)
+        lots = abs(self._context.guard.portfolio.positions.item(at))
+        is_exit = report.side == order_side and report.client_order_id != TRANSFER
+        return is_exit and not grid.reaches_minimums(lots - lots % grid.order_lots, report.last_price_ticks)
 
     def _is_closing(self, instrument: int) -> bool:
         stop = self._wanted.stops.get(instrument)
