@@ -200,9 +200,11 @@ def outcome_of(sessions: Sequence[Session]) -> Outcome:
         with order_sources(session) as sources:
             reports = [each for each in complete_reports(sources) if each.terms is not None]
         # A successor may place a resting stop again. Its fill is in the ledger.
-        for at, side, lots, limit, step in {
-            each.name: each.terms for each in reports if not each.name.startswith(STOP_PREFIX)
-        }.values():
+        for report in {each.name: each for each in reports if not each.name.startswith(STOP_PREFIX)}.values():
+            at, side, lots, limit, step = report.terms
+            assert report.ts_ns
+            if market.step_at(report.ts_ns // 1_000_000) == step == 0:
+                step = -1  # The log has no negative step, so an exit before a session's first close counts as step 0.
             bar = (market.opening_ms(step) - began_ms) // market.step_ms
             orders.append((bar, SYMBOLS[at], side * lots * scale.lots[at].step, limit * scale.ticks[at].step))
     ledger = read_ledger(sessions[-1])
