@@ -100,6 +100,7 @@ def _replace_exits(
     books: DecisionBooks, batch: DecisionBatch, vetoes: list[int], denied_by_peers: NDArray[np.uint8]
 ) -> None:
     if books.exits_between_bars:
+        targets = books.tracks.latest.targets
         books.exits.decided(
             batch,
             vetoes,
@@ -109,6 +110,7 @@ def _replace_exits(
             levels=books.stop_levels,
             fired=books.stops.fired,
             order_lots=books.spec.order_lots,
+            halted={at: targets[at] for at, rules in enumerate(books.venue_rules.instruments) if rules.status},
         )
 
 

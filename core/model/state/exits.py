@@ -14,7 +14,7 @@ So no single node can add to the exits in the log, or price them. The batch deci
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from core.model.proposals import STOP_REASONS, Reason, Veto
@@ -74,12 +74,14 @@ class UnfinishedExits:
         levels: Callable[[int], Levels | None] = lambda at: None,
         fired: Container[int] = (),
         order_lots: Sequence[int] = (),
+        halted: Mapping[int, int],
     ) -> None:
         """Replace the exits of the instruments that a cycle has decided on a known, undisputed close.
 
         `vetoes` holds only the first `Veto` of each row, which can hide the peers' veto in `by_peers`. `levels` returns
         a position's levels before this batch. `fired` has the instruments in which a stop has fired within a bar.
-        `order_lots` has each instrument's quantity step.
+        `order_lots` has each instrument's quantity step. `halted` has the last target of each instrument for which the
+        venue takes no orders.
         """
         assert batch.bars is not None
         closes = batch.bars["close"].tolist()
@@ -90,17 +92,21 @@ class UnfinishedExits:
             is_disputed = veto in PRICE_VETOES or peer_veto in PRICE_VETOES
             if not close or veto == Veto.DUPLICATE or is_disputed:
                 continue
+            follows_quote = batch.own_limits is not None and at not in own_limits
+            position = portfolio.positions.item(at)
+            if not side and follows_quote and at in halted and self._is_leaving(at, position, target, halted[at]):
+                side = -1 if position > 0 else 1  # The halt may end long before the next close.
+                lots = abs(position)
             if reason in STOP_REASONS and not side:  # the stop's earlier order is still open, and may fail
                 continue
             # No row names a stop once its signal has ended. Only a new signal ends that stop's exit.
-            is_still_leaving = self._is_closed_by_stop(at) and target * portfolio.positions.item(at) <= 0
+            is_still_leaving = self._is_closed_by_stop(at) and target * position <= 0
             if is_still_leaving and (at in fired or _has_logged_stop(levels(at))):
                 continue
-            follows_quote = batch.own_limits is not None and at not in own_limits
             if follows_quote and not side and self._is_under_way(at, portfolio):  # The plan counts on that order.
                 continue
             self._exits.pop(at, None)
-            held = -side * portfolio.positions.item(at)
+            held = -side * position
             if held <= 0 or lots <= 0 or abs(side) != 1:
                 continue
             leaves_position = target * side >= 0
@@ -124,6 +130,11 @@ class UnfinishedExits:
             if at in own_limits or was_recorded:
                 order = DueExit(at, side, min(lots, held), reason)
                 self._exits[at] = _Unfinished(order, kept_lots=held - order.lots, limit_ticks=price)
+
+    def _is_leaving(self, at: int, position: int, target: int, last_target: int) -> bool:
+        """Return whether a target ends a position. A strategy that has failed only repeats its last target."""
+        is_due = at in self._exits and not self._exits[at].limit_ticks
+        return position != 0 and target * position <= 0 and (is_due or last_target * position > 0)
 
     def _is_under_way(self, at: int, portfolio: Portfolio) -> bool:
         unfinished = self._exits.get(at)

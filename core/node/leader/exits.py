@@ -55,6 +55,8 @@ class ExitSender:
         self._attempts: dict[DueExit, _Attempts] = {}
         self._pressed_ns = 0
         """The change of the trading state under which `_attempts` were made."""
+        self._rules = self._state.venue_rules.instruments
+        """The venue's rules under which `_attempts` were made."""
         self._request: PriceExits | None = None
         self._response: ExitsPriced | None = None
         self._response_due_s = 0.0
@@ -147,6 +149,10 @@ class ExitSender:
             self._pressed_ns = self._state.trading_pressed_ns
             self.start_over()
         now_s = time.monotonic()
+        if self._rules != self._state.venue_rules.instruments:  # A halt may have ended.
+            self._rules = self._state.venue_rules.instruments
+            for attempts in self._attempts.values():
+                attempts.next_s = now_s
         before = self._attempts
         untried_at_s = {due.instrument: each.next_s for due, each in before.items() if each.obstacle is None}
         self._attempts = {}

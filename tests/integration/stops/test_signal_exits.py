@@ -176,6 +176,25 @@ def test_after_a_halt_the_first_close_sells(stage: Stage) -> None:
     asyncio.run(play())
 
 
+@pytest.mark.parametrize("stage", ["bft"], indirect=True)
+def test_an_exit_on_a_real_close_is_sent_as_soon_as_the_venue_takes_orders_again(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation({"AAA": at_100, "BBB": at_100}) as swarm:
+            await swarm.buy(stop_loss=math.nan)
+            leader = swarm.rig.nodes[swarm.rig.leader]
+            swarm.exchange.inject("halt AAAUSDT")
+            swarm.want(signals=[0, 1])
+            await swarm.rig.close_bar()
+            await until(lambda: leader._state.venue_rules.why_stopped(0), what="the gateway's news of the halt")
+            await asyncio.sleep(HALT_END_S)  # The pauses between the attempts grow.
+            swarm.exchange.inject("resume AAAUSDT")
+            await swarm.rig.close_bar()  # The gateway has not read the rules again, so no order is planned.
+            await until(lambda: not leader._state.venue_rules.why_stopped(0), what="the end of the halt")
+            await swarm.expect(BOUGHT, SOLD, within_s=1)
+
+    asyncio.run(play())
+
+
 @pytest.mark.full
 def test_an_exit_that_waits_for_the_venue_raises_an_alert(stage: Stage) -> None:
     async def play() -> None:
