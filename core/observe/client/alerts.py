@@ -58,7 +58,6 @@ from net.consensus.membership import byzantine_quorum, majority, weak_quorum
 
 _SHARED_ACCOUNT = "shared account"
 _EXIT_FROM = "exit from "
-_REDUCING = "reducing"
 _CLOCK_SKEW = "clock skew"
 _IN_DOUBT = "orders in doubt"
 _FULL_DISK = "full disk"
@@ -70,11 +69,13 @@ _STRAY_FILLS = "fills without a decision"
 _EARLIER_RELEASE = "earlier release"
 UNHEARD_S = 10.0
 """How long the leader may receive no gossip from a node before an alert is raised: twenty gossip rounds."""
-FAILED, HALTED = "failed", "halted"
+FAILED = "failed"
+HALTED = "halted"
+REDUCING = "reducing"
 _KINDS_WITH_REMEDY = (
     FAILED,
     HALTED,
-    _REDUCING,
+    REDUCING,
     _SHARED_ACCOUNT,
     _EXIT_FROM,
     _CLOCK_SKEW,
@@ -198,7 +199,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.ERROR, text, HALTED))
     if snapshot.trading == TradingState.REDUCING:
         text = f"reducing, {snapshot.trading_reason}: entries stay off, exits are allowed"
-        found.append(Alert(Severity.WARNING, f"{text}; {restriction_remedy(snapshot)}", _REDUCING))
+        found.append(Alert(Severity.WARNING, f"{text}; {restriction_remedy(snapshot)}", REDUCING))
     found += _releases(snapshot)
     if snapshot.venue is VenueState.DOWN:
         text = "venue is down: trading is paused; it resumes by itself when the venue is back"

@@ -16,6 +16,7 @@ from core.model.node_status import Duty, FitState
 from core.model.orders.ends import Cause, cause_of, may_follow_rule_change, state_word, was_overtaken_by_stop
 from core.model.phase import RunState
 from core.model.records import OrderRow, OrderState, PositionRow, Severity, StopState, SwarmSnapshot
+from core.model.state.signed_changes import TradingState
 from core.model.text.plain_text import counted, plain
 from core.observe.analysis.drift import DriftTracker
 from core.observe.client.alerts import (
@@ -23,6 +24,7 @@ from core.observe.client.alerts import (
     FAILED,
     HALTED,
     NO_PRICES,
+    REDUCING,
     Alert,
     Topic,
     alerts,
@@ -82,6 +84,8 @@ class AlertWatch:
         self._has_advanced = False
         self._missed: int | None = None
         self._missed_looks = 0
+        self._is_restricted = False
+        """Whether an alert has said that trading is halted or reducing, and none that this has ended."""
         self.is_trading = False
         """Whether cycles complete and orders can reach the venue."""
 
@@ -114,12 +118,20 @@ class AlertWatch:
         found, ended = self._instruments.look(market_of(snapshot), found, self.standing)
         without_model, fitted = self._fits.look(snapshot, self.standing)
         found = without_model | found
-        ended += fitted
+        ended += fitted + self._look_at_restriction(snapshot)
         if FAILED in found and snapshot.leader is None:  # Everything else follows from the failure.
             found = {kind: each for kind, each in found.items() if kind in AT_ONCE}
         self._stood = Counter({kind: self._stood[kind] + 1 for kind in found})
         new = [*(each for kind, each in found.items() if self._stood[kind] == _looks_needed(kind)), *refused, *ended]
         return new + self._closings.follow_up(new, closed)
+
+    def _look_at_restriction(self, snapshot: SwarmSnapshot) -> list[Alert]:
+        """Return an alert if a reported halt or `reduce` has ended. Without a leader, the state may be outdated."""
+        self._is_restricted |= not self.standing.isdisjoint((HALTED, REDUCING))
+        if not self._is_restricted or snapshot.trading != TradingState.ACTIVE or snapshot.leader is None:
+            return []
+        self._is_restricted = False
+        return [Alert(Severity.WARNING, "trading has resumed: entries and stops are on again", "resumed")]
 
     def _look_at_orders(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow]) -> list[Alert]:
         # Stops have their own alerts.

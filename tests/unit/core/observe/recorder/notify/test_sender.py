@@ -50,7 +50,8 @@ def test_a_halt_is_told_at_once_and_once() -> None:
     (text,) = told(watch, session, 5)
     assert text.startswith("HALTED, ann pressed K")
     session.trading = TradingState.ACTIVE
-    assert told(watch, session) == []
+    (text,) = told(watch, session)
+    assert text.startswith("trading has resumed")
     session.trading = TradingState.HALTED
     assert len(told(watch, session)) == 1, "the next halt is another one"
 

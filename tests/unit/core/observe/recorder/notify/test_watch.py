@@ -20,6 +20,7 @@ from net.identity import RosterEntry
 from tests.support.tui.fixtures import FakeSession, empty_snapshot
 
 HEALTHY = FakeSession(seed=3, cycles=5).snapshot()
+RESUMED = "trading has resumed: entries and stops are on again"
 
 
 def watched(snapshot, looks, watch=None, *, advances=True):
@@ -151,6 +152,14 @@ def test_only_a_swarm_whose_orders_can_leave_is_trading(snapshot, advances, is_t
     assert watch.is_trading == is_trading
 
 
+@pytest.mark.parametrize("restriction", ["halted", "reducing"])
+def test_the_end_of_a_reported_restriction_is_reported_once_it_is_certain(restriction):
+    watch = AlertWatch()
+    assert len(watched(replace(HEALTHY, trading=restriction), 5, watch)) == 1
+    assert watched(replace(HEALTHY, leader=None), 1, watch) == []
+    assert watched(HEALTHY, 5, watch) == [RESUMED]
+
+
 def test_missed_steps_are_one_alert_and_those_of_a_halt_are_none():
     watch = AlertWatch()
 
@@ -159,7 +168,7 @@ def test_missed_steps_are_one_alert_and_those_of_a_halt_are_none():
 
     assert missed(4) == []
     assert len(missed(4, trading="halted")) == 1
-    assert missed(40) == []
+    assert missed(40) == [RESUMED]
     (text,) = missed(41) + missed(42)
     assert "41 were missed" in text
 
