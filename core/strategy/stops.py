@@ -131,15 +131,31 @@ def triggered_stops(books: Books, said: Said, signals: list[float], distances: S
     for at, own in enumerate(distances):
         if stops[at] or own == NO_DISTANCES:
             continue
-        lots = books.expected_lots[at]
-        is_open = lots * books.held_lots[at] > 0 and at not in books.remainders
-        if is_open and (signals[at] * lots > 0 or not _closes_at_any_price(said, at)):
+        if not _is_open(books, at):
+            stops[at] = _passed_before_entry(books.closes[at], signals[at], own)
+        elif signals[at] * books.expected_lots[at] > 0 or not _closes_at_any_price(said, at):
             stops[at] = _reached(books, at, own)
-        elif signals[at] and (own.stop_ticks or own.target_ticks):
-            close = books.closes[at]
-            prices = Distances(stop_ticks=own.stop_ticks, target_ticks=own.target_ticks)
-            stops[at] = levels_of(1 if signals[at] > 0 else -1, close, close, prices).reached_by(close)
     return stops
+
+
+def refused_reversals(books: Books, signals: list[float], distances: Sequence[Distances]) -> list[int]:
+    """Return the positions that are only closed, because the close is already beyond a price of the opposite one."""
+    reversing = (
+        at for at, signal in enumerate(signals) if signal * books.expected_lots[at] < 0 and _is_open(books, at)
+    )
+    return [at for at in reversing if _passed_before_entry(books.closes[at], signals[at], distances[at])]
+
+
+def _is_open(books: Books, at: int) -> bool:
+    return books.expected_lots[at] * books.held_lots[at] > 0 and at not in books.remainders
+
+
+def _passed_before_entry(close: int, signal: float, own: Distances) -> int:
+    """Return the `Reason` of the stated price that a new position would have reached already, or 0."""
+    if not (signal and (own.stop_ticks or own.target_ticks)):
+        return 0
+    prices = Distances(stop_ticks=own.stop_ticks, target_ticks=own.target_ticks)
+    return levels_of(1 if signal > 0 else -1, close, close, prices).reached_by(close)
 
 
 def _reached(books: Books, at: int, own: Distances) -> int:

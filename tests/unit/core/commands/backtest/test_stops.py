@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -280,11 +281,13 @@ def test_buying_more_at_a_lower_price_leaves_the_stop_where_it_is(tmp_path):
     assert not any("looser" in each for each in outcome.warnings)
 
 
-def test_the_stop_price_of_a_reversal_does_not_stop_the_old_position(tmp_path):
-    strategy = strategy_of(
-        lambda market: Targets([1 if market.step < 2 else -1], 0.01, stop_price=95 if market.step < 2 else 105)
-    )
-    assert [each[2] for each in exits(run(strategy, prices(tmp_path), "next-open"))] == ["signal", "final close"]
+@pytest.mark.parametrize("limit_price", [math.nan, 99.0])
+@pytest.mark.parametrize(("level", "reasons"), [(105, ["signal", "final close"]), (96, ["signal"])])
+def test_the_stop_price_of_a_reversal_does_not_stop_the_old_position(tmp_path, level, reasons, limit_price):
+    long = Targets([1], 0.01, stop_price=95)
+    short = Targets([-1], 0.01, stop_price=level, limit_prices=limit_price)
+    strategy = strategy_of(lambda market: long if market.step < 2 else short)
+    assert [each[2] for each in exits(run(strategy, prices(tmp_path), "next-open"))] == reasons
 
 
 @both_fills
