@@ -6,8 +6,12 @@ import asyncio
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
+from core.exchanges.connectors.connector import ConnectorError
 from core.exchanges.protocols.fix.connection import FixConnection
 from core.exchanges.protocols.fix.message import FixMessage, timestamp
 from core.exchanges.protocols.fix.party import Counterparty
@@ -18,6 +22,7 @@ from core.model.records import OrderState as S
 from core.model.records import VenueState
 from core.orders.gateway.journal import OrderJournal
 from core.session.credentials import load_or_create_credentials
+from core.session.settings.fix_choices import POSITIONS
 from tests.support.gateway.acceptance import state_of
 from tests.support.gateway.sending import send
 from tests.support.venue.session import HOST, SCALE, Trader, authority, request
@@ -35,6 +40,8 @@ class Broker:
         self.heard: list[FixMessage] = []
         self.standing: dict[str, tuple[str, int]] = {}
         """OrdStatus and lots filled, by ClOrdID."""
+        self.positions: list[list[tuple[int, str]]] = []
+        """The fields of each PositionReport."""
         self._names = itertools.count(1)
         self.on_order: Callable[[FixMessage], None] = lambda message: None
 
@@ -59,6 +66,9 @@ class Broker:
         elif message.kind == "H" and message.text(11) in self.standing:
             status, filled = self.standing[message.text(11)]
             self.report(message, "I", status, filled)
+        elif message.kind == "AN":
+            for fields in self.positions:
+                connection.send("AP", [(710, message.text(710)), (727, len(self.positions)), *fields])
         else:
             connection.send("j", [(45, message.sequence), (372, message.kind), (380, 1), (58, "I know of none")])
 
@@ -173,5 +183,23 @@ def test_a_cancel_is_over_when_it_is_done_and_a_trade_taken_back_is_looked_into(
             broker.report(cancel, "H", "4", 0, t19="EX-9")
             await until(lambda: VenueState.DOWN in trader.states)
             await trader.gateway.connected()
+
+    run(work)
+
+
+def test_positions_in_other_symbols_are_ignored_but_a_report_without_one_is_an_error(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with trading(tmp_path) as (broker, trader):
+            trader.connector._party = replace(PARTY, questions=frozenset({POSITIONS}))
+            broker.positions = [
+                [(55, "OTHER"), (704, "7.5")],
+                [(55, SCALE.instruments[0]), (704, "3")],
+                [(55, "USD"), (707, "CASH"), (708, "1")],
+            ]
+            balances = await trader.connector.balances()
+            assert (balances.cash_quanta, balances.base_lots[0], sum(balances.base_lots)) == (100, 3, 3)
+            broker.positions = [[(728, "1")]]
+            with pytest.raises(ConnectorError, match="55"):
+                await trader.connector.balances()
 
     run(work)

@@ -292,8 +292,9 @@ class FixConnector:
         return [each for each in found if each.trade.trade_id >= first and each.trade.trade_id != trade_id]
 
     def _trades(self, messages: Sequence[FixMessage]) -> list[AccountTrade]:
+        ours = [message for message in messages if message.kind == "AE" and not self._messages.is_foreign(message)]
         with reading("TradeCaptureReport"):
-            return [self._messages.account_trade(message) for message in messages if message.kind == "AE"]
+            return [self._messages.account_trade(message) for message in ours]
 
     async def balances(self) -> Balances | None:
         count = len(self._scale.instruments)
@@ -311,7 +312,7 @@ class FixConnector:
 
         reports = await self._ask(request_id, "AN", pairs, is_last)
         with reading("PositionReport"):
-            found = dict(map(self._messages.position, reports))
+            found = dict(self._messages.position(each) for each in reports if not self._messages.is_foreign(each))
             return checked_balances(Balances(found.get(None, 0), tuple(found.get(at, 0) for at in range(count))))
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:

@@ -90,6 +90,10 @@ class FixMessages:
         """Return whether a report is for an instrument of this session; the account may also trade others."""
         return message.get(55) in self._scale.index
 
+    def is_foreign(self, message: FixMessage) -> bool:
+        """Return whether a position or a trade is in a symbol that this session does not trade. The cash is not."""
+        return message.get(55) is not None and message.get(707) != "CASH" and not self.is_ours(message)
+
     def update(self, message: FixMessage, trades: tuple[VenueTrade, ...] = ()) -> VenueUpdate:
         """Parse an ExecutionReport. `trades` are the order's trades, if fetched separately."""
         status, instrument = message.text(39), self._instrument(message)
