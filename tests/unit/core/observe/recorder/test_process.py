@@ -123,7 +123,8 @@ def test_two_recorders_send_each_alert_once(with_two):
         for _ in range(3):
             await swarm.run(4, trading="halted")
             await swarm.run(1)
-        assert len(swarm.received) == len({id_ for _, id_ in swarm.halts()}) == 3
+        assert [each["kind"] for each in swarm.received] == 3 * ["halted", "resumed"]
+        assert len({each["id"] for each in swarm.received}) == 6
 
     with_two(story)
 
