@@ -46,9 +46,10 @@ def _definition(module: object, name: str) -> ast.ClassDef | ast.FunctionDef:
 
 def _class(node: ast.ClassDef) -> Iterator[str]:
     yield ast.get_docstring(node) or ""
-    methods = [each for each in node.body if isinstance(each, ast.FunctionDef)]
+    functions = [each for each in node.body if isinstance(each, ast.FunctionDef)]
+    methods = [each for each in functions if not each.name.startswith("_")]
     properties = [each for each in methods if any("property" in ast.unparse(name) for name in each.decorator_list)]
-    constructors = [each for each in methods if each.name == "__init__"]
+    constructors = [each for each in functions if each.name == "__init__"]
     attributes = [row for body in (node.body, *(each.body for each in constructors)) for row in _attributes(body)]
     attributes += [_row(each.name, each.returns, None, ast.get_docstring(each)) for each in properties]
     for constructor in constructors:
@@ -56,7 +57,7 @@ def _class(node: ast.ClassDef) -> Iterator[str]:
     if attributes:
         yield "\n".join(["| attribute | type | description |", "|---|---|---|", *attributes])
     for method in methods:
-        if method not in properties and not method.name.startswith("_"):
+        if method not in properties:
             yield f"### `{node.name}.{method.name}`"
             yield from _function(method, method.name)
 

@@ -15,6 +15,10 @@ def test_the_page_is_up_to_date() -> None:
     assert page.read_text(encoding="utf-8") == api_page(), "run `make docs`"
 
 
+def test_no_private_member_is_listed() -> None:
+    assert "| `_" not in api_page()
+
+
 def test_every_public_name_and_member_is_listed() -> None:
     page = api_page()
     members = [*dir(tradetui.Market([[1.0]])), *dir(tradetui.Strategy), *tradetui.Indicators._fields]
