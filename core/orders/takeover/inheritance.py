@@ -212,7 +212,7 @@ class Inheritance:
         largest = max(self._funded, key=lambda each: each.capital)
         capital = largest.capital
         self.note(
-            f"the capital stays {format_amount(capital)}, as in session {largest.name}; --capital 0 uses all cash"
+            f"the capital stays {format_amount(capital)}, as in session {largest.name}; --capital all uses all cash"
         )
         return settings.model_copy(update={"capital": float(capital)})
 
