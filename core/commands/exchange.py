@@ -74,6 +74,13 @@ def add_exchange_command(commands: Commands) -> None:
         example="tradetui exchange --bar 1s --port 9000",
     )
     exchange.set_defaults(run=_exchange)
+    _add_playback_flags(exchange)
+    _add_account_flags(exchange)
+    _add_limit_and_fault_flags(exchange)
+    _add_actions(exchange)
+
+
+def _add_playback_flags(exchange: argparse.ArgumentParser) -> None:
     exchange.add_argument(
         "--data",
         default="us-stocks",
@@ -101,6 +108,9 @@ def add_exchange_command(commands: Commands) -> None:
         help="duration of the bar that each row of market data becomes, such as 1s; default: as recorded",
     )
     add_number(exchange, "--copies N", 1, "offer N copies of every instrument for trading, to simulate a larger market")
+
+
+def _add_account_flags(exchange: argparse.ArgumentParser) -> None:
     exchange.add_argument(
         "--balance",
         action="append",
@@ -136,6 +146,9 @@ def add_exchange_command(commands: Commands) -> None:
     exchange.add_argument(
         "--ed25519", action="store_true", help="make the exchange's API key an Ed25519 key instead of a shared secret"
     )
+
+
+def _add_limit_and_fault_flags(exchange: argparse.ArgumentParser) -> None:
     for flag, metavar, default, text in _LIMITS:
         exchange.add_argument(flag, default=default, metavar=metavar, help=text)
     for flag, value, text in _FAULTS:
@@ -148,7 +161,6 @@ def add_exchange_command(commands: Commands) -> None:
         metavar="FAULT",
         help="start with a fault of `tradetui exchange inject`, such as 'clock-behind 2m'; may be repeated",
     )
-    _add_actions(exchange)
 
 
 def _add_actions(exchange: argparse.ArgumentParser) -> None:

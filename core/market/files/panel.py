@@ -83,11 +83,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     shift_ns = _shift_ns(files[0], table, choices, longer) if recording.wanted.for_trading or choices.times else 0
     if shift_ns and longer:
         times = times + np.array([longer.get(at, shift_ns) - shift_ns for at in range(len(symbols))])[instrument]
-    if (times[1:] < times[:-1]).any():
-        steps, row_of_time = np.unique(times, return_inverse=True)
-    else:
-        starts = np.flatnonzero(np.diff(times, prepend=times[0] - 1))
-        steps, row_of_time = times[starts], np.repeat(np.arange(len(starts)), np.diff(starts, append=len(table)))
+    steps, row_of_time = _steps_of(times)
     keys = instrument.astype(np.int64) * len(steps) + row_of_time
     order = np.argsort(keys, kind="stable")
     if not np.diff(keys[order]).all():
@@ -131,18 +127,35 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         column[row, instrument[played]] = table[_OWN + name][played]
     if len(columns) < len(names):
         said += (f"ignored columns, beyond the limit of {len(columns)}: {', '.join(names[len(columns) :])}",)
-    if longer:
-        outcome = (
-            "each is stamped with its own end" if shift_ns else "if times mark their start, closes appear too early"
-        )
-        said += (f"the bars of {named([symbols[at] for at in longer])} are longer than the others; {outcome}",)
-    if shift_ns and not choices.times:
-        said += ("each time is taken as a bar's start and moved to its end, as on a live market (times=end keeps it)",)
+    said += _time_notices([symbols[at] for at in longer], shift_ns, choices)
     ts_ns += shift_ns
     data = finish(recording, symbols=symbols, units=units, ts_ns=ts_ns, events=events, step_label=label, step_text=text)
     has_end_times = choices.times == "end" if choices.times else plain_name(files[0].time) == "ts_ns"
     data = replace(data, columns=columns, causes=causes, shift_ns=shift_ns, has_end_times=has_end_times)
     return data, left_out + said
+
+
+def _steps_of(times: NDArray[Any]) -> tuple[NDArray[Any], NDArray[np.intp]]:
+    """Return the distinct times in order, and the index of each of `times` among them."""
+    if (times[1:] < times[:-1]).any():
+        return np.unique(times, return_inverse=True)
+    starts = np.flatnonzero(np.diff(times, prepend=times[0] - 1))
+    return times[starts], np.repeat(np.arange(len(starts)), np.diff(starts, append=len(times)))
+
+
+def _time_notices(longer: Sequence[str], shift_ns: int, choices: Choices) -> tuple[str, ...]:
+    """Return the notices on how times were read. `longer` names the instruments that have longer bars than the rest."""
+    notices = []
+    if longer:
+        outcome = (
+            "each is stamped with its own end" if shift_ns else "if times mark their start, closes appear too early"
+        )
+        notices.append(f"the bars of {named(longer)} are longer than the others; {outcome}")
+    if shift_ns and not choices.times:
+        notices.append(
+            "each time is taken as a bar's start and moved to its end, as on a live market (times=end keeps it)"
+        )
+    return tuple(notices)
 
 
 def _symbols_with_prices(
