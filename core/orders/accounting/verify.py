@@ -27,7 +27,7 @@ from core.model.rule_history import RULES_OF_OWN_UNITS
 from core.model.state.portfolio import Portfolio
 from core.orders.accounting.node_book import NodeBook
 from core.orders.accounting.orders.by_order import Decided, FactsByOrder, Journalled, VenueAccount, reported_orders
-from core.orders.accounting.orders.checks import OrderChecks
+from core.orders.accounting.orders.checks import UNDELIVERED, OrderChecks
 from core.orders.accounting.orders.sources import NEWEST, NODES, OrderSources, Report, order_sources
 from core.orders.gateway.storage.rows import JOURNAL_NAME, STOP_ORDER
 from core.session.genesis import genesis_state, starting_portfolio
@@ -175,6 +175,8 @@ class _Comparison:
             checks.check(name, facts)
         names = _ORDER_COUNTS if self._account is None else (*_ORDER_COUNTS, *_VENUE_COUNTS)
         self._verdict.counts |= {name: checks.counts[name] for name in names}
+        if undelivered := checks.counts[UNDELIVERED]:
+            self._verdict.counts[UNDELIVERED] = undelivered
         self._count_stops(checks.counts)
         if vetoed := checks.counts["vetoed after the commit"]:
             self._count(vetoed_after_the_commit=vetoed)

@@ -27,6 +27,7 @@ STATE_OF: Final = {
     OrderStatus.EXPIRED_IN_MATCH: S.EXPIRED,
 }
 
+UNDELIVERED: Final = "orders that never reached the venue"
 _UNSENT: Final = (S.INITIALISED, S.DENIED)
 _UNSETTLED: Final = (S.SUBMITTED, S.UNKNOWN, S.PENDING_CANCEL)
 _WORKING: Final = (S.ACCEPTED, S.PARTIALLY_FILLED)
@@ -79,7 +80,7 @@ class OrderChecks:
         if name in self._sources.adopted:
             self._is_as_adopted(name, ours)
         elif ours is not None and ours.state not in _UNSENT:
-            self.counts["orders sent"] += 1
+            self.counts[UNDELIVERED if self._never_arrived(ours, at_venue) else "orders sent"] += 1
             if decision is None and row is not None:
                 self._order_has_decision(name, row)
         if ours is not None and ours.state == S.DENIED:
@@ -91,6 +92,13 @@ class OrderChecks:
         if self._has_venue:
             theirs = at_venue[0] if at_venue else None
             self._venue_agrees(name, ours, theirs, reported=reported.filled if reported else None, decision=decision)
+
+    def _never_arrived(self, ours: Reported, at_venue: list[AtVenue]) -> bool:
+        """Return whether an order is known to have ended without reaching the venue."""
+        if at_venue or ours.state != S.EXPIRED or cause_of(ours.reason) is not Cause.NEVER_REACHED:
+            return False
+        # The nodes' copy has no reasons, so only the venue's complete records can confirm this one.
+        return NODES not in ours.sources or (self._has_venue and not self._running)
 
     def _triggers_agree(self, name: str, is_stop: bool, records: list[Journalled | AtVenue]) -> None:
         for record in records:
