@@ -290,6 +290,7 @@ class Collector:
         if self._interrupted_s is None:
             self._interrupted_s = time.monotonic()
             self._tell(Severity.INFO, f"interrupting the program after {self.plan.cycles:,} cycles")
+            self._listener.announce_interrupt()
             self._interrupt()
         elif time.monotonic() > self._interrupted_s + STOP_S:
             self._interrupted_s = time.monotonic()

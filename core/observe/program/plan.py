@@ -89,5 +89,6 @@ class Plan:
             chooses=not self.cycle,
             find=not self.spans,
             try_calls=self.try_calls,
+            has_limit=bool(self.cycles) and not self.pid,
             cycle_overrides=() if self.cycle else tuple(name for recipe in used for name in recipe.cycle_overrides),
         )

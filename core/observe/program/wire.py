@@ -55,6 +55,8 @@ class Config:
     """Methods whose overrides begin a cycle."""
     chooses: bool = False
     """Whether to report candidates, one of which the collector may choose as the cycle."""
+    has_limit: bool = False
+    """Whether the collector will interrupt the program after a number of cycles."""
 
 
 class Program(Decoder):
@@ -160,6 +162,11 @@ class Listener:
         if config.chooses:
             modules.add(ANY_MODULE)
         (self.folder / CYCLE_MODULES_FILE).write_text("\n".join(sorted(modules)), encoding="utf-8", errors="replace")
+
+    def announce_interrupt(self) -> None:
+        """Tell the probes that the next interrupt is the collector's. A command could arrive after the signal."""
+        with suppress(OSError):
+            (self.folder / "interrupted").touch()
 
     def environment(self, base: Mapping[str, str]) -> dict[str, str]:
         """Return a copy of the environment `base` with the probe's folder first on PYTHONPATH."""

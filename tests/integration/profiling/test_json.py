@@ -222,6 +222,16 @@ def test_cycles_interrupts_an_endless_program_inside_its_wrapper(profile, tmp_pa
     assert result_in(tmp_path)["cycles"] == 6
 
 
+def test_cycles_prints_no_traceback_for_its_own_interrupt(profile, tmp_path):
+    assert profile(*CYCLE, "--cycles", "6", "--", *write_bot(tmp_path, "run_until('never')")) == (0, "", "")
+
+
+def test_cycles_keeps_the_traceback_of_another_interrupt(profile, tmp_path):
+    python, _ = write_bot(tmp_path, "run(2)\nraise KeyboardInterrupt")
+    _, _, errors = profile(*CYCLE, "--cycles", "6", "--", "sh", "-c", f"{python} bot.py; true")
+    assert errors.endswith("KeyboardInterrupt\n")
+
+
 def test_a_try_is_reported_with_its_first_difference(profile, tmp_path):
     (tmp_path / "faster.py").write_text("def score(count):\n    return -1\n", encoding="utf-8")
     code, _, errors = profile(*CYCLE, "--try", "bot:score=faster:score", "--", *write_bot(tmp_path, "run(3)"))

@@ -86,6 +86,8 @@ class Probe:
         self.installer.resolve_all()
         self.installer.watch_imports(main_module)
         self.watch_exits()
+        if self.config["has_limit"]:
+            self.hide_own_interrupt()
 
     def wake_child_later(self) -> None:
         def wait(thread: int) -> None:
@@ -156,6 +158,16 @@ class Probe:
         self.installer.replace(os, "execv", lambda path, argv: probed_execve(path, argv, os.environ))
         self.installer.undo.append(watch_forks(self.before_fork, self.after_fork))
         atexit.register(self.at_exit)
+
+    def hide_own_interrupt(self) -> None:
+        """Print no traceback for the interrupt with which the collector ends the program at its limit of cycles."""
+        print_error = sys.excepthook
+
+        def print_unless_announced(kind: type[BaseException], error: BaseException, traceback: Any) -> None:
+            if kind is not KeyboardInterrupt or not os.path.exists(os.path.join(FOLDER, "interrupted")):
+                print_error(kind, error, traceback)
+
+        self.installer.replace(sys, "excepthook", print_unless_announced)
 
     def before_fork(self) -> None:
         self.has_forked = True
