@@ -173,11 +173,13 @@ def _doubt(found: Regression, before: ProfileSeries, after: ProfileSeries) -> st
 
 
 def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) -> list[str]:
+    from core.observe.analysis.ratios import ratio_text
     from core.observe.report.experiment_words import fill_words
 
     cycle = f"{duration(means.before_ms)} → {duration(means.after_ms)}"
     if (ratio := means.ratio) is not None:
-        cycle = f"{ratio.ratio:.2f}× ({ratio.low:.2f}–{ratio.high:.2f}), {cycle}"
+        subject = f"{after.name} is " if ratio.excludes_one else ""
+        cycle = f"{subject}{ratio_text(ratio)}, {cycle}"
     lines = [f"mean cycle time: {cycle}"]
     if before.tree.is_swarm:
         lines.append(f"mean time to the fill: {fill_words(means.fills)}")
@@ -327,12 +329,12 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
 
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
-        f"{in_words(before.toggles)}; median own time per cycle; ratio: before ÷ after, above 1 is"
-        " faster, as in experiments; spans absent from most cycles show means and their difference;"
+        f"{in_words(before.toggles)}; median own time per cycle; ratio: before ÷ after, above 1 means that"
+        f" {after.name} is faster; spans absent from most cycles show means and their difference;"
         f" {RANGE_NOTE}"
     )
     if not before.tree.is_swarm:
-        return _table_of_stages(found, title, _setting(before))
+        return _table_of_stages(found, title=title, setting=_setting(before), after=after.name)
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
     table.add_column("stage", no_wrap=True)
     for column in ("ms before", "ms after", "ratio", "range", ""):
@@ -346,11 +348,11 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
     return table
 
 
-def _table_of_stages(found: Regression, title: str, setting: str) -> Table:
+def _table_of_stages(found: Regression, *, title: str, setting: str, after: str) -> Table:
     """Return the comparison table for a profiled program. It allows long span names and times of any magnitude."""
     note = (
-        f"{setting}; mean own time per cycle, and the whole cycle in the first row; ratio: before ÷ after, above 1 is"
-        f" faster; {RANGE_NOTE}"
+        f"{setting}; mean own time per cycle, and the whole cycle in the first row; ratio: before ÷ after, above 1"
+        f" means that {after} is faster; {RANGE_NOTE}"
     )
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
     table.add_column("stage", overflow="fold")

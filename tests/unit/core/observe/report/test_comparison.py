@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import asdict, replace
 from itertools import combinations
 from pathlib import Path
@@ -281,6 +282,8 @@ def test_slower_trading_cycles_count_even_if_they_are_few(tmp_path, run, period)
     code, text = run(*paths)
     assert code == 1
     assert "but the mean cycle takes" in text
+    assert re.search(r"mean cycle time: \S+ is [\d.]+× slower", text)
+    assert re.search(r"mean cycle time: \S+ is [\d.]+× faster", run(*reversed(paths))[1])
 
 
 def steady_own_ms(seed: int):
