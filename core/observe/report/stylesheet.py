@@ -29,9 +29,9 @@ _TEXT: Final = """
 .tradetui .headline { font-size: 1.1rem; font-weight: 600; }
 .tradetui header + section > .headline:first-child { font-size: clamp(1.35rem, 4.6vw, 2rem); line-height: 1.2;
   font-weight: 700; letter-spacing: -.015em; margin: 1.2rem 0 .6rem; }
-.tradetui dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(9rem, 1fr)); gap: .6rem;
-  margin: 1.1rem 0; }
-.tradetui dl > div { background: var(--panel); border-radius: 10px; padding: .7rem .9rem; }
+.tradetui dl { display: flex; flex-wrap: wrap; gap: .6rem; margin: 1.1rem 0; }
+.tradetui dl > div { flex: 1 1 9rem; min-width: fit-content; box-sizing: border-box; background: var(--panel);
+  border-radius: 10px; padding: .7rem .9rem; }
 .tradetui dt { color: var(--muted); font-size: .8rem; font-weight: 400; float: none; width: auto; }
 .tradetui dd { font-size: clamp(.95rem, 2.2vw, 1.25rem); line-height: 1.3; font-weight: 650; margin: 0;
   float: none; width: auto; }

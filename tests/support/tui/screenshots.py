@@ -290,7 +290,8 @@ async def take_report(album: Album) -> None:
             await pilot.press(key)
         await asyncio.sleep(10)
     page = Path("report.html").absolute()
-    command = [sys.executable, "-m", "tui.cli.commands", "report", "report/session", "--html", str(page)]
+    session = Path("report/session").rename("report/tutorial")  # The page shows "session NAME".
+    command = [sys.executable, "-m", "tui.cli.commands", "report", str(session), "--html", str(page)]
     await asyncio.to_thread(subprocess.run, command, check=True)
     if "overloaded" in page.read_text(encoding="utf-8").partition("<details")[0]:
         album.spoiled["report"] = "the machine is overloaded"

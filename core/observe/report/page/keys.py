@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from core.model.conditions import Condition
 from core.model.loop import Loop
+from core.model.text.plain_text import duration
 from core.observe.analysis.results.change import Context
 from core.observe.analysis.results.table import ResultRow, Results, ResultTable
 from core.observe.report.layout import Block, Headline, Items, Note, Paragraph, Picture, ReportTable, Section
@@ -41,6 +43,8 @@ def keys_section(table: ResultTable, loop: Loop) -> Section:
     shown = [row for row in compared if row in largest]
     marks = [_mark(words, row) for row in shown]
     caption = "A key switches an optimisation. Each row has its speed-up of the mean cycle, with the 95 % interval."
+    if _has_setting_with_two_times(shown):
+        caption += " Each row compares its own cycles, so one setting can show different times."
     if len(shown) < len(compared):
         caption += f" These are the {len(shown)} largest of {len(compared)} changes."
     rows = tuple(
@@ -67,6 +71,15 @@ def result_tables(results: Results, loop: Loop, drawn: ResultTable) -> list[Bloc
         else:
             blocks += [Headline(f"{section.title}."), *section.blocks]
     return [*blocks, Items(results.omissions)] if blocks and results.omissions else blocks
+
+
+def _has_setting_with_two_times(rows: Sequence[ResultRow]) -> bool:
+    times = set()
+    for row in rows:
+        if row.gain is not None:
+            times.add((row.reference, duration(row.gain.before.cycle_ms)))
+            times.add((row.toggles, duration(row.gain.after.cycle_ms)))
+    return len(times) > len({setting for setting, _ in times})
 
 
 def _mark(words: ResultWords, row: ResultRow) -> GainMark:

@@ -19,6 +19,7 @@ from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
 from core.observe.report.layout import Link, Picture, to_html, to_markdown
 from core.observe.report.page.functions import HotFunction, functions_section, hot_functions
+from core.observe.report.page.keys import keys_section
 from core.observe.report.page.pictures import Bar, GainMark, Label, gain_plot, stacked_bars
 from core.observe.report.report import make_report, to_dict
 from core.observe.report.results.row_text import gain_text
@@ -61,6 +62,17 @@ def test_the_bars_and_the_gain_are_one_row_of_the_table(evidence):
     plot = next(block for block in keys.blocks if isinstance(block, Picture))
     assert gain_text(row) in plot.markup
     assert gain_text(row) in [cells[-1] for cells in plot.table.rows]
+
+
+@pytest.mark.parametrize("factor", [1.0, 2.0])
+def test_two_times_of_one_setting_are_explained(evidence, factor):
+    table = evidence.results.present
+    row = table.row_between(BASELINE, OPTIMISED)
+    before = replace(row.gain.before, cycle_ms=factor * row.gain.before.cycle_ms)
+    rows = (table.rows[0], row, replace(row, gain=replace(row.gain, before=before)))
+    section = keys_section(replace(table, rows=rows), evidence.end.loop)
+    plot = next(block for block in section.blocks if isinstance(block, Picture))
+    assert ("one setting can show different times" in plot.caption) == (factor != 1.0)
 
 
 def test_without_a_comparison_the_page_shows_the_stages_of_the_json(evidence):
