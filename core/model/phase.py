@@ -12,6 +12,8 @@ from typing import Final
 
 COMPILING: Final = "compiling kernels"
 """Start of the note that the supervisor adds while it compiles kernels."""
+KILLED_PHASE: Final = "stopped: the swarm was killed, or its machine went down"
+"""The phase with which the replay of a killed session ends."""
 
 
 class RunState(StrEnum):
@@ -26,6 +28,11 @@ class RunState(StrEnum):
     @classmethod
     def of(cls, phase: str) -> RunState:
         return next((state for state in cls if phase.startswith(state)), cls.UNKNOWN)
+
+
+def stop_text(phase: str) -> str:
+    """Return how a swarm ended whose state is `STOPPED`."""
+    return phase.removeprefix("stopped: ") if phase == KILLED_PHASE else "the swarm was stopped"
 
 
 def is_compiling(phase: str) -> bool:

@@ -35,21 +35,22 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.results.export import recording_to_open
     from core.observe.recorder.recording import SessionRecording
     from core.observe.recorder.replay import Replay, write_csv
+    from core.session.store import Session
 
     file = recording_to_open(arguments.session, console)
-    client = Replay(SessionRecording(file, read_only=True), arguments.speed)
+    session = Session(file.parent.resolve())
+    client = Replay(SessionRecording(file, read_only=True), arguments.speed, was_killed=session.was_killed())
     if arguments.csv is not None:
         write_csv(client, arguments.cycle, arguments.csv)
         remarks(console).print(f"{arguments.csv}: written", style="dim")
         return 0
     from core.observe.analysis.experiment_log import read_experiments
-    from core.session.store import Session
     from tui.cli.running import new_app, run_app
     from tui.keys import own_keys
 
     if arguments.cycle is not None:
         client.seek_to_cycle(arguments.cycle)
-    kept, _ = read_experiments(Session(file.parent).experiments_file)
+    kept, _ = read_experiments(session.experiments_file)
     app = new_app(client, clock_ns=lambda: client.now_ns, keymap=own_keys(), experiments=kept)
     asyncio.run(run_app(app))
     return 0

@@ -86,7 +86,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
                 raise
             name = session.directory.name
             values = {"session": name, **trading_fields(trading.earned, trading.bot)}
-            document = document_without_timing(name, trading.sections, error.reason)
+            document = document_without_timing(name, trading.sections, error.reason, was_killed=session.was_killed())
             return _write(
                 document, values.copy, f"only the trading result of {name}: too few cycles", arguments, console
             )
@@ -94,7 +94,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     functions = stored_functions(session, evidence.end.loop)
     report = make_report(evidence, days, trading.earned, trading.bot, has_samples=functions is not None)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
-    document = document_of(report, slow, functions=functions, ledger=trading.sections)
+    document = document_of(report, slow, functions=functions, ledger=trading.sections, was_killed=session.was_killed())
     return _write(document, lambda: to_dict(report) | _slow_field(slow), about, arguments, console)
 
 

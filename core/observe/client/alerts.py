@@ -21,7 +21,7 @@ from core.model.node_status import (
     strategy_findings,
     strategy_warnings,
 )
-from core.model.phase import RunState
+from core.model.phase import RunState, stop_text
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import CAPTIONS, Fault, Severity, SwarmSnapshot, VenueState
 from core.model.state.signed_changes import FOLDER_LOST, TradingState
@@ -183,7 +183,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         return (*found, *_releases(snapshot), *_hangs(snapshot.hangs))
     if snapshot.run_state is RunState.STOPPED:
         # Every other alert would only be a consequence of the stop.
-        return (Alert(Severity.WARNING, "the swarm was stopped: the figures shown are final"),)
+        return (Alert(Severity.WARNING, f"{stop_text(snapshot.phase)}: the figures shown are final"),)
     if snapshot.run_state is RunState.STOPPING:
         return (*found, Alert(Severity.WARNING, "the swarm is being stopped"))
     silent_s = (now_ns - snapshot.taken_ns) / 1e9

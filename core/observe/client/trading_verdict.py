@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.orders import FINAL
 from core.model.orders.ends import Cause, cause_of, was_overtaken_by_stop
-from core.model.phase import RunState
+from core.model.phase import RunState, stop_text
 from core.model.records import OrderRow, OrderState, SwarmSnapshot, VenueState
 from core.model.state.signed_changes import TradingState
 from core.model.text.plain_text import age
@@ -147,7 +147,7 @@ def _obstacle(snapshot: SwarmSnapshot, observed: Observed, outdated: frozenset[i
     if snapshot.run_state is RunState.STOPPING:
         return TradingVerdict(Activity.STOPPING, "the swarm is being stopped")
     if snapshot.run_state is RunState.STOPPED:
-        return TradingVerdict(Activity.STOPPED, "the swarm was stopped")
+        return TradingVerdict(Activity.STOPPED, stop_text(snapshot.phase))
     if observed.silent_s > STALE_AFTER_S:
         return TradingVerdict(Activity.NO_UPDATES, f"no update from the swarm for {age(observed.silent_s)}")
     nodes = [node for node in snapshot.nodes if node.reachable and node.replica is not None]

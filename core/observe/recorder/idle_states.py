@@ -16,6 +16,12 @@ REPEAT_NS: Final = 600 * 10**9
 """An unchanged state is recorded this often, which shows that the swarm was running."""
 
 
+def repeat_ns(snapshot: SwarmSnapshot) -> int:
+    """Return for how long states that repeat `snapshot` are left out; 0 unless the bars are long."""
+    has_long_bars = any(node.market and node.market.step_ms >= LONG_STEP_MS for node in snapshot.nodes)
+    return REPEAT_NS if has_long_bars else 0
+
+
 class IdleStates:
     """Compares each snapshot with the last one that was recorded."""
 
@@ -29,8 +35,7 @@ class IdleStates:
         return _without_gauges(snapshot) == self._recorded
 
     def note_recorded(self, snapshot: SwarmSnapshot) -> None:
-        has_long_bars = any(node.market and node.market.step_ms >= LONG_STEP_MS for node in snapshot.nodes)
-        self._recorded = _without_gauges(snapshot) if has_long_bars else None
+        self._recorded = _without_gauges(snapshot) if repeat_ns(snapshot) else None
         self._recorded_ns = snapshot.taken_ns
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from core.model.book_ladder import BookLadder
 from core.model.orders.history import DeniedDecision, OrderHistory
+from core.model.phase import KILLED_PHASE
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, ProcessUse, SwarmSnapshot
 from core.model.signals import SignalSource
@@ -16,6 +18,7 @@ from core.model.toggles import Toggles, key_between
 from core.observe.client.profile_snapshot import PairDiff, write_export, write_spans
 from core.observe.client.pushes import CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT
 from core.observe.client.signals.reader import SignalReader
+from core.observe.recorder.idle_states import repeat_ns
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.signals_table import RecordedArchive
 from core.timing.cycle_trace import SwarmTrace
@@ -24,6 +27,8 @@ from core.timing.rounds.model import MeasuredRounds
 READ_AGAIN_S = 0.1
 CHART_POINTS_MAX = 400
 """Maximum number of points in a chart. Each one requires unpacking a state of the whole swarm."""
+RECORDER_DELAY_NS = 30 * 10**9
+"""A state that is overdue by this much was not recorded, because the swarm or its recorder was down."""
 NOTHING_CHANGES = "this is a recording: nothing can be changed"
 
 
@@ -35,10 +40,18 @@ class Replay:
     seekable = True
     read_only = True
 
-    def __init__(self, recording: SessionRecording, speed: float, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        recording: SessionRecording,
+        speed: float,
+        clock: Callable[[], float] = time.monotonic,
+        *,
+        was_killed: bool = False,
+    ) -> None:
         """A `speed` of 2 plays twice as fast, and 0 pauses. Raises RecordingError for an empty recording."""
         self._recording = recording
         self._clock = clock
+        self._was_killed = was_killed
         self.first_ns, self.last_ns = recording.span_ns()
         self.speed = speed
         self._from_ns = self.first_ns
@@ -96,10 +109,19 @@ class Replay:
         now_ns = self.now_ns
         due = self._snapshot is None or abs(now_ns - self._read_ns) >= READ_AGAIN_S * 1e9 or now_ns == self.last_ns
         if due and now_ns != self._read_ns:
-            self._snapshot = self._recording.snapshot(now_ns, CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT)
+            self._snapshot = self._read(now_ns)
             self._read_ns = now_ns
         assert self._snapshot is not None
         return self._snapshot
+
+    def _read(self, at_ns: int) -> SwarmSnapshot:
+        """Return the snapshot at `at_ns`. The last state before an unclean end must not pass for a running swarm."""
+        snapshot = self._recording.snapshot(at_ns, CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT)
+        if self._was_killed and at_ns == self.last_ns:
+            return replace(snapshot, phase=KILLED_PHASE)
+        if snapshot.program is None and at_ns - snapshot.recorded_ns > repeat_ns(snapshot) + RECORDER_DELAY_NS:
+            return replace(snapshot, taken_ns=snapshot.recorded_ns)  # The monitor then shows it as stale.
+        return snapshot
 
     @property
     def cycles(self) -> Sequence[CycleRecord]:

@@ -32,7 +32,12 @@ TRADING_TITLE: Final = "Trading result"
 
 
 def document_of(
-    report: Report, slow: SlowCauses | None = None, functions: Section | None = None, ledger: Sequence[Section] = ()
+    report: Report,
+    slow: SlowCauses | None = None,
+    functions: Section | None = None,
+    ledger: Sequence[Section] = (),
+    *,
+    was_killed: bool = False,
 ) -> Document:
     """Lay out a report. `functions` is the section on a profile, if one was taken.
 
@@ -43,7 +48,7 @@ def document_of(
     table = table_to_draw(evidence.results, evidence.condition)
     opening = opening_section(evidence.cycles, table, evidence.end, around=evidence.requested_toggles)
     findings = (keys_section(table, loop), *(() if functions is None else (functions,)))
-    notes = notes_sections((*_notes(report), *main_cause(slow)))
+    notes = notes_sections((*_ending_notes(was_killed), *_notes(report), *main_cause(slow)))
     details = [key_details(report, table), *cycle_sections(report), slow_causes_section(slow, evidence.end.hangs)]
     changes = changes_section(evidence.changes, is_complete=evidence.are_changes_complete)
     if ledger:
@@ -64,11 +69,20 @@ def document_of(
     )
 
 
-def document_without_timing(session: str, ledger: Sequence[Section], why: str) -> Document:
+def document_without_timing(session: str, ledger: Sequence[Section], why: str, *, was_killed: bool) -> Document:
     """Lay out a trader's report on a session whose cycles are too few to be timed, as on daily bars."""
     timing = Section(TIMING_TITLE, (Paragraph(f"This session cannot be timed: {why}."),))
     made = format_time(time.time_ns(), TimeForm.MINUTE)
-    return Document(TRADING_TITLE, f"session {session}, report made {made}", (*ledger, timing))
+    notes = notes_sections(_ending_notes(was_killed))
+    return Document(TRADING_TITLE, f"session {session}, report made {made}", (*ledger, *notes, timing))
+
+
+def _ending_notes(was_killed: bool) -> list[str]:
+    note = (
+        "The session was killed, or its machine went down, so its last seconds may be missing."
+        " `tradetui verify` shows whether orders were left in doubt."
+    )
+    return [note] if was_killed else []
 
 
 def _notes(report: Report) -> list[str]:

@@ -348,6 +348,13 @@ class Session:
             return state if state is not None and state.ready and is_in_use(self.directory) else None
         return state if state is not None and is_alive(state.supervisor_pid, str(self.directory)) else None
 
+    def was_killed(self) -> bool:
+        """Return whether the last run of a local swarm ended without a shutdown, as by SIGKILL or a power cut."""
+        state = self.read_swarm()
+        if state is None or state.run_state in (RunState.STOPPED, RunState.FAILED):
+            return False
+        return not self.is_program and self.running() is None and not self.is_remote()
+
     def is_spread(self) -> bool:
         """Return whether the swarm's members run on several hosts."""
         try:

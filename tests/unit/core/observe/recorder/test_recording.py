@@ -19,6 +19,7 @@ from core.model.messages import cycle_to_dict
 from core.model.records import OrderRow, OrderState
 from core.model.spans import NAMES
 from core.observe.client.profile_snapshot import write_spans
+from core.observe.client.trading_verdict import Activity, trading_verdict
 from core.observe.recorder.cycle_table import ARRAYS
 from core.observe.recorder.process import Recorder, complete_recording, recording_file
 from core.observe.recorder.recording import (
@@ -481,3 +482,25 @@ def test_a_stop_order_keeps_its_trigger_and_is_charted_when_it_filled(tmp_path: 
     assert [fill.step for fill in chart.fills] == [chart.steps[-1]] != [stop.step]
     assert recording.order_ends(0) == []
     recording.close()
+
+
+@pytest.mark.slow
+def test_the_replay_of_a_killed_session_ends_with_a_stopped_swarm(tmp_path):
+    record(tmp_path / "recording.duckdb", ticks=2)
+    replay = Replay(SessionRecording(tmp_path / "recording.duckdb", read_only=True), 0.0, was_killed=True)
+    assert trading_verdict(replay.snapshot()).activity is not Activity.STOPPED
+    replay.seek(replay.last_ns)
+    assert trading_verdict(replay.snapshot()) == (Activity.STOPPED, "the swarm was killed, or its machine went down")
+
+
+@pytest.mark.slow
+def test_the_last_state_before_an_outage_grows_stale_in_a_replay(tmp_path):
+    path = tmp_path / "recording.duckdb"
+    last = record(path, ticks=2)[-1]
+    recording = SessionRecording(path)
+    recording.append([Moment(replace(last, taken_ns=last.taken_ns + 3_600 * 10**9))])
+    recording.close()
+    replay = opened(path)
+    for later_s, age_s in ((5, 0), (1_800, 1_800), (3_600, 0)):
+        replay.seek(last.taken_ns + later_s * 10**9)
+        assert replay.now_ns - replay.snapshot().taken_ns == age_s * 10**9

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from contextlib import closing
 from dataclasses import replace
 from html.parser import HTMLParser
@@ -35,6 +36,7 @@ from core.observe.report.report import make_report, to_dict, under_what
 from core.observe.report.results.row_text import gain_text, times_text
 from core.session.settings import ConfigError
 from core.session.store import Session, SessionError
+from core.session.store.directory import SupervisorStatus
 from tests.support.command_line import said
 from tests.support.recorded.sitting import load
 from tests.support.sessions.recorded import experiment, recorded_session
@@ -560,3 +562,13 @@ def test_intervals_cover_what_they_should():
     assert 170 <= held <= 200
     with pytest.raises(ValueError, match="at least 2 cycles"):
         median_interval(np.array([1.0]), 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("phase", "was_killed"), [("running", True), ("stopped", False)])
+def test_a_report_says_if_its_session_was_killed(phase, was_killed, tmp_path, capsys, monkeypatch):
+    session = recorded_session(tmp_path / "session")
+    session.write_swarm(SupervisorStatus(os.getpid(), 0, phase, True))  # This process is not its supervisor.
+    said(capsys, monkeypatch, "report", str(session.directory), "--md", str(tmp_path / "report.md"))
+    page = (tmp_path / "report.md").read_text(encoding="utf-8").partition("\n---\n")[0]
+    assert ("The session was killed" in page) is was_killed
