@@ -33,6 +33,7 @@ from core.lab.bench.screen import Screen
 from core.lab.bench.swarm import process_ids
 from core.session.credentials import load_credentials
 from core.session.process.module_command import KEY_VARIABLES
+from core.session.settings.live_defaults import LIVE_TOGGLES
 from core.session.store import Session, SessionError
 from net.transport.loopback import host_port
 
@@ -83,7 +84,7 @@ def swarm_client(
     symbols: int | None = None,
     settings: Mapping[str, object] | None = None,
 ) -> Client:
-    """Return the client that runs a swarm of four nodes, by default on all symbols and with all toggles on.
+    """Return the client that runs a swarm of four nodes, by default on all symbols and with a live market's toggles.
 
     `strategy` is a file in this folder, and `settings` are further flags of `tradetui run`.
     """
@@ -92,9 +93,10 @@ def swarm_client(
         flags = {
             "cycles": 1_000_000,
             "session": block.folder / "session",
-            "toggles": "optimised",
+            "toggles": LIVE_TOGGLES,
             "strategy": _HERE / strategy,
             "market": f"binance:{','.join(block.symbols[:symbols])}",
+            "step": "1s",
             "market-address": f"http://{block.address}",
             "venue-address": f"ws://{block.address}",
             "venue-keys": block.keys_file,

@@ -15,6 +15,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from rich.console import Console
 
+from core.commands.launch.required import check_required
 from core.lab.bench.harness import Rows, Run
 from core.lab.bench.installation import Installation, python_of
 from core.lab.bench.latency import measure
@@ -23,7 +24,8 @@ from core.lab.bench.published.document import PublishError, read_document, to_ma
 from core.lab.bench.rows import Row
 from core.lab.bench.speed import stepped, swarm_process
 from core.lab.bench.speed.calls import Cost, counting_environment, read_calls
-from core.session.settings import ConfigError
+from core.session.settings import ConfigError, load_settings
+from core.session.settings.live_defaults import LIVE_TOGGLES
 from core.session.store import SessionError
 from tests.support.paths import REPOSITORY
 
@@ -38,6 +40,16 @@ for _ in sys.stdin:
     thread = threading.Thread(target=work); thread.start(); thread.join()
     print(flush=True)
 """
+
+
+def test_the_timed_swarm_may_start_and_has_the_default_toggles(tmp_path: Path) -> None:
+    block = measure.Block("127.0.0.1:9", ["AAAUSDT", "BBBUSDT"], tmp_path / "keys.json", tmp_path)
+    words = measure.swarm_client(Installation()).command(block)
+    flags = dict(word.removeprefix("--").split("=", 1) for word in words[words.index("run") + 1 :])
+    stated = {name.replace("-", "_"): value for name, value in flags.items() if name not in ("cycles", "session")}
+    settings = load_settings(**stated)
+    check_required(settings)
+    assert settings.toggles == LIVE_TOGGLES
 
 
 def test_calls_are_counted_in_every_thread_from_the_first_request_on(tmp_path: Path) -> None:
