@@ -150,16 +150,15 @@ def _read(source: object, until: SwarmSnapshot, experiments: Sequence[Experiment
     if recording is None and not isinstance(session, Session):
         return Past.ELSEWHERE
     # Imported late, so that a monitor that has watched every cycle does not load the database.
-    from core.observe.recorder.process import recording_file
     from core.observe.recorder.recording import RecordingError, SessionRecording
     from core.observe.recorder.results import read_results
 
     try:
         if recording is not None:
             return read_results(recording, until, experiments)
-        if session is None or not recording_file(session).exists():
+        if session is None or not session.recording_file.exists():
             return Past.ELSEWHERE
-        with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as opened:
+        with contextlib.closing(SessionRecording(session.recording_file, read_only=True)) as opened:
             return read_results(opened, until, experiments)
     except RecordingError:
         return Past.UNREADABLE

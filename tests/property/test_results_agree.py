@@ -27,7 +27,6 @@ from core.observe.analysis.designs import toggle_design
 from core.observe.analysis.experiment_log import state_of, to_dict
 from core.observe.analysis.interleaved import InterleavedExperiment, Plan
 from core.observe.analysis.what_if import Projection
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
@@ -206,7 +205,7 @@ class Sitting:
         asyncio.run(self.builder.results.complete(SimpleNamespace(session=self.session)))
 
     def write_session(self):
-        with contextlib.closing(SessionRecording(recording_file(self.session))) as recording:
+        with contextlib.closing(SessionRecording(self.session.recording_file)) as recording:
             if self.unrecorded:
                 recording.append(self.unrecorded)
         self.unrecorded = []

@@ -16,7 +16,7 @@ from core.model.toggles import BASELINE, OwnSwitch, Toggles, pressed
 from core.model.tries import TryResult
 from core.observe.client.profile_snapshot import write_export
 from core.observe.client.source import program_snapshot
-from core.observe.recorder.process import Recorder, recording_file
+from core.observe.recorder.process import Recorder
 from core.observe.recorder.recording import SessionRecording
 from core.session.store import Session
 from core.timing.cycle_trace import CycleTrace, SwarmTrace
@@ -146,7 +146,7 @@ class FakeProgram:
         session = Session(directory)
         session.program_file.touch()
         session.settings_file.touch()
-        recording = SessionRecording(recording_file(session))
+        recording = SessionRecording(session.recording_file)
         recorder = Recorder(recording, 10**9)
         for first in range(0, cycles, cycles_a_state):
             recorder.take(self.advance(min(cycles_a_state, cycles - first)).snapshot())

@@ -22,7 +22,6 @@ from core.model.text.plain_text import duration
 from core.model.toggles import BASELINE, OwnSwitch, pressed
 from core.model.traced_cycles import PROGRAM, CycleCause
 from core.observe.client.alerts import alerts
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.recorder.replay import Replay
 from tests.support.program import ANALYZE, DIFFERING_TRY, INDICATORS, ORDERS, PROCESS, WMA, FakeProgram, steady
@@ -159,7 +158,7 @@ def test_hostile_names_stay_text_in_a_replay(tmp_path):
     tree = SpanTree((Span(names[0]), *(Span(name, names[0], name, name, 1) for name in names[1:])))
     program = FakeProgram(lambda *_: dict.fromkeys(names[1:], 1.0), period_s=0.1, tree=tree)
     program.change(loop=replace(program.status.loop, name=names[0], switches=(OwnSwitch("t", names[4], "[/]", "\\"),)))
-    replay = Replay(SessionRecording(recording_file(program.record(tmp_path, 40)), read_only=True), 0.0)
+    replay = Replay(SessionRecording(program.record(tmp_path, 40).recording_file, read_only=True), 0.0)
     replay.seek(replay.last_ns)
 
     async def body(app, press):

@@ -18,7 +18,6 @@ import pytest
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.toggles import parse_toggles, pressed
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.recorder.replay import Replay
 from core.observe.report.document import document_of
@@ -63,7 +62,7 @@ def sitting(tmp_path_factory):
     for captions in ((FAULT,), (), ()):
         fake.captions = captions
         run(10)
-    with contextlib.closing(SessionRecording(recording_file(session))) as recording:
+    with contextlib.closing(SessionRecording(session.recording_file)) as recording:
         recording.append(moments)
         recording.export_parquet(session.directory)
     return SimpleNamespace(session=session, watched=watching.results, last=moments[-1].state)
@@ -112,13 +111,13 @@ def test_a_resumed_session_has_its_rows_before_the_recorder_writes_again(sitting
 def test_a_table_without_its_recording_says_what_it_lacks(sitting, tmp_path):
     session = Session(tmp_path)
     assert attached_table(sitting, session).omissions == (Past.ELSEWHERE.value, "Cycles before 1,201 are not included.")
-    recording_file(session).write_text("damaged")
+    session.recording_file.write_text("damaged")
     assert Past.UNREADABLE.value in attached_table(sitting, session).omissions
 
 
 def test_a_replay_shows_and_exports_the_rows_up_to_its_position(sitting, tmp_path, monkeypatch):
     monkeypatch.setattr("core.observe.recorder.replay.CYCLES_KEPT", KEPT)
-    replay = Replay(SessionRecording(recording_file(sitting.session), read_only=True), speed=0.0)
+    replay = Replay(SessionRecording(sitting.session.recording_file, read_only=True), speed=0.0)
 
     async def session():
         replay.seek(replay.last_ns)

@@ -45,10 +45,9 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def recording_of(path: Path) -> Path:
-    from core.observe.recorder.process import recording_file
     from core.session.store import Session
 
-    return recording_file(Session(path)) if path.is_dir() else path
+    return Session(path).recording_file if path.is_dir() else path
 
 
 def recording_to_open(path: Path | None, console: Console) -> Path:
@@ -56,11 +55,9 @@ def recording_to_open(path: Path | None, console: Console) -> Path:
 
     Raises SessionError if there is no such recording.
     """
-    from core.observe.recorder.process import recording_file
-
     if path is None:
-        return recording_file(newest_session(None, console, ended=True, programs=True))
-    return recording_of(path) if path.exists() else recording_file(named_session(path))
+        return newest_session(None, console, ended=True, programs=True).recording_file
+    return recording_of(path) if path.exists() else named_session(path).recording_file
 
 
 def export_recording(path: Path, directory: Path, console: Console) -> None:

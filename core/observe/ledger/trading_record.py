@@ -89,11 +89,10 @@ def read_record(
 def _last_recorded_step(session: Session) -> tuple[int, str]:
     """Return the last market step in the session's recording; or -1, and why there is none."""
     # The recorder's libraries are slow to import, and a takeover does not need them.
-    from core.observe.recorder.process import recording_file
     from core.observe.recorder.recording import RecordingError, SessionRecording
 
     try:
-        with closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+        with closing(SessionRecording(session.recording_file, read_only=True)) as recording:
             step = recording.last_step()
     except RecordingError as error:
         return -1, str(error)

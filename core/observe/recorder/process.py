@@ -15,7 +15,6 @@ import sys
 import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
-from pathlib import Path
 from typing import IO
 
 import duckdb
@@ -72,10 +71,6 @@ FAILURE_REPORT_S = 60.0
 """How long a recorder that cannot run tries to send an alert about that before it exits."""
 _REMEDY = "recording resumes once the disk has room, or a damaged file is moved away"
 _LOST_ORDERS = "{:,} orders changed faster than they could be recorded and are missing from the recording"
-
-
-def recording_file(session: Session) -> Path:
-    return session.directory / "recording.duckdb"
 
 
 class Recorder:
@@ -195,7 +190,7 @@ def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -
 
     The recorder may have been killed, or starved of CPU time. Raises RecordingError if the file cannot be written.
     """
-    recording = SessionRecording(recording_file(session))
+    recording = SessionRecording(session.recording_file)
     try:
         recorder = Recorder(recording, mb_max * 1_000_000)
         if recorder.lacks(snapshot):
@@ -299,7 +294,7 @@ class RecordingWriter:
     def _record(self, snapshot: SwarmSnapshot | None, changed: list[OrderRow], is_last: bool) -> None:
         self._unwritten += changed
         if self._open is None:
-            recording = SessionRecording(recording_file(self._session))
+            recording = SessionRecording(self._session.recording_file)
             try:
                 self._open = recording, Recorder(recording, self._mb_max * 1_000_000)
             except BaseException:
@@ -395,7 +390,7 @@ async def run_recorder_process(
         alerts = SessionAlerter(session, complain)
         stack.push_async_callback(alerts.close)
         watching = _Watching(client, alerts)
-        if not (session.is_joined or recording_file(session).exists()):
+        if not (session.is_joined or session.recording_file.exists()):
             alerts.begin_session()
         if mb_max is None:
             mb_max = settings.recording_mb_max

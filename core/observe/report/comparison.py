@@ -42,7 +42,6 @@ from core.observe.analysis.experiments.sessions import (
 from core.observe.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.observe.analysis.rhythm import heavy_cycles, trading_period
 from core.observe.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns
-from core.observe.recorder.process import recording_file
 from core.observe.report.evidence import CYCLES_MIN, read_evidence
 from core.observe.report.program.findings import read_run
 from core.session.store import Session, SessionError
@@ -400,7 +399,7 @@ def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
 
 
 def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
-    if not recording_file(session).is_file():
+    if not session.recording_file.is_file():
         raise SessionError(f"{session.directory} holds no recording")
     if session.is_program:
         return _of_program(session)

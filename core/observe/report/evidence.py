@@ -23,7 +23,6 @@ from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.results.change import WARM_UP_CYCLES
 from core.observe.analysis.results.table import Results, build_results
 from core.observe.client.hangs.description import hang_text
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.results import read_results
 from core.observe.report.stored_experiments import decode_experiments, read_stored_experiments
@@ -140,7 +139,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
     the setting with the most cycles. The injected condition is chosen in the same way. Raises RecordingError if the
     recording cannot be opened, and TooFewCyclesError.
     """
-    recording = SessionRecording(recording_file(session), read_only=True)
+    recording = SessionRecording(session.recording_file, read_only=True)
     try:
         _, last_ns = recording.span_ns()
         end = last = recording.snapshot(last_ns, 1, 0, 0)

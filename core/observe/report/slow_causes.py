@@ -13,7 +13,6 @@ from core.model.text.plain_text import duration
 from core.model.traced_cycles import CycleCause
 from core.observe.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name, sentence
 from core.observe.client.hangs.description import hang_text
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.traced_table import damage_sentence
 from core.observe.report.layout import Block, Items, Paragraph, ReportTable, Section
@@ -96,7 +95,7 @@ def read_slow_causes(
     session: Session, after_cycle: int = 0, condition: Condition = Condition.NONE
 ) -> SlowCauses | None:
     """Rank the causes under `condition`; return None if the recording predates tracing. Raises RecordingError."""
-    with closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+    with closing(SessionRecording(session.recording_file, read_only=True)) as recording:
         table, remedies = recording.traced, _SWARM_REMEDIES if recording.tree.is_swarm else _REMEDIES
         if not table.exists():
             return None

@@ -160,6 +160,10 @@ class Session:
         return self.directory / "swarm.json"
 
     @property
+    def recording_file(self) -> Path:
+        return self.directory / "recording.duckdb"
+
+    @property
     def events_file(self) -> Path:
         return self.directory / "events.jsonl"
 

@@ -18,7 +18,6 @@ from core.lab.bench.rows import Figure, Row
 from core.lab.bench.screen import COLUMNS, ROWS, Screen
 from core.lab.bench.swarm import process_ids, trading_swarm
 from core.lab.bench.worker import running_worker
-from core.observe.recorder.process import recording_file
 from core.session.process.module_command import module_command
 from core.session.process.process_care import processor_s, resident_bytes
 from core.session.settings import Settings
@@ -96,7 +95,7 @@ async def _recorder_rows(settings: Settings, replicates: int, seconds: float) ->
         return [
             *throughput_rows("recorder", on, "not recording", off),
             Figure("cpu_share", "of a core").row("recorder.cpu_share", on),
-            Row("recorder.file_mb", "MB", recording_file(session).stat().st_size / 1e6),
+            Row("recorder.file_mb", "MB", session.recording_file.stat().st_size / 1e6),
         ]
 
 

@@ -20,7 +20,6 @@ from core.lab.bench.installation import TIMEOUT_S, Installation
 from core.lab.bench.rows import Figure
 from core.lab.bench.screen import Screen
 from core.lab.bench.swarm import START_TIMEOUT_S
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from core.session.registry.stranded import stop_swarm
 from core.session.store import Session, SessionError
@@ -42,7 +41,7 @@ def measure_start(installation: Installation, *flags: str, cold: bool, kernels: 
         began_ns = time.time_ns()
         installation.run("tui.entry", "run", "--cycles=1", f"--session={session}", *flags, environment=environment)
         command_s = (time.time_ns() - began_ns) / 1e9
-        with closing(SessionRecording(recording_file(Session(session)), read_only=True)) as recording:
+        with closing(SessionRecording(Session(session).recording_file, read_only=True)) as recording:
             return {"first_cycle": (recording.end_of_cycle_ns(1) - began_ns) / 1e9, "command": command_s}
 
 

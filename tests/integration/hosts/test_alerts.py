@@ -14,7 +14,6 @@ from core.commands.hosts.admitting import revoke
 from core.commands.hosts.founding import init_swarm
 from core.model.state.signed_changes import TradingState
 from core.observe.client.client import attached
-from core.observe.recorder.process import recording_file
 from core.session.settings import load_settings
 from core.session.store import stop_session
 from tests.released.ports import free_port
@@ -58,7 +57,7 @@ async def damaged_files(folder, hook):
     with (session.directory / "node-1" / "log").open("r+b") as log:
         byte = os.pread(log.fileno(), 1, 2_000)[0]
         os.pwrite(log.fileno(), bytes([byte ^ 4]), 2_000)
-    for file in (recording_file(session), session.events_file):
+    for file in (session.recording_file, session.events_file):
         file.write_bytes(os.urandom(20_000))
     try:
         command = [*THIS_RELEASE, "start", session.directory]

@@ -15,7 +15,6 @@ import pytest
 from core.market.live.quiet_period import AWAKE_S, QuietPeriod
 from core.model.records import EventRow, Severity
 from core.observe.client.alerts import UNHEARD_S
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from tests.support.market.in_turn import flat_market
 from tests.support.venue.exchange_session import running_exchange
@@ -125,7 +124,7 @@ def test_a_resting_swarm_does_little_and_trades_on_time(
             return swarm, resting_ns
 
     swarm, resting_ns = asyncio.run(trade())
-    with closing(SessionRecording(recording_file(swarm.session), read_only=True)) as recording:
+    with closing(SessionRecording(swarm.session.recording_file, read_only=True)) as recording:
         assert sum(taken_ns in resting_ns for taken_ns, _ in recording.captions(0)) == 0
         assert recording.cycle_count() == 3
 

@@ -13,7 +13,6 @@ from core.model.conditions import Condition
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
 from core.observe.client.client import attached
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from core.observe.report.evidence import read_evidence
 from core.session.store import SessionError
@@ -122,7 +121,7 @@ def test_orders_in_flight_end_under_their_own_condition_and_the_recording_keeps_
     assert [each.cycle for each in cycles] == list(range(1, len(cycles) + 1))
     changes = [(last, first) for last, first in pairwise(cycles) if last.condition is not first.condition]
     assert [first.condition for _, first in changes] == [slow, Condition.NONE]
-    with closing(SessionRecording(recording_file(swarm.session), read_only=True)) as recording:
+    with closing(SessionRecording(swarm.session.recording_file, read_only=True)) as recording:
         for last, first in changes:
             assert not last.order_times.waiting_ms
             assert last.started_ns + 1e6 * max(last.order_times.all_ms, default=0) < first.started_ns

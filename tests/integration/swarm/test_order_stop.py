@@ -13,7 +13,6 @@ import pytest
 from core.commands.launch.start import StartedSwarm, start_swarm
 from core.model.records import OrderState
 from core.observe.client.client import SwarmClient
-from core.observe.recorder.process import recording_file
 from core.orders.accounting.verify import Finding, verify
 from core.orders.gateway.journal import OrderJournal
 from core.session.settings import load_settings
@@ -103,7 +102,7 @@ def test_a_stop_waits_for_the_venues_word_on_what_is_on_the_wire(tmp_path: Path)
     journal = OrderJournal(session.folder("gateway"))
     ended = {order.request.client_order_id: str(order.state) for order in journal.orders_in(OrderState)}
     journal.close()
-    with duckdb.connect(str(recording_file(session)), read_only=True) as db:
+    with duckdb.connect(str(session.recording_file), read_only=True) as db:
         recorded = dict(db.execute("SELECT client_order_id, arg_max(state, rowid) FROM orders GROUP BY ALL").fetchall())
     assert recorded == ended, "the recording has the end of every order"
 

@@ -12,7 +12,6 @@ from rich.console import Console
 
 from core.commands.hosts.gather import _gather
 from core.observe.client.profile_snapshot import write_spans
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.replay import Replay, write_csv
 from core.observe.report.slow_causes import read_slow_causes
@@ -30,14 +29,14 @@ pytestmark = pytest.mark.swarm
 def test_replay_shows_the_figures_that_live_showed(tmp_path: Path) -> None:
     async def sitting() -> tuple[int, Path]:
         async with running_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:
-            await until(lambda: recording_file(swarm.session).exists(), 60, "the recorder")
+            await until(lambda: swarm.session.recording_file.exists(), 60, "the recorder")
             await swarm.cycles(20)
             os.kill(swarm.pid("recorder"), signal.SIGKILL)
             await swarm.cycles(20)
             snapshot = swarm.snapshot()
             write_spans(tmp_path / "live.csv", snapshot)
             await until(lambda: any("recorder: started again" in event for event in swarm.events()), 60, "the recorder")
-            return snapshot.cycles[-1].cycle, recording_file(swarm.session)
+            return snapshot.cycles[-1].cycle, swarm.session.recording_file
 
     cycle, path = asyncio.run(sitting())
     replay = Replay(SessionRecording(path, read_only=True), 1.0)

@@ -6,7 +6,6 @@ import asyncio
 
 import pytest
 
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.replay import Replay
 from tests.support.tui.pilot import SIZES, screen_text
@@ -53,7 +52,7 @@ def test_the_screen_shows_a_steps_fills_live_and_the_same_in_a_replay(tmp_path):
             row = next(line for line in panels(live) if line[3:].startswith(f"{order.instrument} "))
             assert f"{'bought' if order.side == 'buy' else 'sold'} {order.filled_quantity:,.0f} " in row
 
-        replay = Replay(SessionRecording(recording_file(swarm.session), read_only=True), speed=0.0)
+        replay = Replay(SessionRecording(swarm.session.recording_file, read_only=True), speed=0.0)
         replay.seek(replay.last_ns)
         app = MonitorApp(replay, clock_ns=lambda: replay.now_ns, tick_s=FRAME_S)
         async with app.run_test(size=SIZES[2]):

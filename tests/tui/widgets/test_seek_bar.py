@@ -9,7 +9,6 @@ import pytest
 
 from core.model.records import EventRow, Severity
 from core.model.toggles import OPTIMISED
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.recorder.replay import Replay
 from tests.support.recorded.sitting import load
@@ -22,7 +21,7 @@ from tui.app import SEEK_NS, MonitorApp
 @pytest.mark.parametrize("size", SIZES[:2])
 @pytest.mark.ci_cases("size0")
 def test_the_bar_shows_position_and_marks_and_a_click_seeks(size, tmp_path):
-    recording = SessionRecording(recording_file(recorded_session(tmp_path / "session")))
+    recording = SessionRecording(recorded_session(tmp_path / "session").recording_file)
     first_ns, last_ns = recording.span_ns()
     killed = EventRow((first_ns + last_ns) // 2, Severity.WARNING, "monitor", "injected fault: node 1 was killed")
     recording.append([Moment(replace(load()[0], taken_ns=last_ns), events=(killed,))])
@@ -49,7 +48,7 @@ def test_the_bar_shows_position_and_marks_and_a_click_seeks(size, tmp_path):
 @pytest.mark.slow
 def test_space_pauses_a_replay_across_seeks_and_notes_still_expire(tmp_path, monkeypatch):
     clock_s = [0.0]
-    recording = SessionRecording(recording_file(recorded_session(tmp_path / "session")))
+    recording = SessionRecording(recorded_session(tmp_path / "session").recording_file)
     replay = Replay(recording, speed=2.0, clock=lambda: clock_s[0])
     middle_ns = (replay.first_ns + replay.last_ns) // 2
     replay.seek(middle_ns)

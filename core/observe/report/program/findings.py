@@ -20,7 +20,6 @@ from core.observe.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycl
 from core.observe.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
 from core.observe.analysis.what_if import amdahl, is_sequential
 from core.observe.client.slowdowns import slowdowns_json, unclear_growth_notes
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.results import read_results
 from core.observe.report.evidence import CYCLES_MIN, CYCLES_READ
@@ -50,7 +49,7 @@ class ProgramRun:
 def read_run(session: Session) -> ProgramRun:
     """Read the recording of a profiled program.
     Raises RecordingError if it is unreadable or empty, and SessionError if the session is a swarm."""
-    with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+    with contextlib.closing(SessionRecording(session.recording_file, read_only=True)) as recording:
         end = recording.snapshot(recording.span_ns()[1], CYCLES_READ, 0, 0)
         if end.program is None:
             raise SessionError(f"the recording in {session.directory} is not that of a profiled program")
@@ -103,7 +102,7 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
     ran = {row.name for row in table.rows if row.inclusive_ms}
     stored = read_stored_experiments(session.experiments_file)
     experiments = tuple(from_off_to_on(each, loop.switches) for each in stored.states)
-    with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+    with contextlib.closing(SessionRecording(session.recording_file, read_only=True)) as recording:
         log = read_results(recording, run.end, experiments)
     return ProgramReport(
         session=session.directory.name,

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from core.model.traced_cycles import CycleCause, Segment, StageCall
 from core.observe.client.slow_cycle_trace import slow_cycle_trace
-from core.observe.recorder.process import recording_file
 from tests.support.command_line import said
 from tests.support.sessions.traced import add_traced, alter, slow, untraced_program, usual
 
@@ -65,7 +64,7 @@ def test_a_segment_shorter_than_a_microsecond_needs_no_extra_track():
 
 @pytest.mark.slow
 def test_export_writes_the_trace_and_names_what_it_left_out(tmp_path, capsys, monkeypatch):
-    path, out = recording_file(untraced_program().record(tmp_path / "bot", 30)), tmp_path / "out"
+    path, out = untraced_program().record(tmp_path / "bot", 30).recording_file, tmp_path / "out"
     code, _, error = said(capsys, monkeypatch, "export", str(path), str(out))
     assert code == 0
     assert "did not trace slow cycles" in " ".join(error.split())

@@ -10,7 +10,6 @@ import pytest
 
 from core.model.loop import Span
 from core.observe.analysis.statistics import span_summary
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import RecordingError, SessionRecording
 from core.observe.recorder.replay import Replay, write_csv
 from tests.support.program import PROCESS, FakeProgram, candle_bot
@@ -23,7 +22,7 @@ def test_a_program_whose_tree_grows_is_replayed_and_exported_as_it_ran(tmp_path)
     program = FakeProgram(lambda *cycle: candle_bot(*cycle) | {HOSTILE: 3.0})
     program.record(tmp_path, 30)
     program.grow(Span(HOSTILE, PROCESS, file="bot.py", line=7))
-    file = recording_file(program.record(tmp_path, 30, cycles_a_state=10))
+    file = program.record(tmp_path, 30, cycles_a_state=10).recording_file
 
     recording = SessionRecording(file, read_only=True)
     replay = Replay(recording, 0.0)

@@ -11,7 +11,6 @@ import pytest
 
 from core.model.records import EventRow, Severity
 from core.observe.program.session import ProgramFile
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.report.evidence import read_evidence
 from core.observe.report.report import make_report, to_dict, under_what
@@ -32,7 +31,7 @@ def session(tmp_path_factory) -> Session:
     state = replace(sitting, taken_ns=end_ns, captions=(f"headlines from {FEED}",), settings={"headlines": FEED})
     text = f"news: {FEED} cannot be read: nonnumeric port: 'letmein@127.0.0.1'"
     event = EventRow(end_ns, Severity.WARNING, "node 0", text)
-    with contextlib.closing(SessionRecording(recording_file(session))) as recording:
+    with contextlib.closing(SessionRecording(session.recording_file)) as recording:
         recording.append([Moment(state, tuple(sitting.cycles), (event,))])
     return session
 
@@ -46,14 +45,14 @@ def test_a_report_is_masked(session):
 
 @pytest.mark.slow
 def test_a_replay_is_masked(session):
-    with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+    with contextlib.closing(SessionRecording(session.recording_file, read_only=True)) as recording:
         snapshot = recording.snapshot(recording.span_ns()[1], 1, 10, 0)
     assert snapshot.settings == {"headlines": MASKED}
     assert snapshot.events[-1].text == f"news: {MASKED} cannot be read: nonnumeric port: '***@127.0.0.1'"
 
 
 def test_an_export_is_masked(session, tmp_path):
-    with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
+    with contextlib.closing(SessionRecording(session.recording_file, read_only=True)) as recording:
         recording.export_parquet(tmp_path)
         recording.export_parquet(tmp_path)
     ((text,),) = duckdb.read_parquet(str(tmp_path / "events.parquet")).select("text").fetchall()
@@ -71,7 +70,7 @@ def program(tmp_path) -> Session:
     session = Session(tmp_path / "session")
     command = "python bot.py -p letmein"
     ProgramFile(command).write(session)
-    with duckdb.connect(recording_file(session)) as database:
+    with duckdb.connect(session.recording_file) as database:
         database.execute("UPDATE events SET text = replace(text, 'python bot.py', ?)", [command])
         for row, packed in database.execute("SELECT rowid, state FROM states").fetchall():
             state = msgpack.unpackb(packed)
@@ -81,7 +80,7 @@ def program(tmp_path) -> Session:
 
 
 def test_a_programs_stored_arguments_are_masked_wherever_they_are_read(program, tmp_path):
-    with contextlib.closing(SessionRecording(recording_file(program), read_only=True)) as recording:
+    with contextlib.closing(SessionRecording(program.recording_file, read_only=True)) as recording:
         snapshot = recording.snapshot(recording.span_ns()[1], 1, 10, 0)
         tables = [duckdb.read_parquet(str(file)).fetchall() for file in recording.export_parquet(tmp_path / "export")]
     assert snapshot.program.command == ProgramFile.read(program).command == "python bot.py ***"

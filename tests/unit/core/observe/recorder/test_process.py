@@ -21,7 +21,7 @@ from core.observe.recorder.notify.ledger import AlertLedger
 from core.observe.recorder.notify.peers import ALIVE_LOOKS, FIRST_NOTE_LOOKS, RecorderPeers
 from core.observe.recorder.notify.sender import SessionAlerter
 from core.observe.recorder.notify.webhooks import DeliveryResult
-from core.observe.recorder.process import RecordingWriter, _Watching, recording_file, report_failure
+from core.observe.recorder.process import RecordingWriter, _Watching, report_failure
 from core.observe.recorder.recording import SessionRecording
 from core.session.hosts.service import NoteBoard
 from core.session.settings import load_settings, write_settings
@@ -313,21 +313,21 @@ def test_a_recorder_that_cannot_run_says_so(tmp_path, hook):
 def test_a_damaged_recording_is_named_and_recording_resumes_once_it_is_moved(tmp_path, monkeypatch):
     monkeypatch.setattr(recorder, "RETRY_S", 0.0)
     session, complaints = Session(tmp_path), []
-    recording_file(session).write_bytes(os.urandom(20_000))
+    session.recording_file.write_bytes(os.urandom(20_000))
 
     async def main():
         writer = RecordingWriter(session, 100, complaints.append)
         writer.offer(HEALTHY, HEALTHY.orders)
         await until(lambda: bool(writer.problem))
-        recording_file(session).rename(tmp_path / "damaged")
+        session.recording_file.rename(tmp_path / "damaged")
         writer.offer(HEALTHY, ())
         await writer.close()
         assert writer.problem == ""
 
     asyncio.run(main())
     (complaint,) = complaints
-    assert complaint.startswith(f"nothing is being recorded: {recording_file(session)}")
-    recording = SessionRecording(recording_file(session), read_only=True)
+    assert complaint.startswith(f"nothing is being recorded: {session.recording_file}")
+    recording = SessionRecording(session.recording_file, read_only=True)
     assert len(recording.newest_cycles(99)) == 5
     assert recording._db.execute("SELECT count(*) FROM orders").fetchone() == (len(HEALTHY.orders),)
     recording.close()

@@ -21,7 +21,7 @@ from core.model.spans import NAMES
 from core.observe.client.profile_snapshot import write_spans
 from core.observe.client.trading_verdict import Activity, trading_verdict
 from core.observe.recorder.cycle_table import ARRAYS
-from core.observe.recorder.process import Recorder, complete_recording, recording_file
+from core.observe.recorder.process import Recorder, complete_recording
 from core.observe.recorder.recording import (
     TABLES,
     Moment,
@@ -184,12 +184,12 @@ def test_a_stopped_session_is_given_the_cycles_that_its_recorder_missed(tmp_path
         session = Session(tmp_path / name)
         session.directory.mkdir()
         if heard is not None:
-            recording = SessionRecording(recording_file(session))
+            recording = SessionRecording(session.recording_file)
             written(Recorder(recording, 10**9), replace(snapshot, cycles=heard))
             recording.close()
         for _ in range(2):
             complete_recording(session, snapshot, 500)
-        recording = SessionRecording(recording_file(session), read_only=True)
+        recording = SessionRecording(session.recording_file, read_only=True)
         assert recording.newest_cycles(100) == set(range(1, 31)), name
         assert recording.cycle_count() == 30, name
         recording.close()

@@ -14,7 +14,7 @@ import pytest
 from core.model.traced_cycles import CycleCause, worth_keeping
 from core.observe.client.slow_cycles import SwarmTracer
 from core.observe.recorder import traced_table
-from core.observe.recorder.process import Recorder, complete_recording, recording_file
+from core.observe.recorder.process import Recorder, complete_recording
 from core.observe.recorder.recording import RecordingError, SessionRecording
 from tests.support.sessions.recording import written
 from tests.support.sessions.traced import add_traced, alter, slow, untraced_program, usual
@@ -36,7 +36,7 @@ def last_snapshot(path):
 @pytest.fixture
 def path(tmp_path):
     """The recording of 30 cycles of a program, without a table of traced cycles, as earlier releases wrote it."""
-    return recording_file(untraced_program().record(tmp_path, 30))
+    return untraced_program().record(tmp_path, 30).recording_file
 
 
 def test_each_cycle_is_stored_once_even_if_it_is_late_or_the_recorder_restarts(tmp_path):
@@ -82,7 +82,7 @@ def test_a_table_from_before_a_cause_existed_is_read_and_continued(path):
 
 
 def test_a_replay_keeps_what_a_monitor_would_and_decodes_no_trace_twice(tmp_path, monkeypatch):
-    path, choose = recording_file(untraced_program().record(tmp_path, 1_000, 500)), random.Random(1)
+    path, choose = untraced_program().record(tmp_path, 1_000, 500).recording_file, random.Random(1)
     traced = [
         usual(n) if n % 7 == 0 else slow(n, choose.randrange(20, 200), usual_cycle=n // 7 * 7) for n in range(2, 1_001)
     ]
@@ -122,9 +122,9 @@ def test_an_earlier_recording_has_no_traces_until_it_is_continued(path):
 def test_a_stopped_session_gains_the_traces_that_its_recorder_missed(tmp_path, more_cycles):
     program = untraced_program()
     session = program.record(tmp_path, 30)
-    add_traced(recording_file(session), [slow(3)])
+    add_traced(session.recording_file, [slow(3)])
     complete_recording(session, replace(program.advance(more_cycles).snapshot(), traced=(slow(3), slow(29))), 500)
-    assert stored(recording_file(session)) == [3, 29]
+    assert stored(session.recording_file) == [3, 29]
 
 
 def test_parquet_has_plain_columns_and_no_secret(path, tmp_path):

@@ -22,7 +22,6 @@ from core.observe.analysis.bootstrap import median_interval, quotient_intervals
 from core.observe.analysis.results.table import Results
 from core.observe.analysis.stages import plain_name
 from core.observe.client.place import LocalPlace
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.report.comparison import load_series
 from core.observe.report.document import document_of
@@ -108,7 +107,7 @@ def test_captions_are_of_the_whole_time_of_the_cycles(tmp_path):
     sitting, _, _ = load()
     session = recorded_session(tmp_path / "fault")
     optimised = [record for record in sitting.cycles if record.toggles == OPTIMISED]
-    recording = SessionRecording(recording_file(session))
+    recording = SessionRecording(session.recording_file)
     for k, faults in ((20, ()), (40, ("fault: node 3 drops",)), (60, ("fault: node 3 drops",)), (80, ())):
         record = optimised[k]
         state = replace(sitting, taken_ns=record.started_ns, captions=("durability strict", *faults))
@@ -133,7 +132,7 @@ def test_captions_are_of_the_whole_time_of_the_cycles(tmp_path):
 def test_the_end_is_that_of_the_last_cycle_not_of_the_stop_after_it(tmp_path):
     sitting, _, _ = load()
     session = recorded_session(tmp_path / "stopped")
-    recording = SessionRecording(recording_file(session))
+    recording = SessionRecording(session.recording_file)
     last = sitting.cycles[-1]
     after_ns = last.started_ns + round(last.wall_ms * 1e6) + 2_000_000_000
     gone = tuple(replace(node, reachable=False) for node in sitting.nodes)
@@ -157,7 +156,7 @@ def test_what_an_experiment_was_measured_under_stands_beside_it(report):
 def test_coordination_is_split_by_the_sample_of_the_profiled_toggles(report, tmp_path):
     assert "no cycle was sampled" in to_markdown(document_of(report))
     session = recorded_session(tmp_path)
-    recording = SessionRecording(recording_file(session))
+    recording = SessionRecording(session.recording_file)
     last = recording.snapshot(recording.span_ns()[1], 0, 0, 0)
     samples = (CoordinationSample(OPTIMISED, 1, (1.0,) * 4), CoordinationSample(BASELINE, 2, (2.0, 10.0, 3.0, 5.0)))
     recording.append([Moment(replace(last, taken_ns=last.taken_ns + 1, coordination=samples))])
@@ -501,7 +500,7 @@ def test_a_hang_that_is_open_at_the_end_is_unfinished_and_brief_ones_share_a_sen
 def test_a_hang_after_the_last_cycle_is_read_and_explains_a_lack_of_cycles(tmp_path):
     session = recorded_session(tmp_path / "hung")
     hangs = (Hang("node-1", 301, 0, 5e3, CycleCause.NETWORK),)
-    with closing(SessionRecording(recording_file(session))) as recording:
+    with closing(SessionRecording(session.recording_file)) as recording:
         last_ns = recording.span_ns()[1]
         later = replace(recording.snapshot(last_ns, 1, 0, 0), taken_ns=last_ns + 5 * 10**9, hangs=hangs)
         recording.append([Moment(later, (), (), ())])

@@ -17,7 +17,6 @@ from core.model.records import OrderState, ResultsRow
 from core.model.toggles import BASELINE
 from core.model.trade_changes import ChangeCount
 from core.observe.ledger.profit import equity_curve
-from core.observe.recorder.process import recording_file
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
@@ -37,8 +36,8 @@ def test_report_and_pnl_say_at_which_close_they_value_what_is_held(tmp_path):
     with tarfile.open(RELEASED / "0.2-strategy.tar.xz") as archive:
         archive.extractall(tmp_path / "traded", filter="data")
     session = Session(tmp_path / "traded")
-    recording_file(session).unlink(missing_ok=True)
-    SessionRecording(recording_file(session)).close()
+    session.recording_file.unlink(missing_ok=True)
+    SessionRecording(session.recording_file).close()
     earned = equity_curve(session)
     report = make_report(read_evidence(recorded_session(tmp_path / "timed")), {})
     text = to_markdown(document_of(report, ledger=read_trading(session, None).sections))
@@ -54,7 +53,7 @@ def test_the_demonstration_s_page_takes_its_totals_from_the_recording_and_reads_
     session = recorded_session(tmp_path / "session")
     sitting = load()[0]
     results = ResultsRow(12.5, 3_456.0, 78.0, 0.0912, 0, 0, is_drawdown_exact=True)
-    with closing(SessionRecording(recording_file(session))) as recording:
+    with closing(SessionRecording(session.recording_file)) as recording:
         after_ns = recording.span_ns()[1] + 10**9
         recording.append([Moment(replace(sitting, taken_ns=after_ns, equity=9_876.5, results=results))])
     monkeypatch.delattr("core.commands.results.ledger_page.read_ledger")
@@ -110,7 +109,7 @@ def test_pnl_and_report_agree_when_the_session_went_on_after_its_last_order(tmp_
     with tarfile.open(RELEASED / "0.1-optimised.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
     session, (snapshot, *_) = Session(tmp_path), load()
-    with closing(SessionRecording(recording_file(session))) as recording:
+    with closing(SessionRecording(session.recording_file)) as recording:
         recording.append([Moment(snapshot, (replace(snapshot.cycles[0], step=400),))])
     earned = equity_curve(session)
     out = pnl_text(session)

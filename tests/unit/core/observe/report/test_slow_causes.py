@@ -7,7 +7,6 @@ import json
 import pytest
 
 from core.model.traced_cycles import CycleCause
-from core.observe.recorder.process import recording_file
 from core.observe.report.slow_causes import read_slow_causes
 from tests.support.command_line import said
 from tests.support.sessions.recorded import recorded_session
@@ -44,7 +43,7 @@ def test_a_swarms_causes_are_ranked_by_their_excess(tmp_path, report):
         slow(4, 60, process="gateway", where="journal:add:9", skipped=4),
         slow(5, 300, CycleCause.CPU_QUEUE, process="node-0", where=""),
     ]
-    add_traced(recording_file(session), traced)
+    add_traced(session.recording_file, traced)
     text, found = report(session)
     assert [[each[key] for key in ("cause", "share", "cycles", "process", "where")] for each in found["causes"]] == [
         ["cpu_queue", 0.75, 1, "node-0", None],
@@ -59,8 +58,8 @@ def test_a_swarms_causes_are_ranked_by_their_excess(tmp_path, report):
 
 def test_a_report_covers_one_condition_and_lists_the_others(tmp_path, report):
     session = recorded_session(tmp_path / "swarm")
-    alter(recording_file(session), "UPDATE cycles SET condition = 'one region' WHERE cycle > 100")
-    add_traced(recording_file(session), [slow(90), slow(200, cause=CycleCause.CPU_QUEUE)])
+    alter(session.recording_file, "UPDATE cycles SET condition = 'one region' WHERE cycle > 100")
+    add_traced(session.recording_file, [slow(90), slow(200, cause=CycleCause.CPU_QUEUE)])
     text, found = report(session)
     assert [each["cause"] for each in found["causes"]] == ["cpu_queue"]
     assert "those under the condition “one region”" in text
@@ -68,14 +67,14 @@ def test_a_report_covers_one_condition_and_lists_the_others(tmp_path, report):
 
 
 def test_the_ranking_covers_more_cycles_than_a_monitor_keeps(program):
-    add_traced(recording_file(program), [slow(n, cause=cause) for n, cause in enumerate([*CycleCause] * 100, 1)])
+    add_traced(program.recording_file, [slow(n, cause=cause) for n, cause in enumerate([*CycleCause] * 100, 1)])
     causes = read_slow_causes(program).causes
     assert {(each.cause, each.cycles) for each in causes} == {(cause, 100) for cause in CycleCause}
     assert len({each.remedy for each in causes}) == len(CycleCause)
 
 
 def test_a_programs_slowest_cycle_is_explained_and_its_names_stay_text(program, report, tmp_path):
-    add_traced(recording_file(program), [slow(12, cause=CycleCause.GIL, thread="<script>", where="<script>:[a](b):1")])
+    add_traced(program.recording_file, [slow(12, cause=CycleCause.GIL, thread="<script>", where="<script>:[a](b):1")])
     text, _ = report(program, f"--html={tmp_path / 'r.html'}")
     assert r"which the thread \<script> held" in text.partition("## Slowest cycles")[2]
     assert "[a](b)" not in text
@@ -90,15 +89,15 @@ def test_a_recording_of_an_earlier_release_says_so(program, report):
 
 @pytest.mark.parametrize(("traced", "expected"), [([], "No cycle was traced."), ([usual(9)], "holds no slow cycles.")])
 def test_a_recording_without_slow_cycles_says_so(program, report, traced, expected):
-    add_traced(recording_file(program), traced)
+    add_traced(program.recording_file, traced)
     text, found = report(program)
     assert found["causes"] == []
     assert expected in text
 
 
 def test_a_damaged_trace_still_counts(program, report):
-    add_traced(recording_file(program), [slow(3)])
-    alter(recording_file(program), "UPDATE traced_cycles SET trace = 'junk'")
+    add_traced(program.recording_file, [slow(3)])
+    alter(program.recording_file, "UPDATE traced_cycles SET trace = 'junk'")
     text, found = report(program)
     assert found["causes"][0]["cycles"] == 1
     assert "The recorded trace of cycle 3 is damaged" in text
