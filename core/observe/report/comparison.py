@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from math import exp
 from pathlib import Path
@@ -42,7 +43,8 @@ from core.observe.analysis.experiments.sessions import (
 from core.observe.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.observe.analysis.rhythm import heavy_cycles, trading_period
 from core.observe.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns
-from core.observe.report.evidence import CYCLES_MIN, read_evidence
+from core.observe.recorder.recording import SessionRecording
+from core.observe.report.evidence import CYCLES_MIN, read_cycles
 from core.observe.report.program.findings import read_run
 from core.session.store import Session, SessionError
 from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
@@ -403,18 +405,20 @@ def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
         raise SessionError(f"{session.directory} holds no recording")
     if session.is_program:
         return _of_program(session)
-    evidence = read_evidence(session)
+    with closing(SessionRecording(session.recording_file, read_only=True)) as recording:
+        read = read_cycles(session, recording)
+    settings = session.settings().model_dump(mode="json")
     return {
         toggles: ProfileSeries(
             session.directory.name,
             toggles,
-            evidence.settings.model_dump(mode="json"),
-            evidence.machine,
-            evidence.caption_history.during(cycles[-CYCLES_KEPT:]),
+            settings,
+            session.machine(),
+            read.caption_history.during(cycles[-CYCLES_KEPT:]),
             *strategy_times(cycles[-CYCLES_KEPT:]),
             facts=RunFacts.of(cycles[-CYCLES_KEPT:]),
         )
-        for toggles, cycles in evidence.by_toggles.items()
+        for toggles, cycles in read.by_toggles.items()
         if len(cycles) >= CYCLES_MIN
     }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import InitVar, dataclass, field, replace
 from typing import Any
 
@@ -25,7 +26,7 @@ from core.observe.analysis.results.table import Results, build_results
 from core.observe.client.hangs.description import hang_text
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.results import read_results
-from core.observe.report.stored_experiments import decode_experiments, read_stored_experiments
+from core.observe.report.stored_experiments import StoredExperiments, decode_experiments, read_stored_experiments
 from core.session.settings import Settings
 from core.session.store import Session, SessionError
 
@@ -132,29 +133,31 @@ def _by_setting(cycles: Sequence[CycleRecord]) -> dict[tuple[Condition, Toggles]
     return {key: tuple(found) for key, found in sorted(groups.items(), key=lambda item: -len(item[1]))}
 
 
-def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
-    """Read a session's data for a report on the cycles that ran under `toggles`.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecordedCycles:
+    """A session's last cycles. The fields are those of `Evidence`; a comparison of sessions needs no others."""
+
+    end: SwarmSnapshot
+    final: SwarmSnapshot
+    condition: Condition
+    toggles: Toggles
+    by_toggles: dict[Toggles, tuple[CycleRecord, ...]]
+    caption_history: CaptionHistory
+    experiments: StoredExperiments
+
+
+def read_cycles(session: Session, recording: SessionRecording, toggles: Toggles | None = None) -> RecordedCycles:
+    """Read the last cycles of a session's `recording`, and choose those that ran under `toggles`.
 
     The default is the first setting of the last completed A/B experiment, so that measurements are comparable, or else
-    the setting with the most cycles. The injected condition is chosen in the same way. Raises RecordingError if the
-    recording cannot be opened, and TooFewCyclesError.
+    the setting with the most cycles. The injected condition is chosen in the same way. Raises RecordingError and
+    TooFewCyclesError.
     """
-    recording = SessionRecording(session.recording_file, read_only=True)
-    try:
-        _, last_ns = recording.span_ns()
-        end = last = recording.snapshot(last_ns, 1, 0, 0)
-        if end.cycles:  # use the state at the last cycle; later states show the nodes leaving
-            end = recording.snapshot(recording.end_of_cycle_ns(end.cycles[-1].cycle), CYCLES_READ, 0, 0)
-        recorded = recording.cycle_count()
-        since_ns = end.cycles[0].started_ns if end.cycles else last_ns
-        times, captions = zip(*recording.captions(since_ns), strict=True)
-        orders = recording.order_ends(since_ns)
-        ends = [(step, state) for step, state, why in orders if cause_of(why) is not Cause.LATE_VETO]
-        stored = read_stored_experiments(session.experiments_file)
-        states = [from_off_to_on(each) for each in stored.states]
-        log = read_results(recording, end, states)
-    finally:
-        recording.close()
+    _, last_ns = recording.span_ns()
+    end = last = recording.snapshot(last_ns, 1, 0, 0)
+    if end.cycles:  # use the state at the last cycle; later states show the nodes leaving
+        end = recording.snapshot(recording.end_of_cycle_ns(end.cycles[-1].cycle), CYCLES_READ, 0, 0)
+    stored = read_stored_experiments(session.experiments_file)
     by_setting = _by_setting(end.cycles)
     candidates = {key: found for key, found in by_setting.items() if toggles in (None, key[1])}
     largest = next(iter(candidates), (end.condition, toggles or end.toggles))
@@ -170,34 +173,58 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
             f"a report needs {CYCLES_MIN} or more; record a longer session (usable cycles, after warm-up and with "
             f"all kernels compiled: {ran or 'none'}){hangs}",
         )
-    history = CaptionHistory(np.array(times, np.int64), captions)
+    times, captions = zip(*recording.captions(end.cycles[0].started_ns), strict=True)
+    return RecordedCycles(
+        end=end,
+        final=last,
+        condition=condition,
+        toggles=chosen,
+        by_toggles=groups,
+        caption_history=CaptionHistory(np.array(times, np.int64), captions),
+        experiments=stored,
+    )
+
+
+def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
+    """Read a session's data for a report on the cycles that `read_cycles` chooses. Raises the same errors."""
+    with closing(SessionRecording(session.recording_file, read_only=True)) as recording:
+        read = read_cycles(session, recording, toggles)
+        end = read.end
+        recorded = recording.cycle_count()
+        orders = recording.order_ends(end.cycles[0].started_ns)
+        states = [from_off_to_on(each) for each in read.experiments.states]
+        log = read_results(recording, end, states)
+    last = read.final
+    setting = (read.condition, read.toggles)
+    cycles = read.by_toggles[read.toggles]
+    ends = [(step, state) for step, state, why in orders if cause_of(why) is not Cause.LATE_VETO]
     steps = {record.step for record in cycles}
     first_step = min(record.step for record in end.cycles)  # a leader that died left orders, but no cycle record
     return Evidence(
         session=session.directory.name,
         settings=session.settings(),
         machine=session.machine(),
-        captions=history.during(cycles),
-        caption_history=history,
+        captions=read.caption_history.during(cycles),
+        caption_history=read.caption_history,
         market=end.market,
         end=replace(end, hangs=last.hangs),  # a hang that never ended comes after the last cycle
         final=last,
-        toggles=chosen,
+        toggles=read.toggles,
         cycles=cycles,
-        by_toggles=groups,
+        by_toggles=read.by_toggles,
         cycles_read=len(end.cycles),
         cycles_recorded=recorded,
-        experiments=stored.lines,
+        experiments=read.experiments.lines,
         orders_ended=dict(Counter(state for step, state in ends if step in steps)),
-        experiments_damaged=stored.damaged,
+        experiments_damaged=read.experiments.damaged,
         all_orders_ended=dict(Counter(state for step, state in ends if step >= first_step)),
         changes=last.changes,
         are_changes_complete=last.are_changes_complete,
-        coordination=next((each for each in last.coordination if _setting(each) == (condition, chosen)), None),
-        condition=condition,
+        coordination=next((each for each in last.coordination if _setting(each) == setting), None),
+        condition=read.condition,
         results=build_results(log, states, end),
         requested_toggles=toggles,
-        decoded=stored.states,
+        decoded=read.experiments.states,
     )
 
 
