@@ -66,7 +66,7 @@ def export_settled_orders(session: Session, traded: Instruments, directory: Path
 
 
 def _rows(session: Session, traded: Instruments) -> Iterator[tuple[object, ...]]:
-    with closing(FactsByOrder()) as facts, order_sources(session) as sources:
+    with closing(FactsByOrder()) as facts, order_sources(session, every_log=False) as sources:
         facts.add(reported_orders(complete_reports(sources)))
         if facts.has_stop_orders():
             facts.add((name, StopReason(reason)) for name, reason in sources.stop_reasons())
