@@ -483,13 +483,9 @@ class SessionRecording:
             raise RecordingError(text) from None
 
     def _snapshot(self, at_ns: int, keep_cycles: int, keep_events: int, keep_orders: int) -> SwarmSnapshot:
-        packed = self._db.execute(
-            "SELECT state FROM states WHERE taken_ns <= greatest(?, (SELECT min(taken_ns) FROM states))"
-            " ORDER BY taken_ns DESC LIMIT 1",
-            (at_ns,),
-        ).fetchone()
-        assert packed is not None
-        state = snapshot_from_dict(msgpack.unpackb(mask_state(packed[0])))
+        first_ns = self._one("SELECT min(taken_ns) FROM states")
+        (packed,) = self._states(max(at_ns, first_ns), 1)
+        state = snapshot_from_dict(msgpack.unpackb(mask_state(packed)))
         cycles = self._cycles(at_ns, keep_cycles)
         cycles_total = last_cycle = cycles[-1].cycle if cycles else 0
         if (program := state.program) is not None:
@@ -500,15 +496,7 @@ class SessionRecording:
         events = self._rows(
             "SELECT * FROM events WHERE time_ns <= ? ORDER BY time_ns DESC, rowid DESC LIMIT ?", at_ns, keep_events
         )
-        orders = self._rows(
-            "SELECT * EXCLUDE (seen_ns, last) FROM (SELECT *, rowid AS place, row_number() OVER (PARTITION BY"
-            " client_order_id ORDER BY seen_ns DESC, rowid DESC) AS last FROM orders WHERE seen_ns <= ?) WHERE last = 1"
-            " ORDER BY place DESC LIMIT ?",
-            at_ns,
-            keep_orders,
-        )
-        for row in orders:
-            del row["place"]
+        orders = self._orders(at_ns, keep_orders)
         traced, damaged = self.traced.kept(last_cycle) if self.traced.exists() else (None, [])
         notes = [EventRow(state.taken_ns, Severity.WARNING, "replay", damage_sentence(damaged))] if damaged else []
         if cycles:
@@ -527,11 +515,8 @@ class SessionRecording:
 
     def chart(self, instrument: str, at_ns: int, keep: int) -> PriceChart:
         """Return a chart of up to `keep` points, one per second, until `at_ns`. Raises RecordingError if empty."""
-        found = self._db.execute(
-            "SELECT state FROM states WHERE taken_ns <= ? ORDER BY taken_ns DESC LIMIT ?", (at_ns, keep)
-        ).fetchall()
         points = []
-        for (packed,) in reversed(found):
+        for packed in reversed(self._states(at_ns, keep)):
             state = msgpack.unpackb(packed)
             step = max((node["step"] for node in state["nodes"]), default=0)
             marks = [row["mark_price"] for row in state["positions"] if row["instrument"] == instrument]
@@ -553,6 +538,42 @@ class SessionRecording:
             elif filled_ns >= times_ns[0]:  # A stop order may have been placed long before it filled.
                 fills.append(ChartFill(int(steps[np.searchsorted(times_ns, filled_ns, "right") - 1]), *fill))
         return PriceChart(instrument, steps, times_ns, closes, equity, tuple(fills))
+
+    def _states(self, at_ns: int, keep: int) -> list[bytes]:
+        """Return the last `keep` states up to `at_ns`, newest first."""
+        # Without a lower bound on the time, DuckDB would read every earlier state.
+        since_ns = self._one(
+            "SELECT min(taken_ns) FROM (SELECT taken_ns FROM states WHERE taken_ns <= ? ORDER BY 1 DESC LIMIT ?)",
+            at_ns,
+            keep,
+        )
+        found = self._db.execute(
+            "SELECT state FROM states WHERE taken_ns BETWEEN ? AND ? ORDER BY taken_ns DESC LIMIT ?",
+            (since_ns, at_ns, keep),
+        )
+        return [packed for (packed,) in found.fetchall()]
+
+    def _orders(self, at_ns: int, keep: int) -> list[dict[str, Any]]:
+        """Return the latest row of the last `keep` orders that changed by `at_ns`, newest first.
+
+        Ranking all rows takes seconds in a long recording, so the search starts at the end, and widens as needed.
+        """
+        start = self._one("SELECT coalesce(max(rowid), 0) + 1 FROM orders WHERE seen_ns <= ?", at_ns)
+        step = 4 * keep
+        found: list[dict[str, Any]] = []
+        while len(found) < keep and start > 0:
+            start -= step
+            step *= 8
+            found = self._rows(
+                "SELECT * EXCLUDE (seen_ns) FROM orders WHERE seen_ns <= $1 AND client_order_id IN"
+                " (SELECT client_order_id FROM orders WHERE seen_ns <= $1 AND rowid >= $2) QUALIFY rowid >= $2 AND"
+                " row_number() OVER (PARTITION BY client_order_id ORDER BY seen_ns DESC, rowid DESC) = 1"
+                " ORDER BY rowid DESC LIMIT $3",
+                at_ns,
+                start,
+                keep,
+            )
+        return found
 
     def _cycles(self, at_ns: int, keep: int) -> tuple[CycleRecord, ...]:
         """Return the last `keep` cycles that had ended by `at_ns`.

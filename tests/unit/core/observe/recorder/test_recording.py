@@ -230,6 +230,22 @@ def test_no_event_is_recorded_twice_by_a_recorder_that_was_started_again(tmp_pat
     assert replay.snapshot().events == tuple(session.events)
 
 
+def test_a_snapshot_finds_orders_behind_many_changes_of_another(tmp_path):
+    session = FakeSession(seed=5)
+    session.advance(9)
+    state = session.snapshot()
+    first, second, busy = (replace(state.orders[0], client_order_id=name) for name in ("first", "second", "busy"))
+    changes = tuple(replace(busy, filled_quantity=float(units)) for units in range(100))
+    recording = SessionRecording(tmp_path / "recording.duckdb")
+    recording.append([Moment(state, orders=(first, second, *changes))])
+    # Another recorder's older row arrives last, and does not count as the order's latest.
+    recording.append([Moment(replace(state, taken_ns=state.taken_ns - 1), orders=(replace(first, fee=9.0),))])
+
+    assert recording.snapshot(state.taken_ns, 0, 0, 2).orders == (changes[-1], second)
+    assert recording.snapshot(state.taken_ns, 0, 0, 9).orders == (changes[-1], second, first)
+    recording.close()
+
+
 def test_orders_that_a_snapshot_has_no_room_for_are_recorded(tmp_path):
     path = tmp_path / "recording.duckdb"
     session = FakeSession(seed=5, cycles=30)
