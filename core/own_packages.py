@@ -103,7 +103,13 @@ def _holds_our_packages(folder: Path) -> bool:
 
 def _imports_ours(name: str) -> bool:
     spec: ModuleSpec | None = sys.modules[name].__spec__ if name in sys.modules else PathFinder.find_spec(name)
-    return spec is not None and spec.origin is not None and _holds_our_packages(Path(spec.origin).parent.parent)
+    return spec is not None and spec.origin is not None and _is_our_package(spec.origin)
+
+
+@functools.cache
+def _is_our_package(origin: str) -> bool:
+    """Cached, because `Market.indicators` asks at every step."""
+    return _holds_our_packages(Path(origin).parent.parent)
 
 
 def _has_rival(entry: str, names: Sequence[str]) -> bool:
