@@ -8,6 +8,7 @@ from decimal import Decimal
 from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -31,7 +32,7 @@ _ROUNDING_QUANTA: Final = 2
 _LOT_PLACES: Final = 12
 
 
-class _Order(NamedTuple):
+class _Order(msgspec.Struct, frozen=True, gc=False):
     name: str
     instrument: int
     side: int
@@ -40,7 +41,7 @@ class _Order(NamedTuple):
     trigger_ticks: int
 
 
-class _Trade(NamedTuple):
+class _Trade(msgspec.Struct, frozen=True, gc=False):
     """The effect of one fill on the account, in the session's lots and quanta, with any fractions."""
 
     lots: Decimal | int
