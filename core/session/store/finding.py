@@ -7,7 +7,7 @@ import os
 import signal
 from pathlib import Path
 
-from core.model.errors import SessionError
+from core.model.errors import ConfigError, SessionError
 from core.session.home import sessions_root
 from core.session.process.waiting import wait_until
 from core.session.store.directory import Session
@@ -52,14 +52,29 @@ def find_session(directory: Path | None) -> Session:
         return session
     running = default_sessions()
     if not running:
-        stored = (Session(path.parent) for path in sessions_root().glob("*/session.toml"))
-        last = max((session.directory.name for session in stored if not session.is_program), default="")
-        again = f", or restart the last one with `tradetui attach {last}`" if last else ""
+        advice = _how_to_start()
         if programs := running_sessions(programs=True):
             name = programs[0].directory.name
-            again += f". A program is being profiled: `tradetui attach {name}` shows it, `tradetui stop {name}` ends it"
-        raise SessionError(f"no swarm is running here; start one with `tradetui`{again}")
+            advice += (
+                f". A program is being profiled: `tradetui attach {name}` shows it, `tradetui stop {name}` ends it"
+            )
+        raise SessionError(f"no swarm is running here; {advice}")
     return running[0]
+
+
+def _how_to_start() -> str:
+    """Return the advice for a machine without a running swarm. A bot's owner must learn that it may hold positions."""
+    stored = (Session(path.parent) for path in sessions_root().glob("*/session.toml"))
+    last = max((session.directory.name for session in stored if not session.is_program), default="")
+    if not last:
+        return "start one with `tradetui`"
+    with contextlib.suppress(ConfigError):  # Whatever starts that session reports its damaged settings.
+        if Session(sessions_root() / last).settings().venue_address:
+            return (
+                f"the last one, {last}, traded at an exchange, where its positions stay open. `tradetui pnl` lists "
+                "them; repeat the bot's command to manage or close them"
+            )
+    return f"start one with `tradetui`, or restart the last one with `tradetui attach {last}`"
 
 
 async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:

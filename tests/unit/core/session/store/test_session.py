@@ -67,6 +67,14 @@ def test_where_nothing_runs_the_last_session_is_offered_again(tmp_path: Path, mo
         find_session(None)
 
 
+def test_the_owner_of_a_stopped_bot_is_told_of_its_positions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
+    (sessions_root() / "bot").mkdir(parents=True)
+    write_settings(load_settings(venue_address="ws://127.0.0.1:9"), sessions_root() / "bot" / "session.toml")
+    with pytest.raises(SessionError, match=r"bot, traded at an exchange, where its positions stay open"):
+        find_session(None)
+
+
 def test_a_running_session_below_a_relative_home_is_found_and_not_dropped_as_old(
     running: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
