@@ -155,6 +155,8 @@ class Duty(StrEnum):
     """The leader has traded all the requested cycles."""
 
 
+FOLLOWING: Final = "following"
+"""The first word of `NodeStatus.activity` while the node does not lead. Like a `Duty`, it must not change."""
 PAUSED: Final = "paused"
 """The first word of `NodeStatus.activity` during an outage. Like a `Duty`, it must not change."""
 NOT_VOTING: Final = "not voting"

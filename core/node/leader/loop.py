@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
-from core.model.node_status import PAUSED, Duty, ExitObstacle, done
+from core.model.node_status import FOLLOWING, PAUSED, Duty, ExitObstacle, done
 from core.model.records import CycleRecord, Severity, VenueState
 from core.model.state.exits import LONG_BAR_MS
 from core.model.state.open_orders import has_open_orders, open_ids, orders_under_way
@@ -93,7 +93,7 @@ class LeaderLoop:
         self.cycles_max = settings.cycles
         """Number of cycles after which trading stops; 0 means no limit. A client that has lost some cycle records
         raises the number with `Control.CYCLES`."""
-        self.activity = "following"
+        self.activity = FOLLOWING
         self._toggle_changes = ToggleChanges(
             context, agreement=parts.agreement, show_activity=self._show_activity, drain_orders=self._drain_orders
         )
@@ -236,7 +236,7 @@ class LeaderLoop:
                 self.is_in_cycle = False
         finally:
             self.is_in_cycle = False
-            self.activity = "following"
+            self.activity = FOLLOWING
             self._live_stops.stop()
             self._exits.start_over()
             self.stand_down()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, StrEnum
 from typing import Final, NamedTuple
 
-from core.model.node_status import Duty, NodeStatus, why_no_signals
+from core.model.node_status import FOLLOWING, Duty, NodeStatus, why_no_signals
 from core.model.orders import FINAL
 from core.model.orders.ends import Cause, cause_of, was_overtaken_by_stop
 from core.model.phase import RunState, stop_text
@@ -182,6 +182,8 @@ def _is_split(nodes: Sequence[NodeStatus], voting: Sequence[int], outdated: froz
 def _pause(snapshot: SwarmSnapshot, leader: NodeStatus) -> TradingVerdict | None:
     if leader.duty is Duty.DONE:
         return TradingVerdict(Activity.DONE, leader.activity)
+    if leader.activity.startswith(FOLLOWING):
+        return TradingVerdict(Activity.PAUSED, "the leader is changing")
     if leader.duty is None:
         return TradingVerdict(Activity.PAUSED, leader.activity)
     if snapshot.gateway_connected and snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):

@@ -59,6 +59,7 @@ def swarm(seen=ALL, linked=ALL, activity="leading", **changes) -> SwarmSnapshot:
         (swarm(seen=(), trading="halted", trading_reason="by ann"), TradingStatus.NOT_TRADING, "halted: by ann"),
         (swarm(venue=VenueState.DOWN), TradingStatus.NOT_TRADING, "the venue is down"),
         (swarm(activity="paused: the gateway is unreachable"), TradingStatus.NOT_TRADING, "gateway is unreachable"),
+        (swarm(activity="following"), TradingStatus.NOT_TRADING, "the leader is changing"),
         (swarm(seen=(0, 1), linked=(0, 1)), TradingStatus.NOT_TRADING, "no quorum: 3 of 4"),
         (swarm(seen=(1, 2, 3), linked=(1, 2, 3)), TradingStatus.NOT_TRADING, "electing"),
         (swarm(seen=(1, 2, 3)), TradingStatus.UNKNOWN, "node 0, did not respond"),
