@@ -64,6 +64,9 @@ class Holdings:
         """Cash, in the session's units (quanta), that will be reported with the instruments' next fills."""
         return sum(self._waiting_quanta.values())
 
+    def fraction_lots(self, instrument: int) -> Decimal:
+        return self._rests.get(instrument + 1, Decimal())
+
     def adopt(self, rests: Sequence[Decimal]) -> None:
         """Replace the unreported fractions of cash and lots with the venue's. Cash deferred to a later fill is kept."""
         self._rests = {at + 1: Decimal() for at in self._waiting_quanta} | dict(enumerate(rests))

@@ -32,7 +32,7 @@ from net.storage.files import sync_folder
 
 FOLDER: Final = "ledger"
 _PIECE_BYTES: Final = CONTENT_BYTES_MAX // 2
-_UNREADABLE: Final = (SessionError, ConfigError, MarketDataError, OSError, ValueError, RuntimeError)
+UNREADABLE: Final = (SessionError, ConfigError, MarketDataError, OSError, ValueError, RuntimeError)
 
 
 class _Past(msgspec.Struct, frozen=True):
@@ -58,7 +58,7 @@ class _Link(NamedTuple):
     """The orders whose ends the takeover has found, and not stored yet."""
 
 
-def read_ledger(session: Session, last_step: int | None = None) -> Ledger:
+def read_ledger(session: Session, last_step: int | None = None, ended: Sequence[SettledOrder] = ()) -> Ledger:
     """Return the ledger from the bot's first start to `last_step` of `session`, by default its last recorded step.
 
     Raises SessionError if the session's own trades are missing or damaged, and MarketDataError.
@@ -67,7 +67,7 @@ def read_ledger(session: Session, last_step: int | None = None) -> Ledger:
     if not past.missing:
         with contextlib.suppress(OSError):  # The folder may be read-only.
             _store(session, past)
-    record = read_record(session, past.positions(), last_step, may_be_empty=bool(past.sessions))
+    record = read_record(session, past.positions(), last_step, may_be_empty=bool(past.sessions), ended=ended)
     return Ledger((*past.sessions, record), past.missing)
 
 
@@ -150,7 +150,7 @@ def _passed_on(link: _Link, past: _Past) -> _Past:
     try:
         record = read_record(link.earlier, past.positions(), ALL_BARS, may_be_empty=True, ended=link.ended)
         sessions += (Ledger((*sessions, record)).thinned_record(),)
-    except _UNREADABLE as error:
+    except UNREADABLE as error:
         missing += (f"session {link.earlier.directory.name}, which cannot be read: {error}",)
     others = link.others
     if not link.is_first:

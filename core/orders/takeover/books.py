@@ -130,7 +130,7 @@ class FinalBooks:
         self._reported_trades: set[tuple[str, int]] = set()
         self._booked_lots: Counter[str] = Counter()
         """The lots of each order that has not ended in the reports so far."""
-        self._fractions = Holdings()
+        self.fractions = Holdings()
         self._seen_trades: dict[int, int] = {}
         self._balanced_at: list[int] = []
         self._reasons: dict[tuple[int, ...], int] = {}
@@ -174,7 +174,7 @@ class FinalBooks:
         if journal is None:
             self.open_orders |= unmarked
             return []
-        self._fractions = Holdings(journal.reader.value("rests", ()))
+        self.fractions = Holdings(journal.reader.value("rests", ()))
         self._seen_trades = dict(journal.reader.value("seen_trades", ()))
         self._balanced_at = journal.reader.value(BALANCED_AT, [])
         decisions = self._state.open_decisions
@@ -416,7 +416,7 @@ class FinalBooks:
         self.ended_stops.append(ended)
 
     def _settled_fill(self, request: OrderRequest, trade: VenueTrade) -> SettledFill:
-        lots, fee = self._fractions.book(request.instrument, request.side, trade)
+        lots, fee = self.fractions.book(request.instrument, request.side, trade)
         cost = None
         if trade.settlement is not None:
             cost = cost_row(Cost(request.instrument, trade.trade_id, trade.fee_quanta, trade.settlement))
@@ -444,7 +444,8 @@ class FinalBooks:
 
     def kept(self) -> dict[str, Decimal]:
         """Return, by symbol, what the owner keeps aside. It is empty if that is not on record, or without `keep`."""
-        return {self._symbols[at]: lots * self.scale.lots[at].step for at, lots in self._kept_lots.items()}
+        exact = {at: lots + self.fractions.fraction_lots(at) for at, lots in self._kept_lots.items()}
+        return {self._symbols[at]: lots * self.scale.lots[at].step for at, lots in exact.items()}
 
     @property
     def remembered(self) -> RememberedValues:

@@ -118,7 +118,7 @@ class Predecessors:
         self._owners: dict[str, Earlier] = {}
         self._accounts: dict[str, Account | None] = {}
         """The account on record for each session, by its name."""
-        self._settled: list[Earlier] = []
+        self.settled: list[Earlier] = []
         self.legacies: list[Legacy] = []
         self.cessions: list[Cession] = []
         self.warnings: list[str] = []
@@ -215,7 +215,7 @@ class Predecessors:
         if not symbols or not earlier.session.settings().beginning.logs_stops:
             return set()
         stops = earlier.books().open_stops(symbols)
-        state = "still rests" if earlier in self._settled else "may still rest"
+        state = "still rests" if earlier in self.settled else "may still rest"
         for stop in stops:
             self.warnings.append(
                 f"{stop_text(stop)} of session {earlier.name} {state} at the exchange. This session does not "
@@ -269,7 +269,7 @@ class Predecessors:
         if count := len(requests):
             self._say(f"settling its {count:,} open order{'s' if count > 1 else ''} at the venue{waiting}")
             asyncio.run(self._lookup(earlier).settle(requests))
-        self._settled.append(earlier)
+        self.settled.append(earlier)
         self.warnings += [end_text(each, earlier.name) for each in books.ended_stops]
         last_fill_s = min(time.time(), (books.last_fill_ms - self._view.clock_skew_ms) / 1e3)
         self.balances_final_s = max(self.balances_final_s, last_fill_s + HISTORY_LAG_MS_MAX / 1e3)

@@ -35,6 +35,8 @@ class Beginning:
     """The strategy has always seen a daily bar's own date, and never that of the next day."""
     logs_stops: bool
     """The log has always held the distances of the stops."""
+    holds_fractions: bool
+    """On a live market, the lots are fine enough for the fraction of a quantity step that a commission leaves."""
 
 
 def beginning_of(first_rules: int) -> Beginning:
@@ -49,4 +51,5 @@ def beginning_of(first_rules: int) -> Beginning:
         books_trades_by_hand=first_rules >= rule_history.RULES_OF_PRICED_TRANSFERS,
         dates_daily_bars=first_rules >= rule_history.RULES_OF_ONE_VIEW,
         logs_stops=first_rules >= rule_history.RULES_OF_STOPS,
+        holds_fractions=first_rules >= rule_history.RULES_OF_FRACTIONS,
     )

@@ -109,19 +109,14 @@ def test_the_profit_of_five_sessions_is_the_accounts_gain(tmp_path: Path) -> Non
 def test_a_chain_of_release_0_7_continues_with_the_right_total(tmp_path: Path) -> None:
     async def trade() -> tuple[Session, float]:
         async with stored_account("0.7-chain", tmp_path) as (account, stored):
-            # Release 0.7 left the fractions of a coin to the owner, so they leave the ledger at the takeover.
-            fractions = {asset: await account.balance(asset) % 1 for asset in ("AAA", "BBB")}
             swarm = await account.start()
             await swarm.cycles(4)
             await account.stop(swarm)
             for folder in (tmp_path / "first", stored.directory):
                 shutil.rmtree(folder)
             ledger = read_ledger(swarm.session)
-            left = {each.symbol[:3]: each for each in ledger.transfers if each.symbol}
-            assert {asset: -each.quantity for asset, each in left.items()} == fractions
+            assert ledger.transfers == []
             gain = await account_value(account, ledger) - 100_000 - 500 * ledger.symbols["AAAUSDT"].price
-            for each in left.values():
-                gain += each.quantity * (ledger.symbols[each.symbol].price - each.price)
             return swarm.session, float(gain)
 
     session, gain = asyncio.run(trade())
