@@ -29,7 +29,6 @@ def own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def trade_on(session: Session) -> None:
     """Resume a session on recorded prices until it has filled new orders, and compare its books with the venue's."""
     before = replay_node(session, 0).state
-    assert before.rules < NEWEST_RULES
     settings = session.settings()
     orders_before = verify(session).counts["orders at the venue"]
     go_back_to(session)
@@ -87,9 +86,10 @@ async def holdings(account: VirtualAccount) -> dict[str, object]:
     return balances | {"orders": [(each["orderId"], each["stopPrice"], each["origQty"]) for each in orders]}
 
 
-def test_a_live_session_keeps_its_position_and_its_resting_stop_order(tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", ["0.7-stop", "1.0-stop"])
+def test_a_live_session_keeps_its_position_and_its_resting_stop_order(name: str, tmp_path: Path) -> None:
     async def trade() -> None:
-        async with stored_account("0.7-stop", tmp_path) as (account, session):
+        async with stored_account(name, tmp_path) as (account, session):
             positions = replay_node(session, 0).state.portfolio.positions.tolist()
             before = await holdings(account)
             assert before["AAA"] > 590

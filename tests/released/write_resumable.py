@@ -214,6 +214,8 @@ SESSIONS: dict[str, Callable[[], None]] = {
     "0.7-fast-path": _crashed_on_the_fast_path,
     "0.7-chain": _chain,
     "0.7-stop": partial(_live, "AAAUSDT", has_stop=True),
+    "1.0-recorded": partial(_recorded, toggles="optimised,m=bft", checkpoint_interval_entries=16),
+    "1.0-stop": partial(_live, "AAAUSDT", has_stop=True),
 }
 
 

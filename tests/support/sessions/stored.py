@@ -1,4 +1,4 @@
-"""Unpacks and resumes the sessions that earlier releases wrote (`tests/released/resumable/`)."""
+"""Unpacks and resumes the sessions that releases wrote (`tests/released/resumable/`)."""
 
 from __future__ import annotations
 
