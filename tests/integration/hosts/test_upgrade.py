@@ -137,6 +137,8 @@ def test_members_are_upgraded_one_by_one_while_the_swarm_runs(tmp_path: Path, re
             await swarm.upgrade("node-1")
             async with watching(swarm.operator) as client:
                 await until(lambda: client.epochs().count(2) == 3, PATIENCE_S, "the upgrade of the log")
+                # Node 0 cannot follow the upgrade, so it may claim the lead until the others have elected a leader.
+                await until(lambda: client.snapshot().leader in (1, 2, 3), PATIENCE_S, "an upgraded leader")
                 assert (await running_epoch(client)).rules == NEWEST_RULES
             await swarm.does_not_trade()  # The gateway is missing.
 
