@@ -31,6 +31,7 @@ PAUSE_CYCLES = 20
 """These cycles replace the reader's pause between two keys."""
 PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}
 END_EARLY = "`a` ends it early"
+"""The page says this once, for both experiments. On a busy machine, one that ends by itself takes many minutes."""
 TUTORIAL_STEPS = (
     ("| `b` |", r"Last key: b.*rounds +2\d → \d "),
     ("| `s` |", r"Last key: s"),
@@ -45,7 +46,8 @@ TUTORIAL_STEPS = (
     ("Press `i`", r"Inject a condition"),
     ("and `6`", r"Runs with.*narrow link"),
     ("with `a`", r"what to compare\?"),
-    ("`s` and `enter`", r"Last experiment: serialization.*makes cycles \S+ faster"),
+    ("`s` and `enter`", r"[Ee]xperiment: serialization.*makes cycles \S+ faster"),
+    (END_EARLY, r"Last experiment: serialization.*makes cycles \S+ faster"),
     ("press `1`, `i`", r"Inject a condition"),
     ("and `0`", r"Runs with(?!.*narrow link)"),
     ("Press `e`", r"\[5 profile\]"),
@@ -96,9 +98,11 @@ def follow(instruction: str, terminal: Terminal) -> None:
 
 def test_the_tutorial_gives_the_tested_keys_in_order() -> None:
     remaining = " ".join(guide("tutorial").split())
+    assert END_EARLY in remaining
     for instruction, _ in TUTORIAL_STEPS:
-        _, found, remaining = remaining.partition(instruction)
-        assert found, instruction
+        if instruction != END_EARLY:
+            _, found, remaining = remaining.partition(instruction)
+            assert found, instruction
 
 
 @pytest.mark.swarm
