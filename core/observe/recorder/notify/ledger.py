@@ -21,9 +21,9 @@ from core.model.closed_trades import order_key
 from core.model.records import Severity
 from core.model.text.masking import mask_text
 from core.model.text.plain_text import one_line
-from core.observe.client.alerts import Alert
+from core.observe.client.alerts import REDUCING, Alert
 from core.observe.recorder.notify.trades import TradeNotice
-from core.observe.recorder.notify.watch import AT_ONCE
+from core.observe.recorder.notify.watch import AT_ONCE, RESUMED
 from net.bounded import shorten
 
 KINDS_MAX: Final = 64
@@ -174,7 +174,7 @@ class AlertLedger:
         return is_own and ours.raised_s > theirs.raised_s + SAME_OCCURRENCE_S
 
     def waiting(self) -> list[tuple[str, Entry]]:
-        """Return (kind, entry) of each undelivered alert: halts and failures, then by severity; oldest first."""
+        """Return (kind, entry) of each undelivered alert: changes of state, then by severity; oldest first."""
         return sorted(((kind, entry) for kind, entry in self._entries.items() if entry.text), key=_urgency)
 
     def delivered(self, kind: str, sent: Entry) -> None:
@@ -195,8 +195,11 @@ class AlertLedger:
                 self.dropped.append(entry.text)
 
 
-def _urgency(item: tuple[str, Entry]) -> tuple[bool, int, int, str]:
+def _urgency(item: tuple[str, Entry]) -> tuple[int, int, str]:
     kind, entry = item
-    rank = (Severity.ERROR, Severity.WARNING, Severity.INFO).index(entry.severity)
+    if kind in (*AT_ONCE, REDUCING, RESUMED):
+        rank = -1  # These keep their order in time, so that the last message tells the swarm's present state.
+    else:
+        rank = (Severity.ERROR, Severity.WARNING, Severity.INFO).index(entry.severity)
     # Trades of one second stay in the order in which they were queued.
-    return kind not in AT_ONCE, rank, entry.raised_s, "" if kind.startswith(TRADE) else kind
+    return rank, entry.raised_s, "" if kind.startswith(TRADE) else kind

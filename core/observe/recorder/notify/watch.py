@@ -43,6 +43,7 @@ from net.transport.loopback import host_port
 STANDS_LOOKS: Final = 3
 """Seconds that a condition must last before it raises an alert. A killed node is back within a second or two."""
 AT_ONCE: Final = frozenset({FAILED, HALTED})
+RESUMED: Final = "resumed"
 ORDERS_KNOWN: Final = 8_192
 """Number of refused orders remembered: twice as many as a gateway resends after a reconnect."""
 IDLE_LOOKS: Final = 30
@@ -131,7 +132,7 @@ class AlertWatch:
         if not self._is_restricted or snapshot.trading != TradingState.ACTIVE or snapshot.leader is None:
             return []
         self._is_restricted = False
-        return [Alert(Severity.WARNING, "trading has resumed: entries and stops are on again", "resumed")]
+        return [Alert(Severity.WARNING, "trading has resumed: entries and stops are on again", RESUMED)]
 
     def _look_at_orders(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow]) -> list[Alert]:
         # Stops have their own alerts.

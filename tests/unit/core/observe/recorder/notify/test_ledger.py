@@ -5,6 +5,7 @@ from __future__ import annotations
 from core.model.records import Severity
 from core.observe.client.alerts import HALTED, Alert
 from core.observe.recorder.notify.ledger import KINDS_MAX, AlertLedger, alert_id
+from core.observe.recorder.notify.watch import RESUMED
 
 HALT = Alert(Severity.ERROR, "HALTED", HALTED)
 
@@ -27,6 +28,15 @@ def test_a_flood_displaces_no_halt_and_what_is_dropped_is_named():
     assert (len(waiting), waiting[0][0]) == (KINDS_MAX, HALTED)
     assert dict(waiting)["kind 0"].left_out == 1_000
     assert ledger.dropped == [f"error {KINDS_MAX - 1}"]
+
+
+def test_after_an_outage_the_last_message_tells_the_present_state():
+    ledger = AlertLedger(0)
+    ledger.add(HALT, 1)
+    ledger.add(Alert(Severity.WARNING, "trading has resumed", RESUMED), 2)
+    assert [kind for kind, _ in ledger.waiting()] == [HALTED, RESUMED]
+    ledger.add(HALT, 3)
+    assert [kind for kind, _ in ledger.waiting()] == [RESUMED, HALTED]
 
 
 def test_an_alert_that_replaces_one_in_flight_still_waits():
