@@ -13,8 +13,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import aioquic.asyncio
 import uvloop
+from aioquic.asyncio.client import connect
+from aioquic.asyncio.protocol import QuicConnectionProtocol
+from aioquic.asyncio.server import serve
 from aioquic.quic.configuration import QuicConfiguration
 from aioquic.quic.events import StreamDataReceived
 
@@ -52,15 +54,13 @@ class StockCarrier:
             configuration = self._configuration(is_client=False)
             certificate, key = self_signed_certificate(self._identity)
             configuration.certificate, configuration.private_key = certificate, key
-            server = await aioquic.asyncio.serve(
-                *entry.address, configuration=configuration, create_protocol=self._protocol(0)
-            )
+            server = await serve(*entry.address, configuration=configuration, create_protocol=self._protocol(0))
             self._open.callback(server.close)
             return
         for other in self._roster:
             if other.address is None or other.id == 0:
                 continue
-            context = aioquic.asyncio.connect(
+            context = connect(
                 *other.address,
                 configuration=self._configuration(is_client=True),
                 create_protocol=self._protocol(other.id),
@@ -76,7 +76,7 @@ class StockCarrier:
     def _protocol(self, peer: int) -> Any:
         carrier = self
 
-        class Protocol(aioquic.asyncio.QuicConnectionProtocol):
+        class Protocol(QuicConnectionProtocol):
             def __init__(self, *arguments: Any, **named: Any) -> None:
                 super().__init__(*arguments, **named)
                 self.framer = framing.Framer(1 << 24)
@@ -116,7 +116,7 @@ class StreamCarrier(StockCarrier):
     def _protocol(self, peer: int) -> Any:
         def with_handler(*arguments: Any, **named: Any) -> Any:
             named["stream_handler"] = lambda reader, writer: self._take(peer, reader, writer)
-            return aioquic.asyncio.QuicConnectionProtocol(*arguments, **named)
+            return QuicConnectionProtocol(*arguments, **named)
 
         return with_handler
 
