@@ -71,7 +71,8 @@ def test_a_quarter_of_a_million_objects_wait_at_most() -> None:
 @pytest.mark.slow
 @pytest.mark.full  # It measures the effect of the thresholds that the test above checks.
 def test_a_sitting_of_changing_screens_leaves_less_that_waits() -> None:
-    assert most_objects("screens") < 0.23 * most_objects("seldom")
+    # The count is a sawtooth: a young generation, and its survivors until the next full collection.
+    assert most_objects("screens") < 2 * SCREENS[0] < most_objects("seldom")
 
 
 @pytest.mark.slow
