@@ -99,6 +99,7 @@ class Swarm:
             cycles_done=0, toggles=BASELINE, trading="active", open_decisions={}, switch_order=None, last_report=0,
             is_decided=lambda step: self.state.cycles_done > step, generations=Generations({}),
             limits=SimpleNamespace(short_max_bps=10_000), stops=StopOrders(),
+            venue_rules=SimpleNamespace(instruments=()),
         )  # fmt: skip
         self.records: list[int] = []
         self.activities: list[str] = []
