@@ -28,6 +28,25 @@ def test_an_exit_while_a_screen_is_being_built_is_not_a_crash(mode, monkeypatch)
 
 
 @pytest.mark.slow
+def test_no_frame_is_drawn_while_the_screens_are_removed(monkeypatch):
+    app, _ = monitor()
+    close_all = app._close_all
+    frames = []
+
+    async def tick_and_close():
+        monkeypatch.setattr(app, "_draw", lambda *arguments, **_: frames.append(arguments))
+        app.tick()
+        await close_all()
+
+    async def session():
+        async with app.run_test():
+            monkeypatch.setattr(app, "_close_all", tick_and_close)
+
+    asyncio.run(session())
+    assert frames == []
+
+
+@pytest.mark.slow
 def test_a_traceback_shows_no_local_variables(monkeypatch, capsys):
     def fail(*_, **__):
         key = "secret".upper()
