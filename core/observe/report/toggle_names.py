@@ -9,7 +9,6 @@ from core.model.text.plain_text import plain
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
     BASELINE,
-    OPTIMISED,
     Consensus,
     DtwKernel,
     OwnSwitch,
@@ -53,12 +52,11 @@ def value_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = (), *, is_
 def setting_name(toggles: Toggles, own: Sequence[OwnSwitch] = ()) -> str:
     """Name a swarm's setting by what is switched on, as in `batching + Cap'n Proto + Raft`.
 
-    A setting that is closer to all on is named by what it lacks, as in `all on but batching off`.
+    If it is shorter to say what the setting lacks, the name is like `all on but batching off`.
     """
-    keys = changed_keys(BASELINE, toggles)
-    if not keys or len(changed_keys(OPTIMISED, toggles)) < len(keys):
-        return plain(in_words(toggles, own))
-    return " + ".join(option_name(toggles, key, own) for key in keys)
+    by_preset = plain(in_words(toggles, own))
+    by_keys = " + ".join(option_name(toggles, key, own) for key in changed_keys(BASELINE, toggles))
+    return min(by_keys, by_preset, key=len) if by_keys else by_preset
 
 
 def option_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = ()) -> str:
