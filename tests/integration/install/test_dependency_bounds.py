@@ -31,7 +31,9 @@ def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     python = empty_environment(folder / "environment")
     install = ("pip", "install", "--python", python)
     extras = [f"--extra={extra}" for extra in REQUIREMENTS]
-    uv(*install, "--resolution", request.param, "--requirements", REPOSITORY / "pyproject.toml", *extras)
+    # An old release may have no wheel for this Python. The oldest feedparser needs sgmllib3k, which has none at all.
+    wheels = ("--only-binary=:all:", "--no-binary=sgmllib3k")
+    uv(*install, *wheels, "--resolution", request.param, "--requirements", REPOSITORY / "pyproject.toml", *extras)
     if request.param == "highest":
         # The newest ccxt pins its own dependencies, so uv prefers an older one. pip takes the newest.
         uv(*install, "--upgrade-package", "ccxt", "ccxt")
