@@ -185,8 +185,9 @@ class Observation:
             case messages.Candidates():
                 self.chooser.take(program, message, time.monotonic())
                 cycles = {span.name for span in program.spans.values() if span.is_timed_as(Role.CYCLE)}
-                if message.has_marks or cycles - process.choices:
-                    self._known_since_s = self._known_since_s or time.monotonic()
+                if self._known_since_s is None and (message.has_marks or cycles - process.choices):
+                    self._known_since_s = time.monotonic()
+                    self._withdraw_untimed_guess()
             case messages.Run() if process is self._main:
                 self._runs[program] = message
                 if len(self._runs) > RUNS_MAX:
@@ -217,6 +218,13 @@ class Observation:
             if not self.cycles or process is self._main:
                 for command in process.finder.commands(now_s):
                     process.program.send(command)
+
+    def _withdraw_untimed_guess(self) -> None:
+        """Drop a choice that has had no cycle yet. During a slow start, even a logger's function may be the best."""
+        guess = self.chooser.current
+        if guess is not None and not (self.cycles or self.chooser.wanted):
+            guess.process.set_cycle("")
+            self.chooser.current = None
 
     def _may_guess(self, now_s: float) -> bool:
         has_known_cycle = (self.cycles or self.open_spans) and self.chooser.current is None

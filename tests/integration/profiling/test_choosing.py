@@ -6,7 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from core.observe.program.choice import SETTLE_S
 from core.observe.program.cycles import load_kernel
+from core.observe.program.messages import Candidate, Candidates
 from core.observe.program.observation import Observation
 from core.observe.program.plan import Plan
 from tests.support.profiling.probed import started
@@ -143,6 +145,19 @@ def test_marks_replace_a_warm_up_loop_whose_last_pass_is_dropped(tmp_path):
         probed.release()
         probed.finish()
         assert (seen.chosen, seen.cycles_counted, seen.summary().spans["cycle"]["count"]) == ("", 7, 7)
+
+
+def test_a_guess_from_the_start_up_is_withdrawn_once_the_marks_are_loaded(tmp_path):
+    """Otherwise the guess's calls would count towards `--cycles`, and end the run before its first real cycle."""
+    with observed(tmp_path, "input()\nimport tradetui.probe\ninput()", cycles=7) as (probed, seen):
+        probed.until(lambda: probed.of(Candidates))
+        logger = Candidate("logging:Logger.info", is_own=False, work_ns=1_000, weight=1_000, calls=2)
+        seen.take(probed.program, Candidates((logger,), sampled_ns=1_000))
+        seen.steer(time.monotonic() + 2 * SETTLE_S)
+        assert seen.chooser.current.row is logger
+        probed.release()
+        probed.until(lambda: any(each.has_marks for each in probed.of(Candidates)))
+        assert seen.chooser.current is None
 
 
 def test_jobs_of_pools_and_their_callbacks_are_stages(tmp_path):
