@@ -71,7 +71,6 @@ def test_a_position_that_triples_under_the_default_rebalancing_always_has_its_st
 def test_after_the_last_amendment_a_rebalancing_is_withheld_and_an_exit_is_not(stage: Stage) -> None:
     async def is_withheld(swarm: Situation) -> None:
         swarm.rig.alerts.clear()
-        swarm.requests.received.clear()
         await swarm.rig.close_bar()
         await until(lambda: exit_alerts(swarm), ALERT_S + 3, swarm.rig.summary, every_s=0.5)
         await swarm.rig.close_bar()
@@ -93,6 +92,7 @@ def test_after_the_last_amendment_a_rebalancing_is_withheld_and_an_exit_is_not(s
             swarm.want(sizes=size_at_130(swarm, 5))
             for restart in (swarm.resume_session, swarm.start_new_session):
                 await swarm.account.crash(swarm.rig.swarm)
+                swarm.requests.received.clear()  # The first step of a new session may already try the amendment.
                 await restart()
                 await is_withheld(swarm)
             await swarm.trade(signals=0)

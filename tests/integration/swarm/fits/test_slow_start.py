@@ -71,6 +71,8 @@ async def restarting(
         for name in sorted(slow):
             rig.swarm.kill(name)
         await rig.swarm.told(STILL_STARTING)
+        if step == "1h":  # The leader of the stored view may still be replaced. Short bars would close meanwhile.
+            await asyncio.sleep(1.5)
         await until(lambda: rig.leader is not None, what="a leader")
         await until(lambda: rig.nodes[rig.leader]._state.cycles_done >= cycles, what="the recovery of the last cycle")
         yield rig, slow
