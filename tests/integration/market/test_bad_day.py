@@ -13,7 +13,6 @@ import os
 import re
 import shlex
 import shutil
-import sqlite3
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
@@ -31,6 +30,7 @@ from core.market.live.market_file import NAME
 from core.model.records import CycleRecord
 from core.model.state.entries import DecisionBatch, decode
 from core.orders.accounting.node_book import replay_node
+from core.orders.accounting.orders.sources import order_sources
 from core.orders.accounting.verify import verify
 from core.session.store import Session
 from core.session.store.market import live_market
@@ -234,8 +234,10 @@ def step_findings(day: Day, priced: dict[int, set[str]]) -> list[str]:
 
 
 def order_findings(day: Day) -> list[str]:
-    with closing(sqlite3.connect(day.session.directory / "gateway" / "orders.sqlite")) as journal:
-        orders = journal.execute("SELECT instrument, step, state FROM orders").fetchall()
+    with order_sources(day.session) as sources:  # The gateway has archived the older orders.
+        (journal,) = sources.journals
+        newest_rows = {row[0]: row for row in journal.reader.orders()}
+    orders = [(instrument, step, state) for _, instrument, _, _, _, _, step, _, _, _, state, *_ in newest_rows.values()]
 
     def fills(symbol: str, first: int, stop: int) -> list[int]:
         filled = (step for at, step, state in orders if SYMBOLS[at] == symbol and state == "filled")
