@@ -87,7 +87,7 @@ class Skipper:
             return row
         is_fixed = (options is not None and not any(options.rebalance.tolist())) or not any(plan.signals)
         has_exits = options is not None and options.has_exits and any(held.lots)
-        if options is not None and options.has_prices and _awaits_entry(held.tracks, said):
+        if options is not None and options.has_prices and _awaits_entry(held, said):
             return row
         if is_fixed:
             if plan.targets != held.lots or plan.targets.count(0) != plan.signals.count(0):
@@ -185,9 +185,8 @@ def _reaches_exit(held: Holdings, options: Options, closes: NDArray[np.int64]) -
     return is_reached.any(axis=1)
 
 
-def _awaits_entry(tracks: Tracks, said: Said) -> bool:
-    """Return whether a position is not opened only because the close is beyond its stop price or target price."""
-    if not any(tracks.stops):
-        return False
-    each = zip(tracks.stops, tracks.signals, said.votes.sum(axis=1).tolist(), strict=True)
-    return any(stop and signal * vote <= 0 for stop, signal, vote in each)
+def _awaits_entry(held: Holdings, said: Said) -> bool:
+    """Return whether a wanted position is not open. A close beyond its stop price or target price refuses its entry."""
+    tracks = held.tracks
+    each = zip(tracks.stops, tracks.signals, said.votes.sum(axis=1).tolist(), held.lots, strict=True)
+    return any(signal * vote <= 0 if stop else vote and not lots for stop, signal, vote, lots in each)

@@ -38,8 +38,9 @@ def told(outcome: BacktestOutcome) -> tuple[Any, ...]:
     return outcome.orders.tolist(), outcome.curve.equity.tolist(), outcome.changes
 
 
-@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 200), marks=pytest.mark.prove)])
-def test_random_strategies_and_limits_give_the_result_of_planning_every_bar(tmp_path: Path, seeds: range) -> None:
+@pytest.mark.parametrize("seeds", [(*range(8), 105), pytest.param(range(8, 200), marks=pytest.mark.prove)])
+def test_random_strategies_and_limits_give_the_result_of_planning_every_bar(tmp_path: Path, seeds) -> None:
+    """With the seed 105, a position is too small to open, and later closes lie beyond its target price."""
     for seed in seeds:
         compare(tmp_path / f"{seed}.csv", seed)
 
