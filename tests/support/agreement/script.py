@@ -27,7 +27,7 @@ STOP_FRACTION = 0.015
 JUMP_TICKS = 300
 LIMIT_OFFSET = 0.002
 PRICE_BAND = 0.01
-REPEATED_AFTER_S = 1.0
+REPEATED_AFTER_S = 0.25
 """From then on, the gateway may price an unfinished exit itself, within the band."""
 
 UNASKED = "the strategy did not ask for"
