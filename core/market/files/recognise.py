@@ -278,7 +278,10 @@ def recognise(
         return Form(Kind.WIDE, time, clock, prices=tuple(used), notice=notice)
     labels = [name or f"column {place + 1}" for place, name in enumerate(names)]
     listed = ", ".join(labels[:20])
-    remedy = "A table of prices has date (or ts_ns), instrument, close; a list of trades has ts_ns, price, quantity"
+    remedy = (
+        "Rename them: a table of prices has date and close, and may have instrument, open, high, low and volume; "
+        "a list of trades has time, price and quantity"
+    )
     if time is not None and instrument is None and any(map(columns.is_ticker, used)):
         extra = [labels[place] for place in used if not columns.is_ticker(place)]
         remedy += f". If each instrument has its own column of prices, remove {', '.join(extra[:20])}"

@@ -54,6 +54,15 @@ def test_what_has_no_meaning_or_two_is_refused(header: str, column: str | None, 
     assert problem in caught.value.problem
 
 
+def test_columns_in_another_language_are_refused_with_the_names_to_give_them() -> None:
+    row = ["2024-01-02", "2", "3", "1", "2", "100"]
+    with pytest.raises(Unrecognised) as caught:
+        recognise(["Datum", "Eröffnung", "Hoch", "Tief", "Schluss", "Volumen"], [row])
+    names = ["date", "open", "high", "low", "close", "volume"]
+    assert all(word in caught.value.remedy for word in ("Rename", *names))
+    assert recognise(names, [row]).kind is Kind.PANEL
+
+
 def test_a_separator_at_the_end_of_a_wide_tables_lines_adds_no_instrument() -> None:
     form = recognise(["Date", "AAA", "BBB", ""], [["2024-01-02", "1", "2", None]])
     assert (form.kind, form.prices) == (Kind.WIDE, (1, 2))
