@@ -23,7 +23,7 @@ from core.observe.report.details.keys import key_details
 from core.observe.report.layout import Block, Document, Note, Paragraph, ReportTable, Section, Tiles
 from core.observe.report.page.bottleneck import opening_section
 from core.observe.report.page.keys import keys_section, table_to_draw
-from core.observe.report.page.notes import notes_sections
+from core.observe.report.page.notes import notes_sections, unread_cycles_notes
 from core.observe.report.report import Report
 from core.observe.report.slow_causes import SlowCauses, main_cause, slow_causes_section
 
@@ -89,7 +89,8 @@ def _notes(report: Report) -> list[str]:
     """Return what a reader of the page alone must not miss."""
     evidence = report.evidence
     nodes = evidence.end.nodes
-    notes = hang_notes(evidence.end.hangs, evidence.final.traced)
+    notes = unread_cycles_notes(evidence.cycles_recorded)
+    notes += hang_notes(evidence.end.hangs, evidence.final.traced)
     notes += [f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes))]
     notes += [f"Your strategy at the end: {text}" for text in fit_summary(evidence.end, with_unreachable=True)]
     captions = evidence.caption_history.told(in_condition(evidence.end.cycles, evidence.condition))

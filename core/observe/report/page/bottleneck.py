@@ -226,9 +226,10 @@ def _gain_tiles(gain: Gain, loop: Loop) -> Tiles:
     figures = [("mean cycle", change_text(gain.interval))]
     before = gain.before
     after = gain.after
-    if loop.is_swarm:
+    if loop.is_swarm and (before.orders is not None or after.orders is not None):
         fills = (fill_time_text(side.orders, duration) for side in (before, after))
         figures.append(("mean to the fill", " → ".join(fills)))
+    if loop.is_swarm:
         figures.append(("consensus rounds", f"{before.rounds} → {after.rounds}"))
     if loop.is_swarm and before.bytes_on_wire is not None and after.bytes_on_wire is not None:
         figures.append(("leader's traffic", f"{byte_count(before.bytes_on_wire)} → {byte_count(after.bytes_on_wire)}"))

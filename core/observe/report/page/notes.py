@@ -7,9 +7,16 @@ from itertools import accumulate
 from typing import Final
 
 from core.model.text.plain_text import counted
+from core.observe.report.evidence import CYCLES_READ
 from core.observe.report.layout import Items, Section
 
 WORDS_MAX: Final = 160
+
+
+def unread_cycles_notes(cycles_recorded: int) -> list[str]:
+    """Return a note if the recording has more cycles than a report reads."""
+    note = f"The stages' times come from the last {CYCLES_READ:,} of the {cycles_recorded:,} recorded cycles."
+    return [note] if cycles_recorded > CYCLES_READ else []
 
 
 def notes_sections(notes: Sequence[str]) -> list[Section]:

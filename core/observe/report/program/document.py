@@ -34,7 +34,7 @@ from core.observe.report.page.bottleneck import (
 from core.observe.report.page.functions import HotFunction, functions_section
 from core.observe.report.page.history import history_picture
 from core.observe.report.page.keys import keys_section, result_tables, table_to_draw
-from core.observe.report.page.notes import notes_sections
+from core.observe.report.page.notes import notes_sections, unread_cycles_notes
 from core.observe.report.program.findings import ProgramReport
 from core.observe.report.slow_causes import SlowCauses, main_cause, slow_causes_section
 
@@ -56,7 +56,7 @@ def document_of(report: ProgramReport, slow: SlowCauses | None = None) -> Docume
         Section("", (Headline(headline), *overload, stages, cycle_tiles(report.cycles, program.loop))),
         replace(keys, blocks=(*keys.blocks, *comparison)),
         _top_lines(report),
-        *notes_sections((*notes, *main_cause(slow))),
+        *notes_sections((*unread_cycles_notes(report.run.cycles_recorded), *notes, *main_cause(slow))),
     )
     details = (
         Section("Keys and experiments", (*result_tables(report.results, program.loop, table), *_experiments(report))),

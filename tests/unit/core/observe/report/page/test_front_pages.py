@@ -191,3 +191,21 @@ def test_a_lower_bound_is_explained_on_the_front_page_that_shows_it(evidence, tm
 def test_an_export_says_with_what_it_was_measured(program, tmp_path):
     end = replace(program.run.end, captions=("an automatically chosen cycle",))
     assert "Measured with an automatically chosen cycle." in front(exported(tmp_path, end))
+
+
+@pytest.mark.parametrize(("recorded", "is_cut"), [(20_000, False), (100_000, True)])
+def test_a_front_page_says_if_only_the_last_cycles_were_read(evidence, program, tmp_path, recorded, is_cut):
+    *pages, _ = swarm_pages(replace(evidence, cycles_recorded=recorded), tmp_path)
+    run = replace(program.run, cycles_recorded=recorded)
+    pages.append(to_html(program_document.document_of(replace(program, run=run))))
+    for text in map(front, pages):
+        assert (f"the last 20,000 of the {recorded:,} recorded cycles" in text) == is_cut
+
+
+def test_a_gain_without_recorded_orders_has_no_tile_for_their_fills(evidence):
+    table = evidence.results.present
+    first, row = table.rows
+    gain = replace(row.gain, before=replace(row.gain.before, orders=None), after=replace(row.gain.after, orders=None))
+    table = replace(table, rows=(first, replace(row, gain=gain)))
+    tiles = opening_section(evidence.cycles, table, evidence.end).blocks[-1]
+    assert [name for name, _ in tiles.figures] == ["mean cycle", "consensus rounds", "leader's traffic"]
