@@ -41,7 +41,8 @@ def exact_legacy(legacy: Legacy, books: FinalBooks, ledger: Ledger, warnings: li
         offered = min(amounts_of(legacy.stops).get(symbol, ZERO), booked.amount)
         amount = max(min(totals.position, booked.amount + spare), offered)
         if amount != totals.position:
-            reason = ", which its stop order offers" if offered > max(totals.position, ZERO) else ""
+            excess = offered - max(totals.position, ZERO)
+            reason = f", because its stop order also offers {figure(excess)} of your own" if excess > 0 else ""
             warnings.append(
                 f"session {legacy.name} counted whole lots: its trades leave {figure(totals.position)} {symbol}, but "
                 f"the bot continues with {figure(amount)}{reason}; `tradetui pnl` shows the difference as a transfer"

@@ -105,4 +105,4 @@ def test_a_position_that_cannot_be_exact_stays_as_booked_with_a_warning(
     assert sum(each.amount for each in legacy.positions.values()) == booked
     assert legacy.kept["AAA"] == Decimal(account) - booked
     assert f"the bot continues with {booked}" in warning
-    assert ("stop order" in warning) == bool(offered)
+    assert ("stop order also offers 0.02 of your own" in warning) == bool(offered)
