@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import io
 from pathlib import Path
 
 import pytest
@@ -94,10 +95,12 @@ def test_a_live_session_keeps_its_position_and_its_resting_stop_order(name: str,
             before = await holdings(account)
             assert before["AAA"] > 590
             assert len(before["orders"]) == 1
-            async with resumed(session) as swarm:
+            output = io.StringIO()
+            async with resumed(session, output) as swarm:
                 await swarm.first_cycle()
                 await swarm.cycles(5)
                 assert (await running_epoch(swarm.client)).rules == NEWEST_RULES
+            assert ("counts whole lots" in output.getvalue()) == (name == "0.7-stop")
             assert await holdings(account) == before
             assert replay_node(session, 0).state.portfolio.positions.tolist() == positions
             assert verify(session).findings == []

@@ -61,11 +61,25 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
     return settings, processes
 
 
+def _account_notices(settings: Settings) -> list[str]:
+    """Return how the stored session treats an exchange's account, where that differs from a new session's defaults."""
+    from core.exchanges.connectors.live_venue import holdings_notice
+
+    notices = []
+    if settings.venue_address and settings.existing_holdings == "trade":
+        notices.append(f"{holdings_notice(settings)}, and later deposits")
+    if settings.venue_address and not settings.beginning.holds_fractions:
+        notices.append(
+            "this session counts whole lots: if a commission in coins leaves a fraction of a lot, `status`, the "
+            "monitor and the daily loss limit count it as lost; `tradetui pnl` and a new session have exact figures"
+        )
+    return notices
+
+
 def _start(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.launch.start import start_swarm
     from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
-    from core.exchanges.connectors.live_venue import holdings_notice
     from core.session.hosts.admission import awaited
     from core.session.hosts.systemd import logout_kills_processes
     from core.session.store import stop_session
@@ -94,8 +108,8 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     if any(name.startswith("node") for name in processes):
         checks = asyncio.run(_describe_checks(session, settings))
         remarks(console).print(checks, soft_wrap=True)
-    if settings.venue_address and settings.existing_holdings == "trade":
-        remarks(console).print(f"{holdings_notice(settings)}, and later deposits", style="yellow", soft_wrap=True)
+    for notice in _account_notices(settings):
+        remarks(console).print(notice, style="yellow", soft_wrap=True)
     if changed := changed_strategy_notice(session):
         remarks(console).print(changed, style="yellow", soft_wrap=True)
     if logout_kills_processes():

@@ -64,12 +64,12 @@ def go_back_to(session: Session) -> None:
 
 
 @asynccontextmanager
-async def resumed(session: Session) -> AsyncIterator[VirtualSwarm]:
+async def resumed(session: Session, output: io.StringIO | None = None) -> AsyncIterator[VirtualSwarm]:
     """Run `tradetui start` on the virtual machine, attach a client, and stop the swarm after the block."""
     machine = RUNNING_MACHINE.get()
     assert machine is not None, "mark this test with pytest.mark.virtual"
     arguments = build_parser().parse_args(["start", str(session.directory)])
-    output = io.StringIO()
+    output = output or io.StringIO()
     client = SwarmClient(session, owns_swarm=False, keep_cycles=20_000)
     try:
         assert await asyncio.to_thread(arguments.run, arguments, Console(file=output)) == 0, output.getvalue()
