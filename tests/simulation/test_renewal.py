@@ -192,6 +192,16 @@ def test_a_faulty_node_gets_few_renewals_and_no_other_leader(
     assert 2 * renewals <= 3 * votes_per_node, "each renewal needs at least two of the three honest nodes"
 
 
+def test_a_faulty_node_cannot_keep_a_follower_out_by_giving_up_the_view_only_to_it() -> None:
+    """With the faulty vote, the follower sees f + 1 nodes against the view, and so requests no renewal."""
+    cluster = started(byzantine=[2])
+    cut_off(cluster, 3)
+    feign_outage(cluster, liar=2, listeners=[3], requests=False)
+    run_for(cluster, RETURN_S)
+    assert not cluster.nodes[3].replica.abstains
+    assert absent(cluster) == []
+
+
 def test_a_censoring_leader_gets_no_renewal() -> None:
     cluster = started(7, byzantine=[0, 6], adversary=Censor((0, 6), 7))
     cluster.propose(2, [CENSORED])

@@ -86,6 +86,8 @@ class ViewRenewal:
                 self.check_at = now + 2 * self._settings.resend_interval_s
         elif self.check_at is not None and now >= self.check_at:
             self.check_at = now + self._settings.resend_interval_s
+            # Relay the votes even if the view seems to end: a faulty node may have sent its vote only to this one.
+            self._out.send_all(state.nullifications.votes(state.view))
             if self._is_renewable():
                 self._advance(self._attempt, now)
 
@@ -108,10 +110,9 @@ class ViewRenewal:
             self._views.nullify_in_advance(ahead, now)
 
     def _resend(self, ahead: int) -> None:
-        """Broadcast the abstaining nodes' votes and this node's advance vote."""
+        """Broadcast the advance votes of the abstaining nodes and of this node."""
         state = self._state
         voters = self._voters_against(state.view) | {state.node}
-        self._out.send_all(state.nullifications.votes(state.view))
         self._out.send_all(vote for vote in state.nullifications.votes(ahead) if vote.voter in voters)
 
     def _agrees(self, attempt: _Attempt, ahead: int, now: float) -> bool:
