@@ -104,6 +104,10 @@ def test_a_halt_that_a_flatten_has_overtaken_still_reaches_the_log() -> None:
     assert run_gateway_seed(STOPS, 1_704)[1] == ""
 
 
+def test_an_exit_signed_on_a_host_whose_clock_is_ahead_blocks_nothing_after_a_failover() -> None:
+    assert run_gateway_seed(STOPS, 846)[1] == ""
+
+
 @pytest.mark.prove
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("kind", GATEWAY_KINDS)

@@ -24,7 +24,7 @@ from core.exchanges.connectors.settings import GatewaySettings
 from core.lab.simulation.disks import JournalFiles, read_journal_files
 from core.lab.simulation.network import Port
 from core.lab.simulation.quotes import QuoteSource
-from core.lab.simulation.scheduler import START_S, PollingProcess
+from core.lab.simulation.scheduler import START_S, PollingProcess, Scheduler
 from core.lab.simulation.venue_link import VenueRoute, VenueSocket
 from core.lab.simulation.world import Key, World, is_signed
 from core.market.live.budget.address_budget import AddressBudget
@@ -33,12 +33,14 @@ from core.market.live.quiet_period import QuietPeriod
 from core.model.orders import STOP_PREFIX
 from core.model.scale import MarketScale
 from core.model.state.cash import USUAL_FEE_PPM
+from core.model.state.deadlines import Deadlines
 from core.orders.gateway import in_force, journal, process
 from core.orders.gateway.journal import OrderJournal
 from core.orders.gateway.monitors import MonitorFeed
 from core.orders.gateway.process import GatewayProcess
 from core.orders.gateway.storage.rows import JOURNAL_NAME
 from core.session.credentials import Credentials
+from core.session.order_terms import deadlines_of
 from core.session.settings import Settings
 from core.session.store import Session, gateway_name
 from net import identity
@@ -195,6 +197,16 @@ def sandbox(world: World) -> Iterator[None]:
                 real_close(each)
 
 
+@dataclass(frozen=True, slots=True)
+class _ExchangeDeadlines(Deadlines):
+    """Sets the deadlines of exits by the true time, because a real gateway takes them from the exchange's clock."""
+
+    scheduler: Scheduler
+
+    def at(self, now_ms: int) -> int:
+        return now_ms - round(self.scheduler.running.clock_error_s * 1e3) + self.lifetime_ms
+
+
 def _live_market_replacements(world: World) -> list[tuple[object, str, Any]]:
     spec = world.spec
     scheduler = world.scheduler
@@ -208,6 +220,11 @@ def _live_market_replacements(world: World) -> list[tuple[object, str, Any]]:
         # Every bar has only just closed, so no decision is too old, or older than a correction of the books.
         closing_ms=lambda step: time.time_ns() // 1_000_000,
     )
+
+    def exchange_deadlines(settings: Settings, instruments: int) -> Deadlines:
+        real = deadlines_of(settings, instruments)
+        return _ExchangeDeadlines(real.lifetime_ms, real.skew_ms, scheduler)
+
     return [
         (process, "live_market", lambda session: market),
         (process, "read_takeover", lambda session: None),
@@ -217,6 +234,7 @@ def _live_market_replacements(world: World) -> list[tuple[object, str, Any]]:
         # A gateway keeps its host's clock, so that the faults of clocks still reach it.
         (process, "keeping_time", contextlib.nullcontext),
         (process, "_gateway_settings", lambda settings, folder, clock: real_settings(settings, folder)),
+        (process, "deadlines_of", exchange_deadlines),
         # All simulated processes share the real quiet period, which must therefore follow no market.
         (process, "QUIET", QuietPeriod()),
         # Orders wait long for cancels, and the measured round trip decides how many of them are sent at once.
