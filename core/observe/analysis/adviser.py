@@ -31,7 +31,7 @@ from core.observe.analysis.what_if import batch_of, what_if
 
 PURPOSES: Final = {
     "b": "batch the votes",
-    "m": "vote with Raft",
+    "m": "use Raft, which trusts every node",
     "p": "send orders at once",
     "c": "stop waiting for fills",
     "o": "save a round trip",

@@ -48,7 +48,8 @@ def test_lost_orders_the_backlog_and_lateness_are_in_every_format(evidence):
 
 def test_the_report_names_the_next_key_and_warns_of_later_fills(evidence):
     texts = [each.text for each in report_on(evidence, snapshot_of("b,p@SLOW_EXCHANGE")).recommendations]
-    assert "Try next: press m to vote with Raft. To measure it: tradetui experiment m --attach." in texts
+    advice = "Try next: press m to use Raft, which trusts every node. To measure it: tradetui experiment m --attach."
+    assert advice in texts
     assert "Leave async confirmation off if fills matter more than cycles per second." in texts
 
 
