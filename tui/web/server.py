@@ -30,6 +30,7 @@ MESSAGE_BYTES_MAX: Final = 64 * 1024
 RELOAD_WAIT_S: Final = 0.5
 """How long a page waits for a free slot: on reload it can connect just before its old monitor has ended."""
 
+_DRIVER: Final = "tui.web.driver:PageDriver"
 _PROTOCOL: Final = "tradetui"
 _TOKEN_PROTOCOL: Final = "token."
 _TOKEN_HEADER: Final = "Tradetui-Token"
@@ -117,6 +118,7 @@ class MonitorServer(Server):
         app.add_routes(
             [
                 web.get("/", self._index),
+                web.get("/notice", self._notice),
                 web.get("/ws", self.handle_websocket),
                 web.static("/static", self.statics_path),
             ]
@@ -137,6 +139,9 @@ class MonitorServer(Server):
 
     async def _index(self, request: web.Request) -> web.Response:
         return self._empty_page(request, status=200)
+
+    async def _notice(self, request: web.Request) -> web.Response:
+        return web.Response(text="" if self._access.control else _READ_ONLY_NOTICE)
 
     def _empty_page(self, request: web.Request, status: int) -> web.Response:
         """Return the page that loads the terminal and opens its socket. It holds nothing of the session."""
@@ -178,7 +183,7 @@ class MonitorServer(Server):
         """Connect `page` to a new monitor until either ends."""
         read_only = not self._access.control
         monitor = MonitorProcess(
-            f"exec {self.command}{' --read-only' if read_only else ''}",
+            f"export TEXTUAL_DRIVER={_DRIVER}; exec {self.command}{' --read-only' if read_only else ''}",
             write_bytes=page.send_bytes,
             write_str=page.send_str,
             close=lambda: asyncio.sleep(0),  # `_close_after` closes the page, with a reason
@@ -188,7 +193,6 @@ class MonitorServer(Server):
         closing = asyncio.create_task(self._close_after(monitor, page))
         try:
             with contextlib.suppress(ConnectionError):
-                await page.send_json(["notice", _READ_ONLY_NOTICE if read_only else ""])
                 await self._process_messages(page, monitor)
         except (AssertionError, AttributeError, LookupError, OverflowError, RecursionError, TypeError, ValueError):
             await _close(page, "The page sent an invalid message.", WSCloseCode.UNSUPPORTED_DATA)

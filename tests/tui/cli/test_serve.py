@@ -28,6 +28,24 @@ drawn = f"{'read-only' if '--read-only' in sys.argv else 'control'} {os.environ[
 os.write(1, b"__GANGLION__\\nD" + len(drawn).to_bytes(4, "big") + drawn)
 sys.exit(b"fail" in os.read(0, 100))
 """
+SLOWLY_STARTING_APP = """
+import threading, time
+from textual.app import App
+
+def start_and_lose_the_cpu(thread, start=threading.Thread.start):
+    start(thread)
+    time.sleep(0.2)
+
+class SizeReporter(App):
+    def on_ready(self):
+        self._driver.write("ready")
+
+    def on_key(self):
+        self._driver.write(f"rows: {self.size.height}")
+
+threading.Thread.start = start_and_lose_the_cpu
+SizeReporter().run()
+"""
 
 
 class Served:
@@ -39,10 +57,11 @@ class Served:
         self._monkeypatch = monkeypatch
         self._started = folder / "started"
         self._started.touch()
+        self.monitor = [sys.executable, "-S", "-c", MONITOR, str(self._started)]
 
     def __call__(self, visit, *arguments):
         async def run(server):
-            server.command = shlex.join([sys.executable, "-S", "-c", MONITOR, str(self._started)])
+            server.command = shlex.join(self.monitor)
             async with TestClient(TestServer(await server._make_app())) as client:
                 await visit(client)
 
@@ -81,6 +100,32 @@ async def shown(page):
         if message.json()[0] == "ended":
             return message.json()[1]
     raise AssertionError("the socket closed without a sentence")
+
+
+@pytest.mark.slow
+def test_a_resize_during_the_start_of_the_monitor_is_kept(served):
+    async def visit(client):
+        page = await client.ws_connect(f"{served.socket}&width=80&height=26")
+        await page.send_json(["resize", {"width": 80, "height": 24}])
+        while await shown(page) != "ready":
+            pass
+        await page.send_json(["stdin", "x"])
+        while not (drawn := await shown(page)).startswith("rows"):
+            pass
+        assert drawn == "rows: 24"
+
+    served.monitor = [sys.executable, "-c", SLOWLY_STARTING_APP]
+    served(visit)
+
+
+@pytest.mark.parametrize(("flags", "is_read_only"), [([], True), (["--control"], False)])
+def test_the_page_gets_its_notice_before_it_opens_a_terminal(served, flags, is_read_only):
+    async def visit(client):
+        notice = await (await client.get(f"/notice?token={served.token}")).text()
+        assert notice.startswith("Read-only") == is_read_only
+        assert (await client.get("/notice")).status == 403
+
+    served(visit, *flags)
 
 
 def test_the_page_asks_no_other_host(served):
