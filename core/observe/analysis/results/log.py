@@ -23,6 +23,7 @@ from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.results.change import (
     CYCLES_FINAL,
     CYCLES_KEPT,
+    CYCLES_NEEDED,
     EARLY_CYCLES,
     UNDISTURBED,
     WARM_UP_CYCLES,
@@ -33,6 +34,8 @@ from core.observe.analysis.results.measures import Figures, Gain, Pair, adjacent
 
 SETTINGS_MAX: Final = 64
 CONTEXTS_MAX: Final = 16
+SAMPLES_MAX: Final = 4
+"""A context keeps the cycles of its first and its latest setting, and of both sides of an experiment."""
 PASSED_CYCLES_MAX: Final = 30
 """Two runs are still neighbours if quick presses put this many cycles of other settings between them."""
 BRIDGED_GAP_NS: Final = 10_000_000_000
@@ -60,6 +63,27 @@ class Comparison(NamedTuple):
         return min(self.gain.before.cycles or 0, self.gain.after.cycles or 0)
 
 
+class Sample(NamedTuple):
+    """Some cycles of one setting, oldest first."""
+
+    cycles: Sequence[CycleRecord]
+    is_brief: bool = False
+    """True if the setting ran too briefly to leave out its warm-up."""
+
+    @property
+    def toggles(self) -> Toggles:
+        return self.cycles[0].toggles
+
+    @property
+    def is_rough(self) -> bool:
+        """Whether the cycles give a time, but no interval."""
+        return self.is_brief or bool(self.cycles[0].numpy_kernels)
+
+    @property
+    def quality(self) -> tuple[bool, int]:
+        return not self.is_rough, min(len(self.cycles), CYCLES_NEEDED)
+
+
 @dataclass(slots=True)
 class Measured:
     """The results in one context. The dictionaries are in order of first appearance."""
@@ -72,6 +96,19 @@ class Measured:
     """When the latest experiments that had cycles in this context began."""
     brief: deque[Toggles] = field(default_factory=lambda: deque(maxlen=SETTINGS_MAX))
     """The settings that never ran long enough to be compared."""
+    samples: dict[Toggles, Sample] = field(default_factory=dict)
+    """The cycles from which a conclusion can compare two settings that were never neighbours."""
+    first: Toggles | None = None
+    latest: Toggles | None = None
+    """The latest setting outside experiments whose sample is not brief."""
+
+    def keep_sample(self, sample: Sample) -> None:
+        """Keep `sample`, unless its setting already has a better one."""
+        self.first = self.first or sample.toggles
+        kept = self.samples.pop(sample.toggles, sample)
+        self.samples[sample.toggles] = sample if sample.quality >= kept.quality else kept
+        if len(self.samples) > SAMPLES_MAX:
+            del self.samples[next(each for each in self.samples if each not in (self.first, self.latest))]
 
     def keep(self, comparison: Comparison) -> None:
         """Keep `comparison`, unless its two settings already have one with more cycles."""
@@ -199,6 +236,7 @@ class ResultLog:
             measured.experiments_ns.append(self._experiment_ns)
         for toggles, cycles in self._blocks.items():
             if cycles:
+                measured.keep_sample(Sample(tuple(cycles), is_brief=len(cycles) < EARLY_CYCLES))
                 measured.in_experiments[toggles] = Figures.of(cycles, self._crowded)
                 if len(measured.in_experiments) > SETTINGS_MAX:
                     del measured.in_experiments[next(iter(measured.in_experiments))]
@@ -300,9 +338,12 @@ class ResultLog:
         if run.reference and run.summarised_cycles < WARM_UP_CYCLES + CYCLES_FINAL:
             self._compare(run)
         run.summarised_cycles = run.cycles
+        measured = self._present()
+        measured.keep_sample(Sample(run.last_cycles, is_brief=not run.is_measured))
+        if not measured.samples[run.toggles].is_brief:
+            measured.latest = run.toggles
         if not run.is_measured:
             return
-        measured = self._present()
         if run.comparison is not None:  # a reference that ran only briefly needs a row too
             measured.settings.setdefault(run.comparison.pair[0], run.comparison.gain.before)
         measured.settings[run.toggles] = Figures.of(run.last_cycles, self._crowded)

@@ -107,6 +107,8 @@ class Gain:
     stage: Stage | None = None
     """The stage that the change acts on. It is None, like `stage_time`, for a program or a factorial experiment."""
     stage_time: Timing | None = None
+    load_factor: float = 1.0
+    """The factor of the gain, or of the loss, that a change of the machine's load could account for."""
 
     @property
     def cycle_time(self) -> Timing:
@@ -171,7 +173,8 @@ def adjacent_gain(
     if gain.before.orders is not None and gain.after.orders is not None:
         fill_time = fill_timing(before, after)
         fills = FillEffect(gain.before.orders, gain.after.orders, None if fill_time is None else fill_time.interval)
-    return replace(gain, interval=stage_timing(WHOLE, before, after).interval, fills=fills)
+    cycle_time = stage_timing(WHOLE, before, after)
+    return replace(gain, interval=cycle_time.interval, fills=fills, load_factor=cycle_time.load_factor)
 
 
 def experiment_gains(state: ExperimentState, seen: Mapping[Toggles, Figures]) -> Iterator[tuple[Pair, Gain]]:

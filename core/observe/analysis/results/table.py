@@ -9,7 +9,7 @@ Gains are never multiplied, and never derived from the times of two rows.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import inf, log
 from typing import NamedTuple
 
@@ -20,7 +20,7 @@ from core.observe.analysis.bootstrap import PairedRatio
 from core.observe.analysis.direction import goes_back
 from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.results.change import SAME_LOAD_RATIO, UNDISTURBED, Change, Context
-from core.observe.analysis.results.log import REDUCING, Measured, ResultLog, disturbances_of
+from core.observe.analysis.results.log import REDUCING, Measured, ResultLog, Sample, disturbances_of
 from core.observe.analysis.results.measures import Basis, Figures, Gain, Pair, experiment_gains
 
 
@@ -97,6 +97,10 @@ class ResultTable:
     context: Context = UNDISTURBED
     passed_settings: int = 0
     """The number of settings that ran too briefly to get a row."""
+    first: Sample | None = field(default=None, compare=False, repr=False)
+    """Cycles of the setting with which the context began; None if no cycle has run in it."""
+    last: Sample | None = field(default=None, compare=False, repr=False)
+    """Cycles of the latest setting that was chosen outside an experiment, and has run long enough."""
 
     def row_between(self, first: Toggles, second: Toggles) -> ResultRow | None:
         """Return the row that compares two settings, in either direction."""
@@ -201,6 +205,9 @@ def build_results(log: ResultLog, experiments: Sequence[ExperimentState], snapsh
     drafts.setdefault(present, _Draft(present, Measured()))
     if not is_experimenting:
         drafts[present].add_running(snapshot.toggles)
+    # A recording may end within an experiment, in a block of either setting.
+    if not is_experimenting and all(each.ended_ns <= snapshot.taken_ns for each in experiments):
+        drafts[present].end_with(snapshot.toggles)
     if change is not None:
         change = drafts.get(change.context, _Draft(change.context, Measured())).judge(change)
     known = {frozenset(pair) for draft in drafts.values() for pair, gain in draft.gains.items() if gain.interval}
@@ -239,6 +246,7 @@ class _Draft:
         self._context = context
         self._measured = measured
         self._order = list(measured.settings)
+        self._last = measured.latest or measured.first
         self._measuring: set[Toggles] = set()
         self._references: set[Toggles] = set()
         """The settings that an experiment reached by turning keys off. The gain is in the other setting's row."""
@@ -260,6 +268,12 @@ class _Draft:
             self._order.append(toggles)
             self._measuring.add(toggles)
 
+    def end_with(self, toggles: Toggles) -> None:
+        """Make `toggles` the last setting, if it has run long enough before."""
+        sample = self._measured.samples.get(toggles)
+        if sample is not None and not sample.is_brief:
+            self._last = toggles
+
     def judge(self, change: Change) -> Change:
         """Return `change` with the gain that the table states for its two settings."""
         gain = self._get((change.before, change.after))
@@ -275,7 +289,14 @@ class _Draft:
                 self._order.append(toggles)
         rows = (row for toggles in self._order for row in self._rows_of(toggles, known))
         passed = sum(toggles not in self._order for toggles in self._measured.brief)
-        return ResultTable(rows=tuple(rows), context=self._context, passed_settings=passed)
+        samples = self._measured.samples
+        return ResultTable(
+            rows=tuple(rows),
+            context=self._context,
+            passed_settings=passed,
+            first=None if self._measured.first is None else samples[self._measured.first],
+            last=None if self._last is None else samples[self._last],
+        )
 
     def _get(self, pair: Pair) -> Gain | None:
         opposite = self.gains.get((pair[1], pair[0]))

@@ -8,6 +8,7 @@ interval's half-width, on the log scale, therefore has four parts. The first thr
 3. Unseen spells: an allowance for a spell that began at about the time of the change.
 4. Load: how much slower the side that waited less for a CPU could have been under the other side's load. A busy
    host slows a virtual machine without such waits, so a change common to the analysis stages counts as load too.
+   Load only slows a side down, so it widens only the end of the interval that it could have moved.
 
 The last two apply only to the share of the time that depends on the machine, so cycles that mostly wait for a distant
 peer get a narrow interval. The constants are empirical; docs/internals/testing.md has the coverage on recorded cycles.
@@ -18,8 +19,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import exp, hypot, inf, log, sqrt
-from statistics import fmean, median, median_low
-from typing import Final
+from statistics import fmean, median
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -44,6 +45,8 @@ SPEED_NOISE: Final = 0.05
 """`_speed_change` reaches about this much on a steady machine."""
 LOAD_FACTOR: Final = 1.6
 """Load slows a cycle more than the leader's own wait for a CPU shows, because its peers wait too."""
+SLOWDOWN_MAX: Final = 5.0
+"""The largest factor that spells and load explain together. Without a limit, they could hide even a tenfold gain."""
 BUSY_FACTOR: Final = 2.0
 """The time that depends on the machine, as a multiple of the leader's busy time: it also waits for others' work."""
 MACHINE_SHARE_MIN: Final = 0.1
@@ -60,6 +63,8 @@ class Timing:
     after_ms: float
     interval: PairedRatio | None
     """Before / after; None if the cycles are too few for their scatter, or if a mean is 0."""
+    load_factor: float = 1.0
+    """The factor of the change that the machine's load could account for."""
 
     @property
     def is_sure(self) -> bool:
@@ -76,7 +81,14 @@ class Timing:
 
     def turned(self) -> Timing:
         """Return the timing of the opposite change."""
-        return Timing(self.after_ms, self.before_ms, self.interval and self.interval.inverse())
+        return Timing(self.after_ms, self.before_ms, self.interval and self.interval.inverse(), self.load_factor)
+
+
+class _Slowdowns(NamedTuple):
+    """The factors by which load may have slowed each side, relative to the other."""
+
+    before: float
+    after: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,13 +137,16 @@ def fill_timing(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -> 
 
 def compare(before: SideTimes, after: SideTimes, confidence: float = CONFIDENCE) -> Timing:
     """Compare the means of two samples. `confidence` applies to the scatter."""
+    if min(before.mean_ms, after.mean_ms) <= 0.0:
+        return Timing(before.mean_ms, after.mean_ms, None)
+    ratio = before.mean_ms / after.mean_ms
+    slowdowns = _slowdowns(before, after)
+    scatter, reach = _reach(before, after, confidence)
     interval = None
-    if min(before.mean_ms, after.mean_ms) > 0.0:
-        reach = _reach(before, after, confidence)
-        ratio = before.mean_ms / after.mean_ms
-        if reach < REACH_MAX:
-            interval = PairedRatio(ratio, ratio / exp(reach), ratio * exp(reach))
-    return Timing(before.mean_ms, after.mean_ms, interval)
+    if scatter < REACH_MAX:
+        below, above = (min(exp(reach) * each, exp(scatter) * SLOWDOWN_MAX) for each in slowdowns)
+        interval = PairedRatio(ratio, ratio / below, ratio * above)
+    return Timing(before.mean_ms, after.mean_ms, interval, max(slowdowns))
 
 
 def _fill_sample(cycles: Sequence[CycleRecord]) -> SideTimes:
@@ -158,24 +173,33 @@ def _trading_periods(sample: SideTimes) -> SideTimes | None:
     return SideTimes(totals_ms, counts, sample.cycles)
 
 
-def _reach(before: SideTimes, after: SideTimes, confidence: float) -> float:
-    """Return the interval's half-width on the log scale; infinite if there are too few values."""
+def _reach(before: SideTimes, after: SideTimes, confidence: float) -> tuple[float, float]:
+    """Return the half-width on the log scale for scatter alone, and with spells; infinite for too few values."""
     first = before.deviations()
     second = after.deviations()
     if min(len(first), len(second)) < VALUES_MIN:
-        return inf
+        return inf, inf
     scatter = _scatter(first, second, confidence)
     spells = sqrt(_spell_variance(first) + _spell_variance(second))
     share = max(_machine_share(before), _machine_share(after))
+    is_load_known = _load(before.cycles) is not None and _load(after.cycles) is not None
+    return scatter, hypot(scatter, spells, share * (UNSEEN_SPELL if is_load_known else UNSEEN_SPELL_AND_LOAD))
+
+
+def _slowdowns(before: SideTimes, after: SideTimes) -> _Slowdowns:
     load_before = _load(before.cycles)
     load_after = _load(after.cycles)
     if load_before is None or load_after is None:
-        return hypot(scatter, spells, share * UNSEEN_SPELL_AND_LOAD)
-    load = LOAD_FACTOR * max(0.0, abs(log(load_before / load_after)) - OWN_LOAD)
-    load += LOAD_FACTOR * max(0.0, _speed_change(before.cycles, after.cycles) - SPEED_NOISE)
-    less_loaded = before if load_before < load_after else after
-    slowdown = 1.0 + _machine_share(less_loaded) * (exp(load) - 1.0)
-    return hypot(scatter, spells, share * UNSEEN_SPELL) + log(slowdown)
+        return _Slowdowns(1.0, 1.0)
+    waits = log(load_before / load_after)
+    speed = _speed_change(before.cycles, after.cycles)
+    share = _machine_share(before if load_before < load_after else after)
+
+    def slowdown(more_waits: float, less_speed: float) -> float:
+        load = max(0.0, more_waits - OWN_LOAD) + max(0.0, less_speed - SPEED_NOISE)
+        return 1.0 + share * (exp(LOAD_FACTOR * load) - 1.0)
+
+    return _Slowdowns(slowdown(waits, speed), slowdown(-waits, -speed))
 
 
 def _scatter(first: NDArray[np.float64], second: NDArray[np.float64], confidence: float) -> float:
@@ -227,7 +251,7 @@ def _load(cycles: Sequence[CycleRecord]) -> float | None:
 
 
 def _speed_change(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -> float:
-    """Return how much most analysis stages changed, on the log scale. A toggle acts on at most one of them."""
+    """Return the log of before / after that most analysis stages show. A toggle acts on at most one of them."""
     if not before[-1].tree.is_swarm:
         return 0.0
     changes = []
@@ -236,7 +260,7 @@ def _speed_change(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -
             before_ms = median(stage_times_ms(stage, before))
             after_ms = median(stage_times_ms(stage, after))
             if before_ms and after_ms:
-                changes.append(abs(log(before_ms / after_ms)))
+                changes.append(log(before_ms / after_ms))
     if len(changes) < 2:
         return 0.0
-    return median_low(changes)
+    return sorted(changes, key=abs)[(len(changes) - 1) // 2]

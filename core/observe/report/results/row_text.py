@@ -16,7 +16,7 @@ from core.observe.analysis.results.change import UNDISTURBED, Context
 from core.observe.analysis.results.measures import Gain
 from core.observe.analysis.results.ranking import Ranking, rank_rows
 from core.observe.analysis.results.table import ResultRow, ResultTable
-from core.observe.report.toggle_names import option_name, setting_name, value_name
+from core.observe.report.toggle_names import option_name, setting_name
 
 TITLE: Final = "What each key did"
 FACTORIAL_NOTE: Final = "A factorial experiment averages each toggle's times over the others."
@@ -124,22 +124,28 @@ class ResultWords:
 
     def label(self, row: ResultRow) -> str:
         """Name a row by the keys that lead to it from its reference, as in `b batching` or `m Raft`."""
-        if row.reference is None:
-            return self.setting(row)
-        if len(row.keys) == 1:
-            return f"{row.keys[0]} {option_name(row.toggles, row.keys[0], self.loop.switches)}"
+        return self.setting(row) if row.reference is None else self.change_name(row.reference, row.toggles)
+
+    def change_name(self, before: Toggles, after: Toggles) -> str:
+        """Name a change: `b batching`, `9 all on`, or `batching + Raft` for several keys."""
+        keys = changed_keys(before, after)
+        options = [option_name(after, key, self.loop.switches) for key in keys]
+        if len(keys) == 1:
+            return f"{keys[0]} {options[0]}"
         for key, preset in (("0", BASELINE), ("9", OPTIMISED)):
-            if pressed(row.reference, key) == row.toggles:
+            if pressed(before, key) == after:
                 return f"{key} {self.loop.in_words(preset)}"
-        values = {value_name(row.toggles, key) for key in row.keys}
-        return f"{' '.join(row.keys)} {values.pop() if len(values) == 1 else 'together'}"
+        return " + ".join(options)
 
     def short_label(self, row: ResultRow) -> str:
         """Name a row by its keys alone if cutting its label would hide what changed, as in `b + s + m`."""
         if row.reference is None:
             return self.short_name(row.toggles)
         label = self.label(row)
-        return f"{''.join(row.keys)} off" if label.endswith(" off") else label
+        keys = " + ".join(row.keys)
+        if set(row.keys).isdisjoint(changed_keys(BASELINE, row.toggles)):
+            return f"{keys} off"
+        return label if len(row.keys) == 1 else keys
 
     def figures(self, row: ResultRow) -> dict[str, str]:
         """Return a swarm's figures other than the cycle time, by heading."""

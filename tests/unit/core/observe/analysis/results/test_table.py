@@ -8,60 +8,20 @@ import numpy as np
 import pytest
 
 from core.model.conditions import Condition
-from core.model.loop import swarm_loop
 from core.model.order_times import OrderTimes
-from core.model.toggles import BASELINE, OwnSwitch, parse_toggles, pressed
+from core.model.toggles import BASELINE, parse_toggles, pressed
 from core.observe.analysis.designs import pair_design, toggle_design
-from core.observe.analysis.interleaved import InterleavedExperiment
 from core.observe.analysis.results.change import Context
 from core.observe.analysis.results.log import REDUCING, ResultLog, disturbances_of
 from core.observe.analysis.results.measures import Basis
 from core.observe.analysis.results.table import build_results
 from core.observe.report.results.document import row_values
-from core.observe.report.results.row_text import ResultWords, gain_text, times_text
+from core.observe.report.results.row_text import gain_text, times_text
 from tests.support.recorded import loads
-from tests.support.sessions.interleaved import BATCHED, ended, record
+from tests.support.sessions.interleaved import BATCHED
+from tests.support.sessions.sitting import SNAPSHOT, Sitting
 from tests.support.tiers import sized
-from tests.support.tui.fixtures import FakeSession
 from tui.widgets.compare.result_rows import ResultRows
-
-SNAPSHOT = FakeSession(cycles=1).snapshot()
-
-
-class Sitting:
-    """A log of cycles whose times the test chooses, which begins with the setting `first` at 100 ms."""
-
-    def __init__(self, first="baseline", **changes):
-        self.log = ResultLog()
-        self.now_ns = SNAPSHOT.taken_ns
-        self.cycle = 0
-        self.experiments = []
-        self.run(first, 100.0, **changes)
-
-    def run(self, toggles, ms, count=30, *, idle_s=0, bar_s=0, faults=(), **changes):
-        self.now_ns += idle_s * 10**9
-        template = replace(SNAPSHOT.cycles[0], toggles=parse_toggles(toggles), wall_ms=ms, **changes)
-        for _ in range(count):
-            self.cycle += 1
-            self.log.add([replace(template, cycle=self.cycle, started_ns=self.now_ns)], self.experiments, faults)
-            self.now_ns += bar_s * 10**9 or int(ms * 1e6)
-        return self
-
-    def experiment(self, design, **changes):
-        state = ended(InterleavedExperiment(design), lambda n, each: record(n, 80.0 if each.batching else 100.0, each))
-        self.experiments.append(replace(state, **changes))
-        return self
-
-    def results(self):
-        snapshot = replace(SNAPSHOT, toggles=self.log.last.toggles, condition=self.log.last.condition)
-        return build_results(self.log, self.experiments, snapshot)
-
-    def table(self, context=None):
-        results = self.results()
-        return results.table_of(context or results.context)
-
-    def words(self):
-        return ResultWords(self.table(), swarm_loop((OwnSwitch("t", "cache", "cold", "warm"),)))
 
 
 @pytest.mark.slow
@@ -113,7 +73,7 @@ def test_each_condition_and_fault_has_its_own_table(other):
 
 def test_quick_presses_are_measured_together_and_counted():
     words = Sitting().run("b", 50.0, 2).run("b,p", 20.0).words()
-    assert [words.label(row) for row in words.table.rows] == ["all off", "b p on"]
+    assert [words.label(row) for row in words.table.rows] == ["all off", "batching + parallel orders"]
     assert list(words.warnings()) == ["Too brief to get a row: 1 setting."]
 
 

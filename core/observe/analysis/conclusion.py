@@ -1,0 +1,178 @@
+"""A session's conclusion: the total gain, the keys that gave it, the bottleneck now, and the next step.
+
+The total compares the first setting with the last directly, and never multiplies the keys' gains.
+`core.observe.report.results.conclusion` puts it into words for screen 2, the report and the terminal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from statistics import fmean
+from typing import Final, NamedTuple
+
+from core.model.loop import SpanTree
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.toggles import Toggles, changed_keys
+from core.observe.analysis.adviser import CYCLES_MIN, Suggestion, advise, unrefuted
+from core.observe.analysis.key_conditions import crowding
+from core.observe.analysis.results.change import CYCLES_KEPT
+from core.observe.analysis.results.log import Sample
+from core.observe.analysis.results.measures import Basis, Figures, Gain, adjacent_gain
+from core.observe.analysis.results.table import ResultRow, Results, ResultTable
+from core.observe.analysis.stages import mean_stage_times_ms
+from core.observe.analysis.statistics import span_table, under
+
+LOAD_NOTED: Final = 1.5
+"""A change of load is worth a warning if it could account for this factor of the total."""
+
+
+class Bottleneck(NamedTuple):
+    span: str
+    share: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Conclusion:
+    table: ResultTable
+    """The results in the context that the conclusion is about."""
+    first: Toggles
+    last: Toggles
+    cycles: Sequence[CycleRecord] = ()
+    """The latest cycles of the last setting; empty if no cycle has run."""
+    total: Gain | None = None
+    """The gain of the last setting over the first; None if they are the same."""
+    keys: tuple[ResultRow, ...] = ()
+    """The parts of that change which clearly helped, the largest gain first. No key is in two of them."""
+    bottleneck: Bottleneck | None = None
+    next_step: ResultRow | Suggestion | None = None
+    """A measured gain that the last setting forgoes, or else the adviser's best key."""
+    is_advised: bool = False
+    """True if the adviser has judged the last setting, so that the lack of a next step is a finding."""
+
+    @property
+    def has_load_changed(self) -> bool:
+        """Whether a change of the machine's load may be part of the total. An experiment cancels it out."""
+        if self.total is None or self.total.basis is not Basis.ADJACENT:
+            return False
+        return self.total.load_factor >= LOAD_NOTED or any(self.table.load_changes())
+
+
+def conclude(
+    results: Results,
+    snapshot: SwarmSnapshot,
+    *,
+    advice: Sequence[Suggestion] | None = None,
+    cycles: Sequence[CycleRecord] = (),
+) -> Conclusion:
+    """Return the conclusion of the session up to `snapshot`.
+
+    `advice` is a monitor's advice for the running setting, so that its screens agree. `cycles` share one setting and
+    condition; if they are given, the conclusion ends with them instead of the last setting.
+    """
+    table = _table_under(results, cycles[-1]) if cycles else _latest_table(results)
+    last = Sample(cycles) if cycles else table.last or Sample(under(snapshot.cycles, snapshot.toggles, CYCLES_KEPT))
+    if not last.cycles:
+        return Conclusion(table=table, first=snapshot.toggles, last=snapshot.toggles)
+    first = table.first or last
+    is_running = (table.context, last.toggles) == (results.context, snapshot.toggles)
+    if advice is None or not is_running:
+        advice = _advice(last, snapshot)
+    predicted = next(iter(unrefuted(advice or (), last.toggles, table)), None)
+    return Conclusion(
+        table=table,
+        first=first.toggles,
+        last=last.toggles,
+        cycles=last.cycles,
+        total=None if first.toggles == last.toggles else _total(table, first, last, crowding(snapshot)),
+        keys=_helpful_keys(table, first.toggles, last.toggles),
+        bottleneck=_bottleneck(last.cycles, snapshot.loop.spans),
+        next_step=_forgone_gain(table, last.toggles) or predicted,
+        is_advised=advice is not None,
+    )
+
+
+def stage_times_ms(cycles: Sequence[CycleRecord], tree: SpanTree) -> dict[str, float]:
+    """Return the mean time of each stage by span: a swarm's in their order, a program's own times largest first."""
+    if tree.is_swarm:
+        return mean_stage_times_ms(cycles)
+    rows = sorted(span_table(cycles, tree).rows, key=lambda row: -row.exclusive_ms)
+    return {row.name: row.exclusive_ms / len(cycles) for row in rows if row.exclusive_ms}
+
+
+def _latest_table(results: Results) -> ResultTable:
+    """Return the present context's table or, if no key was tried there, that of the newest result."""
+    if len(results.present.rows) > 1 or results.change is None:
+        return results.present
+    newest = results.table_of(results.change.context)
+    return newest if newest.last is not None else results.present
+
+
+def _table_under(results: Results, record: CycleRecord) -> ResultTable:
+    """Return the least disturbed table under the condition of `record`."""
+    tables = (table for table in results.tables if table.context.condition is record.condition)
+    return min(tables, key=lambda table: len(table.context.disturbances), default=ResultTable())
+
+
+def _total(table: ResultTable, first: Sample, last: Sample, crowded: float) -> Gain:
+    """Return the table's own comparison of two settings if it has one, and otherwise compare their cycles."""
+    for row in _measured_rows(table):
+        assert row.gain is not None
+        if (row.reference, row.toggles) == (first.toggles, last.toggles) and row.gain.basis is not Basis.FACTORIAL:
+            # The stages are those of the latest cycles, so that they show the bottleneck now.
+            before = replace(row.gain.before, shares=Figures.of(first.cycles, crowded).shares)
+            after = replace(row.gain.after, shares=Figures.of(last.cycles, crowded).shares)
+            return replace(row.gain, before=before, after=after)
+    return adjacent_gain(
+        first.cycles,
+        last.cycles,
+        crowded=crowded,
+        started_ns=last.cycles[0].started_ns,
+        is_rough=first.is_rough or last.is_rough,
+    )
+
+
+def _measured_rows(table: ResultTable) -> Iterator[ResultRow]:
+    """Yield each row that has an interval, in both directions."""
+    for row in table.rows:
+        if row.interval is not None:
+            yield row
+            yield row.turned()
+
+
+def _helpful_keys(table: ResultTable, first: Toggles, last: Toggles) -> tuple[ResultRow, ...]:
+    def is_part_of_total(row: ResultRow) -> bool:
+        assert row.reference is not None
+        unlike_the_ends = {*changed_keys(row.reference, first), *changed_keys(row.toggles, last)}
+        return unlike_the_ends.isdisjoint(row.keys)
+
+    parts = [row for row in _measured_rows(table) if row.clear_ratio > 1.0 and is_part_of_total(row)]
+    found: list[ResultRow] = []
+    for row in sorted(parts, key=lambda row: (len(row.keys), -row.clear_ratio)):
+        if all(set(row.keys).isdisjoint(other.keys) for other in found):
+            found.append(row)
+    return tuple(sorted(found, key=lambda row: -row.clear_ratio))
+
+
+def _bottleneck(cycles: Sequence[CycleRecord], tree: SpanTree) -> Bottleneck | None:
+    times_ms = stage_times_ms(cycles, tree)
+    cycle_ms = fmean(record.wall_ms for record in cycles)
+    if not times_ms or not cycle_ms:
+        return None
+    span = max(times_ms, key=times_ms.__getitem__)
+    return Bottleneck(span, times_ms[span] / cycle_ms)
+
+
+def _forgone_gain(table: ResultTable, last: Toggles) -> ResultRow | None:
+    """Return the largest clear gain that was measured from the setting `last`, and does not harm the fills."""
+    rows = (row for row in _measured_rows(table) if row.reference == last and row.clear_ratio > 1.0)
+    harmless = (row for row in rows if row.gain is not None and not row.gain.harm)
+    return max(harmless, key=lambda row: row.clear_ratio, default=None)
+
+
+def _advice(last: Sample, snapshot: SwarmSnapshot) -> Sequence[Suggestion] | None:
+    """Return the adviser's keys for a sample; None for a program, or if the cycles are too few."""
+    if snapshot.program is not None or last.is_rough or len(last.cycles) < CYCLES_MIN:
+        return None
+    ending = replace(snapshot, toggles=last.toggles, condition=last.cycles[-1].condition, cycles=tuple(last.cycles))
+    return advise(last.cycles, span_table(last.cycles), ending)

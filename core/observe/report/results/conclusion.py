@@ -1,0 +1,170 @@
+"""Puts a session's conclusion into words. Screen 2, the report and the terminal all show these sentences."""
+
+from __future__ import annotations
+
+from dataclasses import astuple, dataclass
+from statistics import fmean
+from typing import Final
+
+from core.model.loop import UNTIMED, Loop, short_names
+from core.model.text.plain_text import duration, duration_change, plain
+from core.model.toggles import Consensus, changed_keys, listed
+from core.observe.analysis.adviser import Goal, Suggestion
+from core.observe.analysis.bootstrap import PairedRatio
+from core.observe.analysis.conclusion import Conclusion
+from core.observe.analysis.experiments.fills import fill_time_text
+from core.observe.analysis.ratios import change_text, factor_text
+from core.observe.analysis.results.change import UNDISTURBED
+from core.observe.analysis.results.measures import Basis, Gain
+from core.observe.analysis.results.table import ResultRow
+from core.observe.analysis.stages import STAGES
+from core.observe.report.results.row_text import ResultWords, context_text, speed_text
+
+KEYS_NAMED: Final = 3
+ROUGH_FACTOR_MIN: Final = 2.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConclusionText:
+    """The parts of a conclusion, the most important first. A part is empty if there is nothing to say."""
+
+    total: str = ""
+    warning: str = ""
+    keys: str = ""
+    bottleneck: str = ""
+    next_step: str = ""
+    basis: str = ""
+    """The settings, the time to the fill, and how the total was measured."""
+
+    @property
+    def sentences(self) -> tuple[str, ...]:
+        return tuple(filter(None, astuple(self)))
+
+
+def conclusion_text(conclusion: Conclusion, loop: Loop) -> ConclusionText:
+    """Return the conclusion in plain text, which is safe to print."""
+    if not conclusion.cycles:
+        return ConclusionText()
+    words = ResultWords(conclusion.table, loop)
+    stage = _bottleneck_name(conclusion, loop)
+    bottleneck = ""
+    if conclusion.bottleneck is not None:
+        verb = "is" if conclusion.total is None else "is now"
+        bottleneck = f"The bottleneck {verb} {stage}: {conclusion.bottleneck.share:.0%} of the cycle."
+    return ConclusionText(
+        total=_total(conclusion, loop),
+        warning=_warning(conclusion),
+        keys=_keys(conclusion, words),
+        bottleneck=bottleneck,
+        next_step=_next_step(conclusion, words, stage),
+        basis=_basis(conclusion, words),
+    )
+
+
+def _total(conclusion: Conclusion, loop: Loop) -> str:
+    total = conclusion.total
+    if total is None or not total.before.cycle_ms or not total.after.cycle_ms:
+        return ""
+    before_ms = total.before.cycle_ms
+    after_ms = total.after.cycle_ms
+    figures = f"{duration_change(before_ms, after_ms)} per cycle"
+    if _runs_flat_out(conclusion, loop):
+        figures += f", {_rate(before_ms)} → {_rate(after_ms)} cycles/s"
+    return f"Total: {_verdict(total)}, {figures}."
+
+
+def _verdict(total: Gain) -> str:
+    """State the total with its interval. A large quotient of the two times is stated even if it is not certain."""
+    before_ms = total.before.cycle_ms
+    after_ms = total.after.cycle_ms
+    factor = max(before_ms, after_ms) / min(before_ms, after_ms)
+    if total.is_settled or factor < ROUGH_FACTOR_MIN:
+        return speed_text(total)
+    estimate = f"about {_estimate(factor)} {'faster' if after_ms < before_ms else 'slower'}"
+    return estimate if total.interval is None else f"{estimate}, but {speed_text(total)}"
+
+
+def _runs_flat_out(conclusion: Conclusion, loop: Loop) -> bool:
+    """Return whether the cycle time sets the throughput. A pace, a live market or a program has its own rhythm."""
+    record = conclusion.cycles[-1]
+    return loop.is_swarm and record.bars_ms is None and record.late_ms is None
+
+
+def _rate(cycle_ms: float) -> str:
+    rate = 1e3 / cycle_ms
+    return f"{rate:,.0f}" if rate >= 99.95 else f"{rate:#.3g}"
+
+
+def _estimate(factor: float) -> str:
+    decimals = 0 if factor >= 10.0 else 1 if factor >= 1.5 else 2
+    return f"{factor:.{decimals}f}×"
+
+
+def _warning(conclusion: Conclusion) -> str:
+    total = conclusion.total
+    if total is None:
+        return ""
+    clauses = [total.harm] if total.harm else []
+    if total.interval is None:
+        clauses.append("kernels were still compiling" if total.is_compiling else "too few cycles for an interval")
+    if conclusion.has_load_changed:
+        clauses.append("the machine's load changed, so the total is rough")
+    elif total.is_overloaded:
+        clauses.append("the machine was overloaded, so times are inflated")
+    return f"Note: {'; '.join(clauses)}." if clauses else ""
+
+
+def _keys(conclusion: Conclusion, words: ResultWords) -> str:
+    """Name the keys that gave the total, and count or name the other keys that changed."""
+    total = conclusion.total
+    if total is None:
+        return ""
+    changed = changed_keys(conclusion.first, conclusion.last)
+    named = conclusion.keys[:KEYS_NAMED]
+    is_one_step = len(changed) == 1 or any(row.keys == changed for row in named)
+    if is_one_step or not named or total.after.cycle_ms >= total.before.cycle_ms:
+        return f"Changed: {words.change_name(conclusion.first, conclusion.last)}."
+    gains = [f"{words.label(row)} ({factor_text(row.interval)})" for row in named if row.interval is not None]
+    others = [key for key in changed if not any(key in row.keys for row in named)]
+    rest = f" Also changed: {', '.join(others)}." if others else ""
+    return f"Largest {'gains' if len(gains) > 1 else 'gain'}: {listed(gains)}.{rest}"
+
+
+def _bottleneck_name(conclusion: Conclusion, loop: Loop) -> str:
+    if conclusion.bottleneck is None:
+        return ""
+    span = conclusion.bottleneck.span
+    if span == UNTIMED:
+        return "code outside the timed stages"
+    return STAGES[span].name if loop.is_swarm else plain(short_names(loop.spans).get(span, span))
+
+
+def _next_step(conclusion: Conclusion, words: ResultWords, stage: str) -> str:
+    match step := conclusion.next_step:
+        case Suggestion():
+            effect = "faster" if step.goal is Goal.CYCLE else "sooner fills"
+            return f"Next: press {step.key} to {step.purpose} (predicted: {_estimate(step.gain)} {effect})."
+        case ResultRow(interval=PairedRatio() as interval):
+            gives_up_safety = "m" in step.keys and step.toggles.consensus is not Consensus.BFT
+            caveat = " Raft trusts every node." if gives_up_safety else ""
+            return f"Next: switch to {words.label(step)} (measured: {change_text(interval)}).{caveat}"
+    if conclusion.is_advised and stage:
+        return f"Next: optimise {stage}; no key is predicted to gain more."
+    return ""
+
+
+def _basis(conclusion: Conclusion, words: ResultWords) -> str:
+    context = conclusion.table.context
+    under = "" if context == UNDISTURBED else f", {context_text(context)}"
+    last = words.name(conclusion.last)
+    total = conclusion.total
+    if total is None:
+        cycle_ms = fmean(record.wall_ms for record in conclusion.cycles)
+        rate = f" ({_rate(cycle_ms)} cycles/s)" if cycle_ms and _runs_flat_out(conclusion, words.loop) else ""
+        return f"A cycle takes {duration(cycle_ms)}{rate} with {last}{under}."
+    method = "by experiment" if total.basis is Basis.EXPERIMENT else "by their cycles"
+    text = f"The total compares {words.name(conclusion.first)} with {last}, {method}{under}."
+    sides = (total.before.orders, total.after.orders)
+    if all(orders is not None and orders.mean_ms is not None for orders in sides):
+        text += f" Time to the fill: {' → '.join(fill_time_text(orders, duration) for orders in sides)}."
+    return text
