@@ -76,6 +76,8 @@ class Verdict(msgspec.Struct, frozen=True):
     where: str = ""
     also: Verdict | None = None
     """If the cause is the wait for a CPU: the next largest part, provided that it alone would have been slow."""
+    stage: str = ""
+    """The stage that grew by most of the excess; empty if there is none, and in recordings of earlier releases."""
 
 
 class TracedCycle(msgspec.Struct, frozen=True):
@@ -137,6 +139,7 @@ def slow_cycles_json(traced: Iterable[TracedCycle]) -> list[dict[str, Any]]:
             "cycle": each.cycle,
             "ms": each.ms,
             "usual_ms": each.usual_ms,
+            "stage": verdict.stage or None,
             "cause": verdict.cause.value,
             "process": verdict.process,
             "where": verdict.where or None,

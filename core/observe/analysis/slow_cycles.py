@@ -11,9 +11,10 @@ from operator import attrgetter
 from statistics import median
 from typing import Final, NamedTuple
 
-from core.model.loop import UNTIMED
+from core.model.loop import UNTIMED, function_of
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.traced_cycles import NEED_SCHEDSTAT, NEED_SYSCALL, PROGRAM, CycleCause, StageCall, TracedCycle, Verdict
+from core.observe.analysis.stages import STAGES, plain_name
 from core.observe.analysis.statistics import in_condition, is_current
 
 CAUSE_NAMES: Final = {
@@ -76,14 +77,21 @@ def _ms(value: float) -> str:
 
 
 def sentence(traced: TracedCycle) -> str:
-    """Return one sentence that says how long a cycle took and, if it was slow, why."""
+    """Return one sentence that says how long a cycle took and, if it was slow, in which stage and why."""
     took, verdict = f"Cycle {traced.cycle:,} took {_ms(traced.ms)} ms", traced.verdict
     if verdict is None:
         return f"{took}, which is usual."
     more = f"{_ms(traced.ms - traced.usual_ms)} more than usual"
     usual = f"instead of {traced.usual_ms:.2g}" if traced.usual_ms < 1 else more
     also = f"; in addition, {_clause(traced, verdict.also)}" if verdict.also else ""
-    return f"{took}, {usual}: {_clause(traced, verdict)}{also}."
+    stage = f", mostly in {_stage_name(verdict.stage, traced.process)}" if verdict.stage else ""
+    return f"{took}, {usual}{stage}: {_clause(traced, verdict)}{also}."
+
+
+def _stage_name(span: str, process: str) -> str:
+    if process == PROGRAM:
+        return function_of(span)
+    return STAGES[span].name if span in STAGES else plain_name(span)
 
 
 def _clause(traced: TracedCycle, verdict: Verdict) -> str:

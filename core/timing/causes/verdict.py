@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeVar
+from statistics import median
+from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -17,10 +18,18 @@ SEGMENTS_MAX: Final = 400
 STAGES_MAX: Final = 200
 PLACE_SHARE_MIN: Final = 0.25
 """A place is named only if it accounts for this share of the excess that its cause and process have."""
+SIMILAR_GROWTH: Final = 0.75
+"""Stages that grew by this share of the largest growth are taken to show the same delay."""
 
 _Key = tuple[CycleCause, str, str, str]
 """Cause, process, thread and place."""
 _Group = TypeVar("_Group")
+
+
+class _UsualCycle(NamedTuple):
+    number: int
+    path_ms: dict[_Key, float]
+    stages_ms: dict[str, float]
 
 
 def segments_of(pieces: Iterable[Piece], process: str, origin_ns: int) -> list[Segment]:
@@ -95,12 +104,39 @@ def _with_second_cause(excess: dict[_Key, float], usual_ms: float) -> Verdict:
     return replace(verdict, also=second) if is_slow and second.where else verdict
 
 
+def _running_ms(calls: Iterable[StageCall]) -> dict[str, float]:
+    """Return for how long each stage had a call in progress, whatever ran beside it. `calls` are ordered by start."""
+    times_ms: dict[str, float] = defaultdict(float)
+    covered_ns: dict[str, int] = {}
+    for call in calls:
+        start_ns = max(call.start_ns, covered_ns.get(call.name, call.start_ns))
+        covered_ns[call.name] = max(call.end_ns, start_ns)
+        times_ms[call.name] += (covered_ns[call.name] - start_ns) / 1e6
+    return dict(times_ms)
+
+
+def _grown_stage(cycle: TracedCycle, usual: Sequence[_UsualCycle]) -> str:
+    """Return the stage that grew by most of a slow cycle's excess; empty if there is none.
+
+    A delay also lengthens the stages around it, and a helper that they share. Of the stages that grew alike, the one
+    that is usually the shortest locates the delay best.
+    """
+    if not usual:
+        return ""
+    times_ms = _running_ms(cycle.stages)
+    usual_ms = {name: median(each.stages_ms.get(name, 0.0) for each in usual) for name in times_ms}
+    growth_ms = {name: ms - usual_ms[name] for name, ms in times_ms.items()}
+    least_ms = max(SIMILAR_GROWTH * max(growth_ms.values(), default=0.0), (cycle.ms - cycle.usual_ms) / 2)
+    grown = [call for call in cycle.stages if growth_ms[call.name] >= least_ms]
+    return min(grown, key=lambda call: (usual_ms[call.name], -call.depth)).name if grown else ""
+
+
 class Explainer:
     """Builds traced cycles, and remembers the latest usual ones of each setting to compare slow ones with."""
 
     def __init__(self) -> None:
-        self._usual: dict[tuple[str, int], deque[tuple[int, dict[_Key, float]]]] = {}
-        """By process and setting, each usual cycle's number and times."""
+        self._usual: dict[tuple[str, int], deque[_UsualCycle]] = {}
+        """The latest usual cycles by process and setting."""
 
     def explain(
         self, cycle: TracedCycle, choice: Choice, path: Sequence[Segment], others: Sequence[Segment]
@@ -116,13 +152,13 @@ class Explainer:
         parts_ms = _summed(times_ms, lambda key: key[0])
         cycle = replace(cycle, parts_ms=parts_ms, path=_merged(path), others=_merged(others), skipped=choice.skipped)
         if not choice.is_slow:
-            usual.append((cycle.cycle, times_ms))
+            usual.append(_UsualCycle(cycle.cycle, times_ms, _running_ms(cycle.stages)))
             return cycle
         # Without a usual cycle, assume that every part grew alike.
-        references = [times for _, times in usual] or [dict(times_ms)]
+        references = [each.path_ms for each in usual] or [dict(times_ms)]
         scale = choice.usual_ms / max(sum(sum(times.values()) for times in references), 1e-9)
         for times in references:
             for key, ms in times.items():
                 times_ms[key] -= scale * ms
-        verdict = _with_second_cause(times_ms, choice.usual_ms)
-        return replace(cycle, verdict=verdict, usual_cycle=usual[-1][0] if usual else 0)
+        verdict = replace(_with_second_cause(times_ms, choice.usual_ms), stage=_grown_stage(cycle, usual))
+        return replace(cycle, verdict=verdict, usual_cycle=usual[-1].number if usual else 0)
