@@ -28,6 +28,7 @@ from core.model.program import ProgramState, ProgramStatus, RunPart, SampledLine
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot
 from core.model.text.masking import mask_command, mask_text
 from core.model.toggles import Toggles
+from core.observe.analysis.rhythm import counted_cycles
 from core.observe.client.hangs.description import hang_text
 from core.observe.client.pushes import EVENTS_KEPT
 from core.observe.client.source import program_snapshot
@@ -390,7 +391,11 @@ class Collector:
         if (program := self.observation.program) is not None and not program.closed and seconds > 0:
             program.sample_finely(min(seconds, SAMPLE_S_MAX))
             await asyncio.sleep(min(seconds, SAMPLE_S_MAX))
-        return await profile_files(self.observation.samples, self.observation.cycles, self._file.command)
+        seen = self.observation
+        cycles = counted_cycles(list(seen.cycles), seen.toggles, seen.counted_from_cycle)  # the cycles of screen 1
+        return await profile_files(
+            seen.samples, cycles, tree=seen.tree, removed=seen.removed, description=self._file.command
+        )
 
     async def stop(self) -> None:
         """Interrupt the program as Ctrl-C would, and wait until the recording is complete."""

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from core.model.loop import span_name
+from core.model.loop import SpanTree, span_name
 from core.model.program import SampledLine
 from core.model.records import CycleRecord
 from core.model.text.plain_text import plain
+from core.observe.analysis.statistics import span_table
 from core.observe.program import messages
+from core.observe.program.cycles import MEANING_OF_ROLE
+from core.timing.probe.agent.spans import Role
 from core.timing.stacks import SEPARATOR
 
 STACKS_MAX: Final = 20_000
@@ -85,16 +88,58 @@ class SampleTotals:
         return totals
 
 
-async def profile_files(totals: SampleTotals, cycles: Iterable[CycleRecord], description: str) -> dict[str, bytes]:
+def scaled_to_stages(stacks: Stacks, cycles: Sequence[CycleRecord], tree: SpanTree, removed: Collection[str]) -> Stacks:
+    """Give each stage the share of the sampled time that it has of `cycles`. The samples only divide each stage.
+
+    Samples alone would split an instant evenly among concurrent stages, while the timers give it to the stage that the
+    cycle waits for. `removed` are the stages that are no longer timed.
+    """
+    rows = span_table(cycles, tree).rows
+    shares = {row.name: row.exclusive_share for row in rows[1:-1] if row.inclusive_ms or row.name not in removed}
+    by_stage: defaultdict[str, dict[tuple[messages.Frame, ...], int]] = defaultdict(dict)
+    for frames, ns in stacks.items():
+        names = (span_name(frame.name) for frame in reversed(frames))
+        by_stage[next((name for name in names if name in shares), tree.root)][frames] = ns
+    shares[tree.root] = rows[-1].exclusive_share
+    for name in reversed(tree.family(tree.root)[1:]):
+        is_marked = tree[name].meaning == MEANING_OF_ROLE[Role.MARKED]
+        if is_marked and name not in by_stage:  # A sample does not show which block is open in the cycle's own thread.
+            around = next(each for each in tree.ancestors(name) if each in shares)
+            shares[around] += shares.pop(name)
+    total_ns = sum(stacks.values())
+    scaled: Counter[tuple[messages.Frame, ...]] = Counter()
+    for name, share in shares.items():
+        parts = by_stage.get(name) or {_unsampled_stack(name, stacks, tree): 1}
+        factor = share * total_ns / sum(parts.values())
+        scaled.update({frames: round(factor * ns) for frames, ns in parts.items()})
+    return +scaled
+
+
+def _unsampled_stack(stage: str, stacks: Stacks, tree: SpanTree) -> tuple[messages.Frame, ...]:
+    """Return a stack that ends in a stage which has no samples of its own, such as a job in another process."""
+    for frames in stacks:
+        for depth, frame in enumerate(frames):
+            if frame.name == stage:
+                return frames[: depth + 1]
+    span = tree[stage]
+    callers = _unsampled_stack(span.parent, stacks, tree) if span.parent else ()
+    return (*callers, messages.Frame(stage, span.file, span.line))
+
+
+async def profile_files(
+    totals: SampleTotals, cycles: Sequence[CycleRecord], *, tree: SpanTree, removed: Collection[str], description: str
+) -> dict[str, bytes]:
     """Render the samples as profile files, by file name; empty without samples. Raises ValueError.
 
-    The samples have no CPU times, so the profile gets the CPU utilisation of the latest `cycles`.
+    The profile gets its stages' shares, and its CPU utilisation, from `cycles`.
     """
     from core.observe.client.profile_rendering import render_in_child
 
     stacks = totals.stacks()
     if not stacks:
         return {}
+    if totals.inside and cycles:
+        stacks = await asyncio.to_thread(scaled_to_stages, stacks, cycles, tree, tuple(removed))
     measured = [record for record in cycles if record.cpu_ms is not None]
     wall_ms = sum(record.wall_ms for record in measured)
     if totals.inside and wall_ms:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections import deque
+from collections import deque, namedtuple
 from types import CodeType
 
 from .candidates import Candidates
@@ -25,9 +25,6 @@ if TYPE_CHECKING:
     from .lookup import Namespace
     from .points import Place
 
-    Stack = tuple[bool, tuple[int, ...], bool, tuple[int, ...]]
-    """Whether the stack works for a cycle, its indices into `Sampler.rows`, whether it is busy, and its `_spot`."""
-
 COARSE_SAMPLE_S = 0.025
 FINE_SAMPLE_S = 0.0025
 PAUSE_MAX_S = 0.05
@@ -48,6 +45,19 @@ _STDLIB_STAGES = (
 
 Functions that wait for threads or tasks are excluded, because they would absorb the time of the awaited stages.
 """
+_SYNCHRONISING = ("threading", "asyncio.locks", "asyncio.queues", "asyncio.tasks")
+"""The modules in which a thread or task waits for another one, unless it is in `asyncio.sleep`."""
+
+Stack = namedtuple("Stack", "is_inside indices is_busy awaits_work spot")
+"""A sampled `Chain`. `indices` point into `Sampler.rows`, and `spot` is the result of `Sampler._spot`."""
+
+
+def _awaits_work(chain: Chain) -> bool:
+    """Return whether a thread or task only waits for others: for their end, or on a queue, a lock or an event."""
+    if chain.awaits_work or not chain.places:
+        return bool(chain.awaits_work)
+    code, namespace, _ = chain.places[-1]
+    return namespace.get("__name__") in _SYNCHRONISING and code.co_name != "sleep"
 
 
 def _main_thread() -> int:
@@ -145,7 +155,7 @@ class Sampler:
         def count(stacks: dict[int, Stack], waiting: list[Stack], ns: int, at: int, is_open: bool, runs: bool) -> None:
             self._count([*stacks.values(), *waiting], ns)
             if 0 < recorder.clock.first_cycle_ns < at:
-                others = {thread: stack for thread, (is_inside, stack, *_) in stacks.items() if not is_inside}
+                others = {thread: stack.indices for thread, stack in stacks.items() if not stack.is_inside}
                 is_open |= cycle_thread in stacks and cycle_thread not in others
                 outside.add(others, cycle_thread, runs, is_open, ns)
 
@@ -179,24 +189,27 @@ class Sampler:
 
     def _count(self, stacks: list[Stack], elapsed_ns: int) -> None:
         """Add one sample, which has a stack for each thread and waiting asyncio task."""
-        stacks = [each for each in stacks if each[1] and (each[0] or each[2] or not self._recorder.begun)]
-        has_cycle = any(each[0] for each in stacks)
-        if self._recorder.begun and not has_cycle:
+        has_begun = self._recorder.begun
+        stacks = [each for each in stacks if each.indices and (each.is_inside or each.is_busy or not has_begun)]
+        has_cycle = any(each.is_inside for each in stacks)
+        if has_begun and not has_cycle:
             return
         self.count += 1
         self.ns += elapsed_ns
         # The weights of one sample add up to its time; a stack that only waits for the others gets none.
-        counted = [each for each in stacks if each[0] == has_cycle]
-        weighted = [each for each in counted if each[2]] or counted
+        counted = [each for each in stacks if each.is_inside == has_cycle]
+        working = [each for each in counted if not each.awaits_work] or counted
+        weighted = [each for each in working if each.is_busy] or working
         for each in stacks:
-            if each[0] and now_ns() < self.seeding_until:
-                self._time_first_callee(each[1])
-            totals = self.stacks.setdefault(each[:2], [0, 0, 0])
+            if each.is_inside and now_ns() < self.seeding_until:
+                self._time_first_callee(each.indices)
+            weight_ns = elapsed_ns // len(weighted) if each in weighted else 0
+            totals = self.stacks.setdefault((each.is_inside, each.indices), [0, 0, 0])
             totals[0] += 1
             totals[1] += elapsed_ns
-            totals[2] += elapsed_ns // len(weighted) if each in weighted else 0
-            if each[3] and each in weighted:
-                self.spots[each[3]] = self.spots.get(each[3], 0) + elapsed_ns // len(weighted)
+            totals[2] += weight_ns
+            if each.spot and weight_ns:
+                self.spots[each.spot] = self.spots.get(each.spot, 0) + weight_ns
 
     def _time_first_callee(self, stack: tuple[int, ...]) -> None:
         """Start timing the outermost user function below the cycle in `stack`.
@@ -241,7 +254,8 @@ class Sampler:
         if chain.spans and (stack or not chain.places):
             above = tuple(self._index(span.name, span.file, span.line, "own", True) for span in chain.spans)
             stack = tuple(dict.fromkeys(above + stack))
-        return chain.is_inside, stack, is_busy, self._spot(chain.places) if chain.is_inside and stack else ()
+        spot = self._spot(chain.places) if chain.is_inside and stack else ()
+        return Stack(chain.is_inside, stack, is_busy, _awaits_work(chain), spot)
 
     def _spot(self, places: list[Place]) -> tuple[int, ...]:
         """Return the innermost timed function of a stack, its line, and the function that it calls there, if any."""
@@ -268,9 +282,10 @@ class Sampler:
             callbacks = getattr(waiter, "_callbacks", None) or ()
             contexts = [context for callback, context in callbacks if getattr(callback, "__self__", None) is task]
             context = task.get_context() if hasattr(task, "get_context") else contexts[0] if contexts else {}
-            awaits_work = type(waiter).__name__ in ("_GatheringFuture", "Task") or any(
-                each.f_code.co_name in ("to_thread", "_wait", "__aexit__") for each in frames[-2:]
-            )
+            # `run_in_executor` returns a plain future, with a callback that passes a cancellation on to the pool.
+            is_in_pool = any(getattr(callback, "__name__", "") == "_call_check_cancel" for callback, _ in callbacks)
+            is_joining = any(each.f_code.co_name in ("_wait", "__aexit__") for each in frames[-2:])
+            awaits_work = is_in_pool or is_joining or type(waiter).__name__ in ("_GatheringFuture", "Task")
             yield chain_of(frames, cycles, context.get(CURRENT_CALL))._replace(awaits_work=awaits_work)
 
     def _indices(self, places: list[Place], below_stdlib: bool) -> tuple[int, ...]:

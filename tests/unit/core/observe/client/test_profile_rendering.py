@@ -6,10 +6,14 @@ import asyncio
 import json
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 from pyinstrument.renderers import ConsoleRenderer
 from pyinstrument.session import Session as ProfileSession
 
+from core.model.loop import Span, SpanTree
+from core.model.records import program_cycle
+from core.model.toggles import BASELINE
 from core.observe.client.profile_rendering import pack_session, render_in_child
 from core.observe.program import messages
 from core.observe.program.samples import SampleTotals, profile_files
@@ -80,7 +84,9 @@ def test_an_installed_program_is_not_folded_as_a_library() -> None:
     library = [messages.Frame(f"pandas.core:inner_{k}", f"{SITE}/pandas/core.py", k, "library") for k in range(1, 6)]
     totals = SampleTotals()
     totals.add(SimpleNamespace(spots_ns=(), stacks=[messages.Stack(True, (*own, *library), 40, 10**9, 10**9)]))
-    files = asyncio.run(profile_files(totals, [SimpleNamespace(wall_ms=8.0, cpu_ms=2.0)], "bot"))
+    tree = SpanTree((Span(own[0].name),))
+    cycle = program_cycle(tree, 1, 0, 8.0, 8.0, BASELINE, *np.array([[1], [8], [0], [0]]), cpu_ms=2.0)
+    files = asyncio.run(profile_files(totals, [cycle], tree=tree, removed=(), description="bot"))
     text = as_text(files)
     assert "Samples:  40" in text
     assert "CPU time: 0.250" in text
