@@ -175,7 +175,7 @@ Rows = tuple[tuple[str, str], ...]
 
 FLAME_VIEW: Final = (
     "Press e to take a profile; tab switches between this view and the ranking. Each row is a call depth, and each box "
-    "is as wide as its share of the samples. › marks folded wrapper functions (. unfolds them), and · a box too narrow "
+    "is as wide as its share of the cycle. › marks folded wrapper functions (. unfolds them), and · a box too narrow "
     "to name. ↓ or a click selects a box, the arrow keys move, enter zooms in, escape zooms out, and / searches. "
     "Zoom in on a box without a name to see its callees."
 )

@@ -53,7 +53,7 @@ def _slowest(graph: FlameGraph, width: int) -> list[Row]:
 
 
 def _name(box: Box) -> str:
-    return qualified_name(box.names[-1]).strip("[]")
+    return qualified_name(box.name).strip("[]")
 
 
 def _core(top: Box) -> Box:
