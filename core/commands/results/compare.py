@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -85,16 +86,14 @@ def add_compare_command(commands: Commands) -> None:
 
 
 def _compare(arguments: argparse.Namespace, console: Console) -> int:
+    from core.observe.analysis.stages import plain_name
     from core.observe.report.comparison import (
         MATERIAL_SHARE,
-        common_period,
-        common_stages,
-        compare,
+        compare_series,
         load_series,
         may_load_explain_slowdown,
         overall,
         save_series,
-        side_by_side,
     )
 
     if arguments.by == "profit":
@@ -108,19 +107,13 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     chosen = choose(sides, wanted)
     if arguments.keep is not None:
         save_series(chosen[-1], arguments.keep)
-        said = f"{arguments.keep}: {len(chosen[-1].own_ms)} cycles of {chosen[-1].name}"
+        said = f"{arguments.keep}: {len(chosen[-1].times_ms)} cycles of {chosen[-1].name}"
         remarks(console).print(said)
     if arguments.after is None:
         return 0
     before, after = chosen
-    period = common_period(before, after)
     try:
-        if before.tree.is_swarm:
-            before_ms, after_ms, own_names = side_by_side(before, after)
-            found = compare(before_ms, after_ms, SEED, arguments.threshold / 100.0, own_names=own_names, period=period)
-        else:
-            before_ms, after_ms, rows = common_stages(before, after)
-            found = compare(before_ms, after_ms, SEED, arguments.threshold / 100.0, program_rows=rows, period=period)
+        found = compare_series(before, after, SEED, arguments.threshold / 100.0)
     except ValueError as error:
         raise SessionError(str(error)) from None
     for line in differences(before, after):
@@ -130,6 +123,9 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     means = overall(before, after)
     console.print(table_of(found, before, after))
     console.print(where_it_went(found, after.tree))
+    if found.absorbing:
+        names = listed([plain_name(name, after.tree) for name in found.absorbing])
+        console.print(f"not counted as slower: {names}; the growth only fills time that faster stages have freed")
     for line in _overall_lines(means, before, after):
         console.print(line)
     console.print(_whole_verdict(found, means, after.tree), style="bold")
@@ -284,7 +280,7 @@ def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) ->
             "no combination of toggles ran for enough cycles in both sessions to compare them; the combinations in "
             f"each session: {ran}"
         )
-    best = max(common, key=lambda toggles: min(len(side[toggles].own_ms) for side in sides))
+    best = max(common, key=lambda toggles: min(len(side[toggles].times_ms) for side in sides))
     return [side[best] for side in sides]
 
 
@@ -297,7 +293,8 @@ def _setting(series: ProfileSeries) -> str:
 
 def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
     """Describe the differences in machine, load, settings, captions and spans, which may explain a change."""
-    from core.observe.report.comparison import load_warning
+    from core.observe.analysis.stages import plain_name
+    from core.observe.report.comparison import load_warning, unknown_rows
 
     found = [
         f"not the same {name}: {before.machine.get(name, 'unknown')}, then {after.machine.get(name, 'unknown')}"
@@ -321,20 +318,22 @@ def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
     for side, other in ((before, after), (after, before)):
         if only := [name for name in side.tree.names[1:] if name not in other.tree]:
             found.append(f"timed only in {side.name}, and counted with the stage around each: {', '.join(only)}")
+        if side.facts.has_own_times:
+            found.append(f"{side.name} is from release 1.0, and lacks the times of overlapping stages; save it again")
+    if unknown := [plain_name(name, after.tree) for name in unknown_rows(before, after)]:
+        found.append(f"not compared, because they overlap other stages: {', '.join(unknown)}")
     return found
 
 
 def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> Table:
-    from core.observe.analysis.stages import own_time_name
-
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
+    if not before.tree.is_swarm:
+        return _table_of_stages(found, title=title, setting=_setting(before), after=after)
     note = (
-        f"{in_words(before.toggles)}; median own time per cycle; ratio: before ÷ after, above 1 means that"
-        f" {after.name} is faster; spans absent from most cycles show means and their difference;"
+        f"{in_words(before.toggles)}; median time per cycle, with nested stages; ratio: before ÷ after, above 1 means"
+        f" that {after.name} is faster; spans absent from most cycles show means and their difference;"
         f" {RANGE_NOTE}"
     )
-    if not before.tree.is_swarm:
-        return _table_of_stages(found, title=title, setting=_setting(before), after=after.name)
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
     table.add_column("stage", no_wrap=True)
     for column in ("ms before", "ms after", "ratio", "range", ""):
@@ -344,15 +343,15 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
         if has_strategy and not _has_run(change):  # the built-in agents' spans
             continue
         times = (f"{change.before_ms:.4f}", f"{change.after_ms:.4f}")
-        table.add_row(own_time_name(change.name), *times, *size(change), word(change), style=_style(change))
+        table.add_row(_indented(change.name, after.tree), *times, *size(change), word(change), style=_style(change))
     return table
 
 
-def _table_of_stages(found: Regression, *, title: str, setting: str, after: str) -> Table:
+def _table_of_stages(found: Regression, *, title: str, setting: str, after: ProfileSeries) -> Table:
     """Return the comparison table for a profiled program. It allows long span names and times of any magnitude."""
     note = (
-        f"{setting}; mean own time per cycle, and the whole cycle in the first row; ratio: before ÷ after, above 1"
-        f" means that {after} is faster; {RANGE_NOTE}"
+        f"{setting}; mean time per cycle, with nested stages; ratio: before ÷ after, above 1 means that {after.name}"
+        f" is faster; {RANGE_NOTE}"
     )
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
     table.add_column("stage", overflow="fold")
@@ -364,8 +363,15 @@ def _table_of_stages(found: Regression, *, title: str, setting: str, after: str)
         if change.ratio is not None and change.low is not None and change.high is not None:
             figure = f"{1 / change.ratio:.2f} ({1 / change.high:.2f}–{1 / change.low:.2f})"
         times = (duration(change.before_ms), duration(change.after_ms))
-        table.add_row(change.name, *times, figure, word(change), style=_style(change))
+        table.add_row(_indented(change.name, after.tree), *times, figure, word(change), style=_style(change))
     return table
+
+
+def _indented(span: str, tree: SpanTree) -> str:
+    from core.observe.analysis.stages import plain_name
+
+    depth = tree.depths[tree.index[span]] if span in tree else 1
+    return " " * depth + plain_name(span, tree)
 
 
 def _signed(value_ms: float, cycle_ms: float) -> str:
@@ -384,7 +390,7 @@ def size(change: SpanChange) -> tuple[str, str]:
 def word(change: SpanChange) -> str:
     """Return the verdict shown for a span, such as "faster"; empty if the change is not significant."""
     if not _has_run(change):
-        return "no own time"  # it may still have run after the cycle
+        return "not in the cycle"  # it may still have run after the cycle
     doubt = "" if change.exceeds_drift else "?"
     if change.slowdown:
         return f"SLOWER{doubt}"
@@ -407,26 +413,36 @@ def _style(change: SpanChange) -> str:
     return "bold red" if change.slowdown else "green" if change.significant and _is_faster(change) else ""
 
 
-def where_it_went(found: Regression, tree: SpanTree) -> str:
-    """Return a sentence with the change in cycle time and the spans that contributed the most milliseconds to it."""
-    from core.observe.analysis.stages import own_time_name
+def _innermost(changes: Sequence[SpanChange], tree: SpanTree) -> list[SpanChange]:
+    """Leave out each stage of which one nested stage explains most of the change. The whole cycle stays."""
+    from core.observe.analysis.changed_spans import enclosing_spans
 
-    cycle, *spans = found.changes
-    moved = sorted(spans, key=lambda change: -abs(change.after_ms - change.before_ms))[:MOST_MOVED]
-    said = [
-        f"{own_time_name(each.name, tree)} {_signed(each.after_ms - each.before_ms, cycle.before_ms)}" for each in moved
-    ]
-    return f"cycle time {_signed(cycle.after_ms - cycle.before_ms, cycle.before_ms)}, mostly from {listed(said)}"
+    def is_explained(outer: SpanChange) -> bool:
+        nested = (each for each in changes if outer.name in enclosing_spans(each.name, tree))
+        return bool(outer.growth_ms) and any(each.growth_ms / outer.growth_ms >= 0.5 for each in nested)
+
+    return [each for each in changes if each.name == tree.root or not is_explained(each)]
+
+
+def where_it_went(found: Regression, tree: SpanTree) -> str:
+    """Return a sentence with the change in cycle time and the spans that changed by the most milliseconds."""
+    from core.observe.analysis.stages import plain_name
+
+    cycle, *spans = _innermost(found.changes, tree)
+    moved = sorted(spans, key=lambda change: -abs(change.growth_ms))[:MOST_MOVED]
+    said = [f"{plain_name(each.name, tree)} {_signed(each.growth_ms, cycle.before_ms)}" for each in moved]
+    whole = f"cycle time {_signed(cycle.growth_ms, cycle.before_ms)}"
+    return f"{whole}, mostly from {listed(said)}" if said else whole
 
 
 def verdict(found: Regression, tree: SpanTree) -> str:
-    from core.observe.analysis.stages import own_time_name
+    from core.observe.analysis.stages import plain_name
 
     if not found.slowdowns:
         return f"no span is significantly slower by {found.threshold:.0%} or more"
     return f"slower by {found.threshold:.0%} or more: " + ", ".join(
-        f"{own_time_name(change.name, tree)} {1 / change.ratio:.2f}× as fast"
+        f"{plain_name(change.name, tree)} {1 / change.ratio:.2f}× as fast"
         if change.ratio is not None
-        else f"{own_time_name(change.name, tree)} {change.before_ms:.3f} → {change.after_ms:.3f} ms"
-        for change in found.slowdowns
+        else f"{plain_name(change.name, tree)} {change.before_ms:.3f} → {change.after_ms:.3f} ms"
+        for change in _innermost(found.slowdowns, tree)
     )

@@ -1,5 +1,7 @@
 """Detects spans that became slower between two profiles: ratios of medians, with simultaneous intervals for all spans.
 
+A span is compared by its running time, including its nested spans. Its own time would depend on what ran beside it.
+
 The cycles of each side are resampled in blocks, all spans of a cycle together (the circular block bootstrap). The
 largest studentised deviation of any span sets the width of all intervals: the single-step max-T adjustment (Westfall
 and Young 1993), which accounts for spans that move together. On a steady machine, a false alarm in any span has a
@@ -14,9 +16,9 @@ cycle time and the time to the fill, which count the cycles that trade even if t
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import exp
 from pathlib import Path
 from typing import Annotated, Any
@@ -28,10 +30,11 @@ from numpy.typing import NDArray
 from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS, UNTIMED, Span, SpanTree
 from core.model.records import CycleRecord
-from core.model.spans import NAMES
+from core.model.spans import NAMES, PARENT
 from core.model.text.masking import mask_values
 from core.model.toggles import Toggles, from_dict
 from core.observe.analysis.bootstrap import PairedRatio, drawn_indices
+from core.observe.analysis.changed_spans import enclosing_spans
 from core.observe.analysis.experiments.fills import FillEffect, OrderSums, order_sums, order_totals
 from core.observe.analysis.experiments.sessions import (
     DEVIATIONS,
@@ -42,7 +45,7 @@ from core.observe.analysis.experiments.sessions import (
 )
 from core.observe.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.observe.analysis.rhythm import heavy_cycles, trading_period
-from core.observe.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns
+from core.observe.analysis.statistics import own_span_names, own_span_times, span_columns
 from core.observe.recorder.recording import SessionRecording
 from core.observe.report.evidence import CYCLES_MIN, read_cycles
 from core.observe.report.program.findings import read_run
@@ -62,6 +65,9 @@ MATERIAL_SHARE = 0.01
 
 SPANS_CYCLES_MIN = 30
 
+ROWS = (*NAMES, UNTIMED)
+"""The column names of a swarm's profile. The root's column holds the whole cycle."""
+
 _CHUNK = 25
 _WINDOW_SHARE_MIN = 0.1
 """Floor on a window's time, relative to the session's, because a span may not have run in that window."""
@@ -69,7 +75,7 @@ _WINDOW_SHARE_MIN = 0.1
 
 @dataclass(frozen=True, slots=True)
 class SpanChange:
-    """The change in one span's exclusive time, in ms per cycle, with a range that allows for the machine's drift.
+    """The change in one span's running time, in ms per cycle, with a range that allows for the machine's drift.
 
     If the span ran in most cycles of both profiles, the times are medians and `ratio` is after / before, so above 1 is
     slower; `low` and `high` bound it. Otherwise a ratio is undefined, the times are means, and `difference_ms` is after
@@ -92,6 +98,10 @@ class SpanChange:
     difference_high_ms: float | None = None
 
     @property
+    def growth_ms(self) -> float:
+        return self.after_ms - self.before_ms
+
+    @property
     def exceeds_drift(self) -> bool:
         """Whether the range excludes "no change"."""
         if self.low is not None and self.high is not None:
@@ -107,6 +117,8 @@ class Regression:
     before_cycles: int
     after_cycles: int
     threshold: float
+    absorbing: tuple[str, ...] = ()
+    """The spans whose growth does not count, as `without_absorbed` explains."""
 
     @property
     def slowdowns(self) -> tuple[SpanChange, ...]:
@@ -125,17 +137,16 @@ def compare(
     seed: int,
     threshold: float = THRESHOLD,
     resamples: int = RESAMPLES,
-    own_names: Sequence[str] = (),
-    program_rows: Sequence[str] = (),
+    *,
+    rows: Sequence[str] = ROWS,
+    by_means: bool = False,
     period: int = 1,
 ) -> Regression:
-    """Compare two tables of exclusive times in ms, float64 (cycles, columns), span by span.
+    """Compare two tables of running times in ms, float64 (cycles, columns), span by span.
 
-    The columns are `ROWS` followed by `own_names` (see `side_by_side`), or `program_rows` for a profiled program. The
-    same seed gives the same result. Raises ValueError if a table has fewer than 30 cycles or other columns. `period`
-    is the number of cycles from one heavy cycle to the next.
+    `rows` names the columns. The same seed gives the same result. Raises ValueError if a table has fewer than 30 cycles
+    or other columns. `period` is the number of cycles from one heavy cycle to the next.
     """
-    rows, by_means = program_rows or (*ROWS, *own_names), bool(program_rows)
     for side, table in (("before", before_ms), ("after", after_ms)):
         if table.ndim != 2 or table.shape[1] != len(rows) or table.shape[0] < SPANS_CYCLES_MIN:
             raise ValueError(
@@ -178,6 +189,19 @@ def compare(
     return Regression(tuple(changes), len(before_ms), len(after_ms), threshold)
 
 
+def without_absorbed(found: Regression, elastic: Collection[str]) -> Regression:
+    """Dismiss the growth of each `elastic` span that faster spans explain, and that has not lengthened the cycle.
+
+    An elastic span can grow because another one shrinks: after a faster vote, the leader waits longer for the gateway.
+    """
+    cycle, *spans = found.changes
+    saved_ms = -sum(min(each.growth_ms, 0.0) for each in spans if each.significant)
+    grown = (each for each in spans if each.name in elastic and each.significant and each.growth_ms > 0.0)
+    absorbing = tuple(each.name for each in grown if cycle.growth_ms < each.growth_ms / 2 <= saved_ms)
+    changes = (replace(each, significant=False, slowdown=False) if each.name in absorbing else each for each in spans)
+    return replace(found, changes=(cycle, *changes), absorbing=absorbing)
+
+
 def _drift(parts: list[NDArray[np.float64]], has_ratio: NDArray[np.bool_], by_means: bool) -> NDArray[np.float64]:
     """Return each span's standard deviation over the windows: on the log scale if it has a ratio, else in ms."""
     means = np.array([part.mean(axis=0) for part in parts])
@@ -202,13 +226,12 @@ def _resampled(
     return np.concatenate(medians), np.concatenate(means)
 
 
-# A saved profile holds each span's exclusive time in every cycle, and the settings that it was measured under. The file
+# A saved profile holds each span's running time in every cycle, and the settings that it was measured under. The file
 # is JSON, so a repository can keep it as a baseline: one list of integer nanoseconds per span, in cycle order.
 
-FORMAT = "tradetui profile 1"
-
-ROWS = (*NAMES, "untimed")
-"""The column names of a swarm's profile. The root's column holds the whole cycle, as its exclusive time would be 0."""
+FORMAT = "tradetui profile 2"
+OWN_TIMES_FORMAT = "tradetui profile 1"
+"""The format of release 1.0, which holds exclusive times."""
 
 CYCLES_KEPT = 1_000
 """Number of latest cycles kept from a session. More would not narrow the intervals, because drift dominates them."""
@@ -218,8 +241,14 @@ PROGRAM_CYCLES_KEPT = 2_000
 
 FILE_BYTES_MAX = 8 * MIB
 FILE_CYCLES_MAX = 5 * CYCLES_KEPT
+FILE_NAME_CHARACTERS_MAX = 1_000
 FILE_STRATEGY_SPANS_MAX = 256
 """Limit on a file's strategy spans. The file's size does not bound the table, since omitted spans become zeros."""
+
+OVERLAP_SHARE_MIN = 0.05
+"""A span overlaps others if exclusive times miss this share of its running time."""
+
+_BACKLOG = "order_backpressure"
 
 
 class RunFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -232,39 +261,66 @@ class RunFacts(msgspec.Struct, frozen=True, kw_only=True):
     """Number of cycles from one burst of orders, or one heavy cycle of a program, to the next."""
     orders: tuple[OrderSums, ...] = ()
     """One entry per cycle; empty if the time to the fill was not recorded."""
+    overlapping: tuple[str, ...] = ()
+    """The spans that ran beside others."""
+    elastic: tuple[str, ...] = ()
+    """The spans, besides `untimed`, that can grow because others shrink."""
+    has_own_times: bool = False
+    """Whether the times are sums of exclusive times, which are too low for a span that ran beside others."""
 
     @classmethod
-    def of(cls, cycles: Sequence[CycleRecord]) -> RunFacts:
+    def of(cls, cycles: Sequence[CycleRecord], tree: SpanTree) -> RunFacts:
         period = trading_period(cycles) or 1
-        if not cycles[-1].tree.is_swarm and (heavy := heavy_cycles(cycles)) is not None:
+        if not tree.is_swarm and (heavy := heavy_cycles(cycles)) is not None:
             period = heavy.period
         is_timed = any(record.order_times is not None for record in cycles)
         orders = tuple(map(order_sums, cycles)) if is_timed else ()
-        return cls(condition=cycles[-1].condition, waiting_share=waiting_share(cycles), period=period, orders=orders)
+        return cls(
+            condition=cycles[-1].condition,
+            waiting_share=waiting_share(cycles),
+            period=period,
+            orders=orders,
+            overlapping=_overlapping_spans(cycles, tree),
+            elastic=_elastic_spans(cycles, tree),
+        )
+
+
+def _overlapping_spans(cycles: Sequence[CycleRecord], tree: SpanTree) -> tuple[str, ...]:
+    running_ms = _running_times(cycles, tree).sum(axis=0)
+    counted_ms = _with_nested(span_columns(cycles, "exclusive_ms", tree), tree.names, tree).sum(axis=0)
+    is_hidden = counted_ms < (1.0 - OVERLAP_SHARE_MIN) * running_ms
+    return tuple(span.name for at, span in enumerate(tree.spans) if at and (span.overlaps or is_hidden[at]))
+
+
+def _elastic_spans(cycles: Sequence[CycleRecord], tree: SpanTree) -> tuple[str, ...]:
+    """Return the swarm's wait for the gateway, or a program's functions whose concurrent calls can move apart."""
+    if tree.is_swarm:
+        return (_BACKLOG, PARENT[_BACKLOG]) if cycles[-1].toggles.async_confirmation else ()
+    if not any(span.overlaps for span in tree.spans):
+        return ()
+    calls = span_columns(cycles, "count", tree).max(axis=0)
+    return tuple(name for name, count in zip(tree.names, calls, strict=True) if count > 1)
 
 
 @dataclass(frozen=True, slots=True)
 class ProfileSeries:
-    """A profile's exclusive times in ms.
-
-    `own_ms` has a row per cycle and a column per span, except that column 0 is the cycle's wall time.
-    """
+    """A profile's running times: `times_ms` has a row per cycle and a column per span, the whole cycle first."""
 
     name: str
     toggles: Toggles
     settings: dict[str, Any]
     machine: dict[str, Any]
     captions: tuple[str, ...]
-    own_ms: NDArray[np.float64]
+    times_ms: NDArray[np.float64]
     own_names: tuple[str, ...] = ()
-    """The names of the user strategy's spans, which are the last columns of `own_ms`."""
+    """The names of the user strategy's spans, which are the last columns of `times_ms`."""
     tree: SpanTree = SWARM_SPANS
     """The profile's span tree: the swarm's spans, or a profiled program's own."""
     facts: RunFacts = field(default_factory=RunFacts)
 
     @property
     def rows(self) -> tuple[str, ...]:
-        """The names of the columns of `own_ms`."""
+        """The names of the columns of `times_ms`."""
         return (*self.tree.names, UNTIMED, *self.own_names)
 
 
@@ -294,7 +350,7 @@ def overall(before: ProfileSeries, after: ProfileSeries) -> Overall:
         first, second = (np.array(side.facts.orders, np.float64) for side in (before, after))
         ratio = ratio_of_means(first[:, :2], second[:, :2], period)
         fills = FillEffect(order_totals(first.sum(axis=0)), order_totals(second.sum(axis=0)), ratio)
-    first, second = (np.column_stack([side.own_ms[:, 0], np.ones(len(side.own_ms))]) for side in (before, after))
+    first, second = (np.column_stack([side.times_ms[:, 0], np.ones(len(side.times_ms))]) for side in (before, after))
     return Overall(
         before_ms=float(first[:, 0].mean()),
         after_ms=float(second[:, 0].mean()),
@@ -329,56 +385,76 @@ def _is_overloaded(series: ProfileSeries) -> bool:
     return (series.facts.waiting_share or 0.0) > limits.waiting_share_max
 
 
-def common_stages(
-    before: ProfileSeries, after: ProfileSeries
-) -> tuple[NDArray[np.float64], NDArray[np.float64], tuple[str, ...]]:
-    """Return two programs' tables with the same columns, and the names of those columns.
+def compare_series(before: ProfileSeries, after: ProfileSeries, seed: int, threshold: float) -> Regression:
+    """Compare the spans that both profiles can be compared by. Raises ValueError if either has too few cycles."""
+    rows = [name for name in common_rows(before, after) if name not in unknown_rows(before, after)]
+    found = compare(
+        _columns(before, rows),
+        _columns(after, rows),
+        seed,
+        threshold,
+        rows=rows,
+        by_means=not after.tree.is_swarm,
+        period=common_period(before, after),
+    )
+    if before.facts.has_own_times or after.facts.has_own_times:
+        return without_absorbed(found, rows)
+    return without_absorbed(found, {UNTIMED, *before.facts.elastic, *after.facts.elastic})
 
-    Stages are found by sampling, so one run may time a stage that the other does not. Its time is then added to the
-    nearest stage around it that both runs timed, which is where the other run counted it.
+
+def common_rows(before: ProfileSeries, after: ProfileSeries) -> tuple[str, ...]:
+    """Return the spans of two swarms and their strategies, or the stages that two programs share.
+
+    Stages are found by sampling, so one run may time a stage that the other does not. If no shared stage encloses it,
+    `untimed` does not mean the same in both runs, and is left out.
     """
     first, second = before.tree, after.tree
+    if second.is_swarm:
+        return tuple(dict.fromkeys((*before.rows, *after.rows)))
     shared = [name for name in second.family(second.root)[1:] if name in first and name != first.root]
-    column_of = {name: at for at, name in enumerate(shared, 1)}
-    tables = []
-    for side in (before, after):
-        table = np.zeros((len(side.own_ms), len(shared) + 2))
-        table[:, 0], table[:, -1] = side.own_ms[:, 0], side.own_ms[:, -1]
-        for at, name in enumerate(side.tree.names[1:], 1):
-            around = (column_of[each] for each in (name, *side.tree.ancestors(name)) if each in column_of)
-            table[:, next(around, -1)] += side.own_ms[:, at]
-        tables.append(table)
-    return tables[0], tables[1], (second.root, *shared, UNTIMED)
+    outermost = {*first.children[first.root], *second.children[second.root]}
+    return (second.root, *shared, UNTIMED) if outermost <= set(shared) else (second.root, *shared)
 
 
-def side_by_side(
-    before: ProfileSeries, after: ProfileSeries
-) -> tuple[NDArray[np.float64], NDArray[np.float64], tuple[str, ...]]:
-    """Return both profiles' time tables with matching columns, and the names of the user strategies' columns.
-
-    A strategy span that only one profile has is filled with zeros in the other.
-    """
-    names = tuple(dict.fromkeys((*before.own_names, *after.own_names)))
-    tables = []
-    for side in (before, after):
-        columns = dict(zip(side.own_names, side.own_ms[:, len(ROWS) :].T, strict=True))
-        nothing = np.zeros(len(side.own_ms))
-        tables.append(np.column_stack([side.own_ms[:, : len(ROWS)], *(columns.get(name, nothing) for name in names)]))
-    return tables[0], tables[1], names
+def unknown_rows(before: ProfileSeries, after: ProfileSeries) -> tuple[str, ...]:
+    """Return the spans that overlap others if a profile has only exclusive times, and so lacks their running times."""
+    if not (before.facts.has_own_times or after.facts.has_own_times):
+        return ()
+    return (*before.facts.overlapping, *after.facts.overlapping)
 
 
-def strategy_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], tuple[str, ...]]:
-    """Return the `own_times` table plus a column per span of the user's strategy, and those columns' names."""
+def _columns(series: ProfileSeries, rows: Sequence[str]) -> NDArray[np.float64]:
+    """Return the whole cycle and the other `rows`. A span of another strategy gets zeros."""
+    columns = dict(zip(series.rows, series.times_ms.T, strict=True))
+    nothing = np.zeros(len(series.times_ms))
+    return np.column_stack([series.times_ms[:, 0], *(columns.get(name, nothing) for name in rows[1:])])
+
+
+def swarm_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], tuple[str, ...]]:
+    """Return a table in ms with the columns `ROWS` and then the spans of the user's strategy, and those spans' names."""
     names = own_span_names(cycles)
-    own_ms = own_span_times(cycles, names)[:, :, 2]
-    table = own_times(cycles)
-    table[:, ROWS.index(OWN_PARENT)] -= own_ms.sum(axis=1)
-    return np.column_stack([table, own_ms]), names
+    untimed_ms = [record.untimed_ms for record in cycles]
+    strategy_ms = own_span_times(cycles, names)[:, :, 1]
+    return np.column_stack([_running_times(cycles, SWARM_SPANS), untimed_ms, strategy_ms]), names
 
 
-def own_times(cycles: Sequence[CycleRecord]) -> NDArray[np.float64]:
-    """Return a table in ms with a row per cycle. Its columns are `ROWS`: the wall time, then exclusive span times."""
-    return np.array([[record.wall_ms, *record.exclusive_ms[1:], record.untimed_ms] for record in cycles])
+def _running_times(cycles: Sequence[CycleRecord], tree: SpanTree) -> NDArray[np.float64]:
+    """Return ms as (cycles, spans). A program's stage also counts what it ran outside cycles, as a queue's worker does."""
+    times_ms = span_columns(cycles, "inclusive_ms", tree)
+    if not tree.is_swarm:
+        times_ms += span_columns(cycles, "background_ms", tree)
+    times_ms[:, 0] = [record.wall_ms for record in cycles]
+    return times_ms
+
+
+def _with_nested(own_ms: NDArray[np.float64], rows: Sequence[str], tree: SpanTree) -> NDArray[np.float64]:
+    """Add to each span's exclusive time that of its nested spans. The root's column stays as it is."""
+    column_of = {name: at for at, name in enumerate(rows) if at}
+    times_ms = own_ms.copy()
+    for name, at in column_of.items():
+        around = [column_of[each] for each in enclosing_spans(name, tree) if each in column_of]
+        times_ms[:, around] += own_ms[:, [at]]
+    return times_ms
 
 
 def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
@@ -415,8 +491,8 @@ def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
             settings,
             session.machine(),
             read.caption_history.during(cycles[-CYCLES_KEPT:]),
-            *strategy_times(cycles[-CYCLES_KEPT:]),
-            facts=RunFacts.of(cycles[-CYCLES_KEPT:]),
+            *swarm_times(cycles[-CYCLES_KEPT:]),
+            facts=RunFacts.of(cycles[-CYCLES_KEPT:], SWARM_SPANS),
         )
         for toggles, cycles in read.by_toggles.items()
         if len(cycles) >= CYCLES_MIN
@@ -429,11 +505,18 @@ def _of_program(session: Session) -> dict[Toggles, ProfileSeries]:
     for toggles, counted in run.cycles_by_setting().items():
         cycles = counted[-PROGRAM_CYCLES_KEPT:]
         if len(cycles) >= SPANS_CYCLES_MIN:
-            own_ms = np.column_stack([span_columns(cycles, "exclusive_ms", tree), [each.untimed_ms for each in cycles]])
-            own_ms[:, 0] = [each.wall_ms for each in cycles]
+            times_ms = np.column_stack([_running_times(cycles, tree), [each.untimed_ms for each in cycles]])
             settings = {"command": run.program.command}
             found[toggles] = ProfileSeries(
-                name, toggles, settings, session.machine(), run.end.captions, own_ms, (), tree, RunFacts.of(cycles)
+                name,
+                toggles,
+                settings,
+                session.machine(),
+                run.end.captions,
+                times_ms,
+                (),
+                tree,
+                RunFacts.of(cycles, tree),
             )
     if not found:
         raise SessionError(
@@ -444,9 +527,10 @@ def _of_program(session: Session) -> dict[Toggles, ProfileSeries]:
 
 
 def _of_file(values: Any, name: str) -> ProfileSeries:
-    if not isinstance(values, dict) or values.get("format") != FORMAT:
+    if not isinstance(values, dict) or values.get("format") not in (FORMAT, OWN_TIMES_FORMAT):
         raise ValueError("the file's format marker is missing or is not that of a saved profile")
-    spans = values["own_ns"]
+    has_own_times = values["format"] == OWN_TIMES_FORMAT
+    spans = values["own_ns" if has_own_times else "running_ns"]
     own_names = tuple(values.get("strategy_spans", ()))
     tree = SWARM_SPANS
     if "program_spans" in values:
@@ -464,23 +548,28 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
         )
     if not all(isinstance(text, str) for text in (values.get("name", name), *own_names, *values["captions"])):
         raise ValueError("the profile's name, captions and span names must be strings")
+    if any(len(name) > FILE_NAME_CHARACTERS_MAX for name in own_names):
+        raise ValueError(f"a span's name has more than {FILE_NAME_CHARACTERS_MAX:,} characters")
     # A file from an earlier release lacks newer spans; count them as zero.
     nothing = [0] * len(spans[tree.root])
-    own_ms = np.array([spans.get(row, nothing) for row in rows], np.float64).T / 1e6
-    if own_ms.ndim != 2 or len(own_ms) < CYCLES_MIN or not np.isfinite(own_ms).all() or (own_ms < 0).any():
+    times_ms = np.array([spans.get(row, nothing) for row in rows], np.float64).T / 1e6
+    if times_ms.ndim != 2 or len(times_ms) < CYCLES_MIN or not np.isfinite(times_ms).all() or (times_ms < 0).any():
         raise ValueError(
             f"invalid profile: expected at least {CYCLES_MIN} cycles, and times that are non-negative numbers"
         )
     facts = msgspec.convert(values.get("facts", {}), RunFacts)
-    if len(facts.orders) not in (0, len(own_ms)) or not all(0 <= each < 1e15 for row in facts.orders for each in row):
+    if len(facts.orders) not in (0, len(times_ms)) or not all(0 <= each < 1e15 for row in facts.orders for each in row):
         raise ValueError("invalid profile: expected non-negative totals of the orders of every cycle")
+    if has_own_times:
+        times_ms = _with_nested(times_ms, rows, tree)
+        facts = msgspec.structs.replace(facts, has_own_times=True)
     return ProfileSeries(
         values.get("name", name),
         from_dict(values["toggles"]),
         mask_values(dict(values["settings"])),
         dict(values["machine"]),
         mask_values(tuple(values["captions"])),
-        own_ms,
+        times_ms,
         own_names,
         tree,
         facts,
@@ -489,11 +578,11 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
 
 def save_series(series: ProfileSeries, path: Path) -> None:
     """Write the file that `load_series` reads. Raises OSError."""
-    own_ns = np.rint(series.own_ms * 1e6).astype(np.int64)
+    times_ns = np.rint(series.times_ms * 1e6).astype(np.int64)
     head = {
         "format": FORMAT,
         "name": series.name,
-        "cycles": len(own_ns),
+        "cycles": len(times_ns),
         "machine": series.machine,
         "settings": series.settings,
         "captions": list(series.captions),
@@ -505,7 +594,7 @@ def save_series(series: ProfileSeries, path: Path) -> None:
         head["program_spans"] = [[span.name, span.parent] for span in series.tree.spans]
     rows = series.rows
     # One line per span keeps diffs of the file readable.
-    spans = ",\n".join(f"  {json.dumps(row)}: {json.dumps(own_ns[:, k].tolist())}" for k, row in enumerate(rows))
+    spans = ",\n".join(f"  {json.dumps(row)}: {json.dumps(times_ns[:, k].tolist())}" for k, row in enumerate(rows))
     facts = msgspec.json.encode(series.facts).decode()
-    tail = f',\n "facts": {facts},\n "own_ns": {{\n{spans}\n }}\n}}\n'
+    tail = f',\n "facts": {facts},\n "running_ns": {{\n{spans}\n }}\n}}\n'
     path.write_text(json.dumps(head, indent=1)[:-2] + tail, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Own times of every span over the cycles of a real swarm, noise for comparisons; `python -m
+"""Times of every span over the cycles of a real swarm, noise for comparisons; `python -m
 tests.support.recorded.spans SESSION` keeps those of a session."""
 
 from __future__ import annotations
@@ -42,8 +42,8 @@ def slowed(own_ms: NDArray[np.float64], span: str, by: float) -> NDArray[np.floa
 def record(session: Path) -> None:
     """Keep the cycles of the setting that ran most."""
     series = next(iter(load_series(session).values()))
-    np.savez_compressed(RECORDING, own_ms=series.own_ms.astype(np.float32))
-    walls = series.own_ms[:, 0]
+    np.savez_compressed(RECORDING, own_ms=series.times_ms.astype(np.float32))
+    walls = series.times_ms[:, 0]
     print(f"{len(walls)} cycles (at most {CYCLES_KEPT}), median {np.median(walls):.2f} ms")
 
 

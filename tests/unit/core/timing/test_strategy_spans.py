@@ -20,7 +20,7 @@ from core.observe.analysis.percentiles import SpanHistograms
 from core.observe.analysis.statistics import exclusive_times, own_span_names, span_summary, span_table
 from core.observe.analysis.what_if import family, what_if
 from core.observe.recorder.recording import Moment, SessionRecording
-from core.observe.report.comparison import ROWS, ProfileSeries, load_series, save_series, side_by_side, strategy_times
+from core.observe.report.comparison import ROWS, ProfileSeries, compare_series, load_series, save_series, swarm_times
 from core.timing.cycle_trace import CycleTrace, TraceBuffer, chrome_trace, gathered
 from core.timing.tracer import CycleTracer
 from tests.support.tui.fixtures import FakeSession
@@ -108,16 +108,14 @@ def test_wire_and_recording_keep_it(cycles: tuple[CycleRecord, ...], tmp_path: P
 
 
 def test_kept_profiles_are_compared_with_it(cycles: tuple[CycleRecord, ...], tmp_path: Path) -> None:
-    own_ms, names = strategy_times(cycles)
-    series = ProfileSeries("one", BASELINE, {}, {}, (), own_ms, names)
-    save_series(series, tmp_path / "one.json")
+    times_ms, names = swarm_times(cycles * 30)
+    save_series(ProfileSeries("one", BASELINE, {}, {}, (), times_ms, names), tmp_path / "one.json")
     (kept,) = load_series(tmp_path / "one.json").values()
-    other = ProfileSeries("other", BASELINE, {}, {}, (), own_ms[:, : len(ROWS)])
-    before, after, both = side_by_side(kept, other)
-    assert both == ("mine", "mine/part")
-    assert before.shape == after.shape
-    assert before[:, -2].tolist() == pytest.approx([3.0] * len(cycles))
-    assert not after[:, -2:].any()
+    other = ProfileSeries("other", BASELINE, {}, {}, (), times_ms[:, : len(ROWS)])
+    changes = compare_series(kept, other, 1, 0.05).changes[len(ROWS) :]
+    running_ms = {span.name: span.inclusive_ms for span in cycles[0].own_spans}
+    assert {each.name: each.before_ms for each in changes} == pytest.approx(running_ms)
+    assert [(each.name, each.after_ms) for each in changes] == [("mine", 0.0), ("mine/part", 0.0)]
 
 
 def test_an_experiment_on_its_switch_finds_where_the_time_went(cycles: tuple[CycleRecord, ...]) -> None:

@@ -16,7 +16,7 @@ from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS
 from core.model.spans import INDEX
 from core.model.toggles import BASELINE, OPTIMISED
-from core.observe.analysis.stages import own_time_name
+from core.observe.analysis.stages import STAGES, own_time_name
 from core.observe.report.comparison import (
     FORMAT,
     ROWS,
@@ -26,7 +26,6 @@ from core.observe.report.comparison import (
     SpanChange,
     compare,
     load_series,
-    own_times,
     save_series,
 )
 from core.session.store import SessionError
@@ -142,14 +141,15 @@ def test_a_kept_profile_says_the_same_as_its_session(tmp_path):
     assert list(sides) == [OPTIMISED, BASELINE]
     save_series(sides[OPTIMISED], tmp_path / "kept.json")
     kept = load_series(tmp_path / "kept.json")[OPTIMISED]
-    assert np.allclose(kept.own_ms, sides[OPTIMISED].own_ms, atol=1e-6)
-    assert replace(kept, own_ms=None) == replace(sides[OPTIMISED], own_ms=None)
-    assert np.allclose(kept.own_ms[:, 1:].sum(axis=1), kept.own_ms[:, 0], atol=1e-3), "own times sum to wall time"
+    assert np.allclose(kept.times_ms, sides[OPTIMISED].times_ms, atol=1e-6)
+    assert replace(kept, times_ms=None) == replace(sides[OPTIMISED], times_ms=None)
+    stages_ms = kept.times_ms[:, [ROWS.index(name) for name in STAGES]]
+    assert np.allclose(stages_ms.sum(axis=1), kept.times_ms[:, 0], atol=1e-3), "the stages sum to the wall time"
     values = json.loads((tmp_path / "kept.json").read_text(encoding="utf-8"))
-    del values["own_ns"]["news_fetching"]
+    del values["running_ns"]["news_fetching"]
     (tmp_path / "older.json").write_text(json.dumps(values), encoding="utf-8")
     older = load_series(tmp_path / "older.json")[OPTIMISED]
-    assert not older.own_ms[:, ROWS.index("news_fetching")].any(), "from before that span was added"
+    assert not older.times_ms[:, ROWS.index("news_fetching")].any(), "from before that span was added"
 
 
 @pytest.mark.slow
@@ -157,9 +157,9 @@ def test_a_kept_profile_says_the_same_as_its_session(tmp_path):
     ("change", "said"),
     [
         ({"format": "something else"}, FORMAT),
-        ({"own_ns": {}}, "the profile's span names do not match"),
-        ({"own_ns": {row: [1] * 5 for row in ROWS}}, "at least 20 cycles"),
-        ({"own_ns": {row: [-1] * 50 for row in ROWS}}, "non-negative numbers"),
+        ({"running_ns": {}}, "the profile's span names do not match"),
+        ({"running_ns": {row: [1] * 5 for row in ROWS}}, "at least 20 cycles"),
+        ({"running_ns": {row: [-1] * 50 for row in ROWS}}, "non-negative numbers"),
         ({"facts": {"period": 0}}, "period"),
         ({"facts": {"orders": [[1, 1, 0, 0, 0]]}}, "orders of every cycle"),
         ({"toggles": {"turbo": True}}, "turbo"),
@@ -213,9 +213,10 @@ def test_the_exit_code_tells_a_slowdown(tmp_path, run):
         own = record.exclusive_ms.copy()
         further = own[span] * 2 + record.wall_ms * 0.01
         own[span] += further
-        slow.append(replace(record, exclusive_ms=own, wall_ms=record.wall_ms + further))
+        running = record.inclusive_ms.copy()
+        running[[0, INDEX["risk_calculations"], span]] += further
+        slow.append(replace(record, exclusive_ms=own, inclusive_ms=running, wall_ms=record.wall_ms + further))
     before, after = recorded_session(tmp_path / "a", cycles), recorded_session(tmp_path / "b", slow)
-    assert own_times(slow)[:, span] == pytest.approx(own_times(cycles)[:, span] * 3 + own_times(cycles)[:, 0] * 0.01)
     code, said = run(before.directory, "--keep", tmp_path / "kept.json")
     assert code == 0, said
     assert "kept.json" in said
@@ -225,7 +226,10 @@ def test_the_exit_code_tells_a_slowdown(tmp_path, run):
     assert "slower by 5% or more: limit checks" in said
     assert "ms, mostly from limit checks +" in said
     document = json.loads((tmp_path / "out.json").read_text(encoding="utf-8"))
-    assert [row["name"] for row in document["spans"] if row["slowdown"]] == ["risk_exposure_checks"]
+    assert [row["name"] for row in document["spans"] if row["slowdown"]] == [
+        "risk_calculations",
+        "risk_exposure_checks",
+    ]
     assert run(tmp_path / "kept.json", after.directory, "--print-only")[0] == 0
 
 

@@ -14,9 +14,9 @@ from core.model.loop import Span, SpanTree, function_of
 from core.model.program import Slowdown
 from core.model.toggles import BASELINE, pressed
 from core.model.traced_cycles import PROGRAM, CycleCause
-from core.observe.report.comparison import ProfileSeries, common_stages, load_series, save_series
+from core.observe.report.comparison import ProfileSeries, common_rows, load_series, save_series
 from tests.support.command_line import said
-from tests.support.program import FETCH, INDICATORS, ORDERS, PROCESS, TREE, WMA, FakeProgram, candle_bot
+from tests.support.program import ANALYZE, FETCH, INDICATORS, ORDERS, PROCESS, TREE, WMA, FakeProgram, candle_bot
 
 HOSTILE = "<script>$x^2$</script>|[a](b)"
 
@@ -100,15 +100,14 @@ def test_compare_finds_a_rare_stage_that_became_slower(tmp_path, capsys, monkeyp
     code, text, _ = said(capsys, monkeypatch, "compare", str(tmp_path / "kept.json"), str(after), f"--json={values}")
     spans = json.loads(values.read_text(encoding="utf-8"))["spans"]
     assert code == 1
-    assert {each["name"] for each in spans if each["slowdown"]} == {PROCESS, WMA, "untimed"}
+    assert {each["name"] for each in spans if each["slowdown"]} == {PROCESS, ANALYZE, INDICATORS, WMA, "untimed"}
     assert next(each["ratio"] for each in spans if each["name"] == WMA) == pytest.approx(5.0, rel=0.05)
-    assert "mean own time per cycle" in text
+    assert "mean time per cycle" in text
 
 
-def test_a_stage_that_only_one_run_timed_counts_with_its_caller():
-    coarse = SpanTree(tuple(span for span in TREE.spans if span.name not in (WMA, ORDERS)))
+@pytest.mark.parametrize(("late", "others"), [(WMA, {"untimed"}), (ORDERS, set())])
+def test_a_stage_that_only_one_run_timed_is_not_compared_nor_the_untimed_time_that_held_it(late, others):
+    coarse = SpanTree(tuple(span for span in TREE.spans if span.name != late))
     before = ProfileSeries("a", BASELINE, {}, {}, (), np.ones((1, len(coarse) + 1)), tree=coarse)
-    after = replace(before, own_ms=np.ones((1, len(TREE) + 1)), tree=TREE)
-    _, after_ms, rows = common_stages(before, after)
-    assert set(rows) == {*coarse.names, "untimed"}
-    assert {name for name, ms in zip(rows, after_ms[0], strict=True) if ms == 2.0} == {INDICATORS, "untimed"}
+    after = replace(before, times_ms=np.ones((1, len(TREE) + 1)), tree=TREE)
+    assert set(common_rows(before, after)) == {*coarse.names, *others}
