@@ -120,13 +120,6 @@ class GetSession(ControlRequest):
     kind = Control.SESSION
 
 
-class GetTrace(ControlRequest, omit_defaults=False):
-    """Requests the timed intervals. Gateways accept this request too."""
-
-    kind = Control.TRACE
-    after_ns: int = 0
-
-
 class GetChart(ControlRequest):
     kind = Control.CHART
     instrument: str

@@ -13,7 +13,8 @@ from core.node.opinions import OpinionKind
 from core.node.plans.check import PlanCheck
 from core.node.trading_parts import TradingParts
 from core.strategy.trader import Trader
-from core.timing.cycle_trace import TraceBuffer, Work
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.events import EventKind
 from net.messages import Application, Channel
 
 MISSED_STEPS_MAX: Final = 2
@@ -21,7 +22,7 @@ MISSED_STEPS_MAX: Final = 2
 
 
 async def prepare_forever(
-    context: NodeContext, parts: TradingParts, trader: Trader, *, plans: PlanCheck, wire: FaultyWire, trace: TraceBuffer
+    context: NodeContext, parts: TradingParts, trader: Trader, *, plans: PlanCheck, wire: FaultyWire
 ) -> None:
     """Confirm each step's bars, and prepare to judge the step. The market must be live."""
     state = context.state
@@ -48,7 +49,7 @@ async def prepare_forever(
             start_ns = time.perf_counter_ns()
             prices.prepare(step)
             await plans.prepare(step, state.applied_index)
-            trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
+            FLIGHT_RECORDER.add(EventKind.JUDGING, start_ns, step=step)
 
 
 async def report_listings_forever(parts: TradingParts, listings: ListingWatch, wire: FaultyWire) -> None:

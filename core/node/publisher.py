@@ -11,7 +11,8 @@ from core.node.operators import LoopProfiler
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
 from core.timing.causes.chosen_cycles import ChosenCycles
-from core.timing.cycle_trace import CycleTrace, TraceBuffer
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.cycle_trace import CycleTrace
 from core.timing.order_latency import OrderLatency
 from core.timing.tracer import CycleTracer
 
@@ -22,7 +23,6 @@ class CyclePublisher:
 
     node: int
     tracer: CycleTracer
-    trace: TraceBuffer
     profiler: LoopProfiler
     boundary: ConditionBoundary
     fills: FillTimer
@@ -43,7 +43,7 @@ class CyclePublisher:
             step=record.step,
             own=self.tracer.last_own,
         )
-        self.trace.cycles.append(trace)
+        FLIGHT_RECORDER.log.cycles.append(trace)
         if self.profiler.slowed(record) or self.boundary.excludes(record):
             self.profiler.sampling.add(record, trace)
             self.fills.discard(record.step)

@@ -33,7 +33,7 @@ from net.messages import Application, Channel, GossipDelta, GossipDigest, Messag
 from net.transport.resting import RestingEndpoint
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
-_POLLED = frozenset({Control.TRACE, Control.CHART, Control.ORDER, Control.DENIED, Control.PROCESS})
+_POLLED = frozenset({Control.CHART, Control.ORDER, Control.DENIED, Control.PROCESS})
 """Requests that an open screen repeats. They change nothing, so they do not end a node's rest."""
 
 

@@ -26,8 +26,9 @@ from typing import Any
 from core.model.conditions import Condition
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
-from core.timing.cycle_trace import WORK_NAMES, CycleTrace, OrderInterval, Stage, Work
-from core.timing.otlp_backlog import PlacedInterval, TracedCycle
+from core.timing.cycle_trace import CycleTrace
+from core.timing.events import WORK_NAMES, Event, EventKind
+from core.timing.otlp_backlog import TracedCycle
 from net.extras import install_command
 
 SERVICE = "tradetui"
@@ -52,21 +53,21 @@ class SpanKind(IntEnum):
 
 _CLIENTS = {"quic_coordination", "order_placement"}
 """The leader's spans that send a request to another process and wait for the response."""
-_WORK_KINDS = {Work.JUDGING: SpanKind.SERVER, Work.CONSENSUS: SpanKind.CONSUMER}
+_WORK_KINDS = {EventKind.JUDGING: SpanKind.SERVER, EventKind.CONSENSUS: SpanKind.CONSUMER}
 """Span kind of each kind of work: judging responds to a request, while consensus messages are one-way."""
 _CALLS = {
-    # stage: (process, span kind, called service, called method)
-    Stage.PREPARE: (GATEWAY, SpanKind.CONSUMER, "gateway", "prepare"),
-    Stage.EXECUTE: (GATEWAY, SpanKind.SERVER, "gateway", "execute"),
-    Stage.PLACE: (GATEWAY, SpanKind.CLIENT, "venue", "order.place"),
-    Stage.MATCH: (VENUE, SpanKind.SERVER, "venue", "order.place"),
+    # event: (process, span kind, called service, called method)
+    EventKind.PREPARE: (GATEWAY, SpanKind.CONSUMER, "gateway", "prepare"),
+    EventKind.EXECUTE: (GATEWAY, SpanKind.SERVER, "gateway", "execute"),
+    EventKind.PLACE: (GATEWAY, SpanKind.CLIENT, "venue", "order.place"),
+    EventKind.MATCH: (VENUE, SpanKind.SERVER, "venue", "order.place"),
 }
 _WAITED_IN = {
-    Stage.PREPARE: ("quic_consensus", "quic_coordination"),
-    Stage.EXECUTE: ("order_placement", "order_execution"),
-    Stage.PLACE: ("order_placement", "order_execution"),
+    EventKind.PREPARE: ("quic_consensus", "quic_coordination"),
+    EventKind.EXECUTE: ("order_placement", "order_execution"),
+    EventKind.PLACE: ("order_placement", "order_execution"),
 }
-"""For each stage, the leader's spans that can be its parent. The first one listed that has begun is used."""
+"""The leader's spans that can be the parent of the gateway's work. The first one listed that has begun is used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,11 +113,11 @@ def _span_id(trace: bytes, *parts: object) -> bytes:
     return hashlib.sha256(trace + repr(parts).encode()).digest()[:8]
 
 
-def _order_id(trace: bytes, stage: Stage, interval: OrderInterval) -> bytes:
+def _order_id(trace: bytes, kind: EventKind, work: Event) -> bytes:
     """Return an order's span id, derived from the client order id that both gateway and venue know."""
-    if stage in (Stage.PLACE, Stage.MATCH):
-        return _span_id(trace, stage.name, interval.orders[0])
-    return _span_id(trace, stage.name, interval.start_ns)
+    if kind in (EventKind.PLACE, EventKind.MATCH):
+        return _span_id(trace, kind.name, work.orders[0])
+    return _span_id(trace, kind.name, work.start_ns)
 
 
 def trace_request(session: str, cycles: Sequence[TracedCycle]) -> bytes:
@@ -138,9 +139,22 @@ def trace_request(session: str, cycles: Sequence[TracedCycle]) -> bytes:
 def _spans(identity: bytes, cycle: TracedCycle) -> Iterator[SpanValues]:
     if cycle.is_new:
         yield from _leader_spans(identity, cycle)
-    yield from _peer_spans(identity, cycle)
-    for placed in cycle.orders:
-        yield _order_span(identity, cycle, placed)
+    coordination = [place for place, (span, _, _) in enumerate(cycle.trace.intervals) if span == _COORDINATION]
+    parent = _span_id(identity, coordination[0] if coordination else ROOT)
+    for work in cycle.work:
+        if work.node is None:
+            yield _order_span(identity, cycle, work)
+        else:
+            yield SpanValues(
+                process=work.node,
+                trace=identity,
+                id=_span_id(identity, work.node, work.kind.name, work.start_ns),
+                parent=parent,
+                name=WORK_NAMES[work.kind],
+                kind=_WORK_KINDS[work.kind],
+                times=(work.start_ns + cycle.offset_ns, work.end_ns + cycle.offset_ns),
+                attributes={"tradetui.step": work.step} if work.step >= 0 else {},
+            )
 
 
 def _leader_spans(identity: bytes, cycle: TracedCycle) -> Iterator[SpanValues]:
@@ -193,33 +207,16 @@ def _parent(places: dict[str, list[tuple[int, int, int]]], span: int, start_ns: 
     return None
 
 
-def _peer_spans(identity: bytes, cycle: TracedCycle) -> Iterator[SpanValues]:
-    coordination = [place for place, (span, _, _) in enumerate(cycle.trace.intervals) if span == _COORDINATION]
-    parent = _span_id(identity, coordination[0]) if coordination else _span_id(identity, ROOT)
-    for work in cycle.work:
-        yield SpanValues(
-            work.node,
-            identity,
-            _span_id(identity, work.node, int(work.work), work.start_ns),
-            parent,
-            WORK_NAMES[work.work],
-            _WORK_KINDS[work.work],
-            (work.start_ns + cycle.offset_ns, work.end_ns + cycle.offset_ns),
-            {"tradetui.step": work.step} if work.step >= 0 else {},
-        )
-
-
-def _order_span(identity: bytes, cycle: TracedCycle, placed: PlacedInterval) -> SpanValues:
+def _order_span(identity: bytes, cycle: TracedCycle, each: Event) -> SpanValues:
     """Return the span of a gateway's or venue's work on the cycle's orders. It may end after the cycle."""
-    each = placed.interval
-    process, kind, service, method = _CALLS[each.stage]
+    process, kind, service, method = _CALLS[each.kind]
     if kind is SpanKind.CONSUMER:
         attributes: dict[str, str | int] = {"messaging.operation.type": "process", "messaging.operation.name": method}
     else:
         # The conventions put the service into `rpc.method`, but readers may still look for `rpc.service`.
         attributes = {"rpc.system.name": SERVICE, "rpc.service": service, "rpc.method": f"{service}/{method}"}
     attributes["tradetui.step"] = cycle.trace.step
-    if each.stage is Stage.EXECUTE:
+    if each.kind is EventKind.EXECUTE:
         attributes["tradetui.orders"] = len(each.orders)
     elif each.orders:
         attributes["tradetui.client_order_id"] = each.orders[0]
@@ -228,8 +225,8 @@ def _order_span(identity: bytes, cycle: TracedCycle, placed: PlacedInterval) -> 
     return SpanValues(
         process,
         identity,
-        _order_id(identity, each.stage, each),
-        _order_parent(identity, cycle.trace, placed),
+        _order_id(identity, each.kind, each),
+        _order_parent(identity, cycle, each),
         f"{service}/{method}",
         kind,
         (each.start_ns + cycle.offset_ns, each.end_ns + cycle.offset_ns),
@@ -238,16 +235,15 @@ def _order_span(identity: bytes, cycle: TracedCycle, placed: PlacedInterval) -> 
     )
 
 
-def _order_parent(identity: bytes, trace: CycleTrace, placed: PlacedInterval) -> bytes:
-    each = placed.interval
-    if each.stage is Stage.MATCH:
-        return _order_id(identity, Stage.PLACE, each)
-    if placed.release is not None:
-        return _order_id(identity, Stage.EXECUTE, placed.release)
-    for name in _WAITED_IN[each.stage]:
+def _order_parent(identity: bytes, cycle: TracedCycle, each: Event) -> bytes:
+    if each.kind is EventKind.MATCH:
+        return _order_id(identity, EventKind.PLACE, each)
+    if each.kind is EventKind.PLACE and each.orders[0] in cycle.releases:
+        return _order_id(identity, EventKind.EXECUTE, cycle.releases[each.orders[0]])
+    for name in _WAITED_IN[each.kind]:
         begun = [
             (start_ns, place)
-            for place, (span, start_ns, _) in enumerate(trace.intervals)
+            for place, (span, start_ns, _) in enumerate(cycle.trace.intervals)
             if span == INDEX[name] and start_ns <= each.start_ns
         ]
         if begun:

@@ -3,7 +3,7 @@
 A cycle ends before its orders do, so its trace is sent in parts: first the leader's spans with everything known so far,
 then late spans separately.
 
-An interval is matched to its cycle by the market step of its proposals or decisions, or at the venue by the client
+Work is matched to its cycle by the market step of its proposals or decisions, or at the venue by the client
 order id. Consensus messages name no step, so their handling is assigned to the cycle during which it ran.
 """
 
@@ -11,35 +11,25 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from core.model.records import CycleRecord
-from core.timing.cycle_trace import CycleTrace, OrderInterval, Stage, SwarmTrace, Work, WorkInterval
+from core.timing.cycle_trace import CycleTrace, SwarmTrace
+from core.timing.events import Event, EventKind
 
 CYCLES_KNOWN: Final = 512
 """Number of recent cycles for which late spans are still accepted."""
 UNSENT_MAX: Final = 40
 """Maximum number of cycles kept while the collector is unreachable. Older ones are dropped."""
-ROWS_WAITING_MAX: Final = 16_384
+ROWS_WAITING_MAX: Final = 32_768
 NAMES_KNOWN: Final = 16_384
 LATE_NS: Final = 2_000_000_000
-"""How long a venue's interval waits for the gateway's interval of the same order, which supplies the step."""
+"""How long work without a step waits for its cycle, or for the gateway's work on the same order."""
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
-
-
-@dataclass(frozen=True, slots=True)
-class PlacedInterval:
-    """A time interval that the gateway or the venue spent on an order, with its parent in the trace.
-
-    The parent, `release`, is the gateway's EXECUTE interval; None if it is not known.
-    """
-
-    interval: OrderInterval
-    release: OrderInterval | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +38,10 @@ class TracedCycle:
 
     trace: CycleTrace
     record: CycleRecord
-    work: tuple[WorkInterval, ...] = ()
-    orders: tuple[PlacedInterval, ...] = ()
-    is_new: bool = True
+    work: tuple[Event, ...]
+    releases: Mapping[str, Event]
+    """By client order id, the gateway's EXECUTE that sent the order, if it is known."""
+    is_new: bool
     """Whether the leader's spans of this cycle have yet to be sent."""
 
     @property
@@ -69,27 +60,25 @@ class TraceBacklog:
         self._unrecorded: dict[int, CycleTrace] = {}
         self._cycles: dict[int, tuple[CycleTrace, CycleRecord]] = {}
         self._sent: set[int] = set()
-        self._work: list[WorkInterval] = []
-        self._orders: list[OrderInterval] = []
-        self._releases: dict[str, OrderInterval] = {}
+        self._work: list[Event] = []
+        self._releases: dict[str, Event] = {}
         self._step_of: dict[str, int] = {}
-        self._left: tuple[list[WorkInterval], list[OrderInterval]] = ([], [])
+        self._left: list[Event] = []
         self._offered: list[int] = []
 
     def hear(self, trace: SwarmTrace, records: Sequence[CycleRecord]) -> None:
-        """Add the intervals reported since the last call, and the cycle records received so far."""
+        """Add the trace reported since the last call, and the cycle records received so far."""
         self._unrecorded |= {cycle.cycle: cycle for cycle in trace.cycles}
         for record in records:
             cycle = self._unrecorded.pop(record.cycle, None)
             if cycle is not None:
                 self._cycles[record.cycle] = (cycle, record)
         self._work = [*self._work, *trace.work][-ROWS_WAITING_MAX:]
-        self._orders = [*self._orders, *trace.orders][-ROWS_WAITING_MAX:]
-        for each in trace.orders:
+        for each in trace.work:
             if each.step < 0:
                 continue
             self._step_of |= dict.fromkeys(each.orders, each.step)
-            if each.stage is Stage.EXECUTE:
+            if each.kind is EventKind.EXECUTE:
                 for name in each.orders:
                     # Keep the first: a later EXECUTE, after a takeover, does not send the order again.
                     self._releases.setdefault(name, each)
@@ -103,56 +92,35 @@ class TraceBacklog:
 
     def ready(self) -> list[TracedCycle]:
         """Return the unsent cycles, and the late spans of cycles already sent, oldest first."""
-        work_of, work_left = self._assign_work()
-        orders_of, orders_left = self._assign_orders()
-        self._left = (work_left, orders_left)
-        wanted = (self._cycles.keys() - self._sent) | work_of.keys() | orders_of.keys()
-        self._offered = sorted(wanted)
+        work_of, self._left = self._assign_work()
+        self._offered = sorted((self._cycles.keys() - self._sent) | work_of.keys())
         return [
-            TracedCycle(*self._cycles[n], tuple(work_of[n]), tuple(orders_of[n]), n not in self._sent)
-            for n in self._offered
+            TracedCycle(*self._cycles[n], tuple(work_of[n]), self._releases, n not in self._sent) for n in self._offered
         ]
 
     def sent(self) -> None:
         """Record that the collector accepted the last result of `ready`."""
-        self._work, self._orders = self._left
+        self._work = self._left
         self._sent.update(self._offered)
 
-    def _newest_start_ns(self) -> int:
-        return max((trace.start_ns for trace, _ in self._cycles.values()), default=0)
-
-    def _assign_work(self) -> tuple[dict[int, list[WorkInterval]], list[WorkInterval]]:
-        found: dict[int, list[WorkInterval]] = defaultdict(list)
-        left: list[WorkInterval] = []
-        newest_ns = self._newest_start_ns()
+    def _assign_work(self) -> tuple[dict[int, list[Event]], list[Event]]:
+        """Return each cycle's work by others than its leader, and the work whose cycle may still be reported."""
+        found: dict[int, list[Event]] = defaultdict(list)
+        left: list[Event] = []
         by_step = {trace.step: trace for trace, _ in self._cycles.values() if trace.step >= 0}
         by_start = sorted((trace for trace, _ in self._cycles.values()), key=lambda trace: trace.start_ns)
-        starts = [trace.start_ns for trace in by_start]
+        starts_ns = [trace.start_ns for trace in by_start]
+        newest_ns = max(starts_ns, default=0)
+        newest_step = max(by_step, default=-1)
         for each in self._work:
-            if each.work is Work.JUDGING and each.step >= 0:
-                cycle = by_step.get(each.step)
-            else:
-                place = bisect_right(starts, each.start_ns) - 1
-                cycle = by_start[place] if place >= 0 and each.end_ns <= by_start[place].end_ns else None
+            step = self._step_of.get(each.orders[0], -1) if each.step < 0 and each.orders else each.step
+            cycle = by_step.get(step)
+            if each.kind is EventKind.CONSENSUS:
+                index = bisect_right(starts_ns, each.start_ns) - 1
+                cycle = by_start[index] if index >= 0 and each.end_ns <= by_start[index].end_ns else None
             if cycle is not None:
                 if each.node != cycle.leader:
                     found[cycle.cycle].append(each)
-            elif each.end_ns >= newest_ns:
-                left.append(each)
-        return found, left
-
-    def _assign_orders(self) -> tuple[dict[int, list[PlacedInterval]], list[OrderInterval]]:
-        found: dict[int, list[PlacedInterval]] = defaultdict(list)
-        left: list[OrderInterval] = []
-        newest_ns = self._newest_start_ns()
-        by_step = {trace.step: number for number, (trace, _) in self._cycles.items() if trace.step >= 0}
-        newest_step = max(by_step, default=-1)
-        for each in self._orders:
-            name = each.orders[0] if each.orders else ""
-            step = each.step if each.step >= 0 else self._step_of.get(name, -1)
-            if step in by_step:
-                release = self._releases.get(name) if each.stage is Stage.PLACE else None
-                found[by_step[step]].append(PlacedInterval(each, release))
             elif step > newest_step or (step < 0 and each.end_ns >= newest_ns - LATE_NS):
                 left.append(each)
         return found, left

@@ -41,7 +41,7 @@ from core.model.state.signed_changes import (
 from core.model.text.plain_text import plain
 from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
 from core.observe.client.gateways import confirms, reply_text
-from core.observe.client.link import FOLLOW_INTERVAL_S, TRACE_TIMEOUT_S, LinkOptions, SwarmLink
+from core.observe.client.link import FOLLOW_INTERVAL_S, LinkOptions, SwarmLink
 from core.observe.client.place import RemotePlace
 from core.observe.client.profile.gathered import summary_of
 from core.observe.client.profile.gathering import gather
@@ -75,6 +75,9 @@ COMMIT_S = 20.0
 CLAIM_TIMEOUT_S = 5.0
 
 DATES_TIMEOUT_S = 1.0
+
+TRACE_AHEAD_S = 5.0
+"""An export fetches its trace this long before a cycle is due, so that a slow member cannot make it miss that cycle."""
 
 PRESS_AGAIN_S = 10.0
 """How long a command is retried. Toggles apply at a cycle boundary, and a cycle with plain Python DTW takes seconds."""
@@ -211,7 +214,7 @@ class SwarmClient(SwarmLink):
         """
         if not self.read_only:  # The trace would lack the cycles of a leader that is out of reach for a moment.
             await wait_until(lambda: self.snapshot().leader is not None, PRESS_AGAIN_S)
-            await until_cycle_is_near(self._news, ahead_s=TRACE_TIMEOUT_S + 2)
+            await until_cycle_is_near(self._news, ahead_s=TRACE_AHEAD_S)
         before = self.snapshot()
         files = {TRACE_FILE: (await asyncio.to_thread(chrome_trace, await self.trace())).encode()}
         if not self.read_only:

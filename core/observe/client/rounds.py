@@ -13,8 +13,8 @@ from core.model.messages import Control
 from core.observe.client.pushes import SwarmNews
 from core.observe.client.questions import Questions
 from core.session.store import GATEWAY_ID
-from core.timing.causes.clocks import DRIFT, MemberClock
-from core.timing.rounds.assembly import ClockOffset, assemble
+from core.timing.clocks import MemberClocks, offset_from
+from core.timing.rounds.assembly import assemble
 from core.timing.rounds.evidence import (
     BatchId,
     Header,
@@ -45,10 +45,10 @@ def _newer(found: Round | None, known: Round | None, responding: Container[int])
 class RoundReader:
     """Sends nothing except during `read`."""
 
-    def __init__(self, news: SwarmNews, questions: Questions) -> None:
+    def __init__(self, news: SwarmNews, questions: Questions, clocks: MemberClocks) -> None:
         self._news = news
         self._questions = questions
-        self._clocks: dict[int, MemberClock] = {}
+        self._clocks = clocks
         self._absent: dict[int, LaneState] = {}
         """The nodes that have failed to respond during the current `read`, which does not wait for them again."""
         self._settled: dict[SampleId, Round] = {}
@@ -119,21 +119,12 @@ class RoundReader:
             records[node] = LaneState.NO_RECORD if response.sample is None else response.sample
         if not isinstance(records.get(header.id.leader), RoundSample):
             return None
+        offsets = {node: offset_from(self._clocks, node, header.id.leader, header.at_ns) for node in responses}
         try:
-            return assemble(header, records, {node: self._offset(node, header) for node in responses})
+            return assemble(header, records, offsets)
         except (LookupError, ValueError):
             self._absent[header.id.leader] = LaneState.UNKNOWN
             return None
-
-    def _offset(self, node: int, header: Header) -> ClockOffset:
-        """Estimate a node's offset from the leader's clock at the time of a round."""
-        own = self._clocks[node]
-        leaders = self._clocks[header.id.leader]
-        if node == header.id.leader or not (own.error_ns or leaders.error_ns):
-            return ClockOffset(0, 0)
-        round_ns = self._started_ns(header)
-        error_ns = sum(each.error_ns + int(DRIFT * abs(each.at_ns - round_ns)) for each in (own, leaders))
-        return ClockOffset(own.ahead_ns - leaders.ahead_ns, error_ns)
 
     async def _ask_all(self, sample: SampleId | None) -> dict[int, RoundsResponse]:
         nodes = sorted(peer for peer in self._news.connected if peer < GATEWAY_ID and peer not in self._absent)
@@ -154,6 +145,5 @@ class RoundReader:
         except (KeyError, TypeError, ValueError, msgspec.MsgspecError):
             self._absent[node] = LaneState.UNKNOWN
             return None
-        clock = MemberClock.measured(sent_ns, response.now_ns, received_ns)
-        self._clocks[node] = self._clocks.get(node, clock).better(clock)
+        self._clocks.measure(node, sent_ns, response.now_ns, received_ns)
         return response

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import struct
 import time
 from collections.abc import Container, Sequence
 from typing import Final
@@ -16,8 +15,7 @@ from core.model.records import EventRow, Severity
 from core.model.traced_cycles import TracedCycle, worth_keeping
 from core.observe.client.evidence import MemberEvidence
 from core.observe.client.pushes import SwarmNews
-from core.timing.causes.clocks import on_leaders_clock
-from core.timing.causes.critical_path import CriticalPath
+from core.timing.causes.critical_path import CriticalPath, on_leaders_clock
 from core.timing.causes.evidence import ChosenCycle, Excerpt
 from core.timing.causes.flight_recorder import WINDOWS_MAX
 from core.timing.causes.verdict import Explainer
@@ -27,7 +25,7 @@ FINISH_S: Final = 1.0
 ROUNDS_MAX: Final = 20
 _EXCERPT: Final = msgspec.msgpack.Decoder(Excerpt)
 _CHOSEN: Final = msgspec.msgpack.Decoder(ChosenCycle)
-_MALFORMED: Final = (ValueError, LookupError, TypeError, struct.error, msgspec.MsgspecError)
+_MALFORMED: Final = (ValueError, LookupError, TypeError, msgspec.MsgspecError)
 
 
 class SwarmTracer:

@@ -9,7 +9,6 @@ from typing import Protocol
 from core.model.program import ProgramStatus
 from core.model.records import CycleRecord, EventRow, SwarmSnapshot, VenueState
 from core.model.toggles import BASELINE, Toggles
-from core.timing.cycle_trace import SwarmTrace
 
 
 class CycleSource(Protocol):
@@ -44,9 +43,6 @@ class CycleSource(Protocol):
 
     async def set_toggles(self, toggles: Toggles) -> str:
         """Request exactly these toggles from the next cycle on, and return the outcome in a sentence."""
-
-    async def trace(self) -> SwarmTrace:
-        """Return the timelines of the latest cycles, oldest first. For a program, its slowest cycle is prepended."""
 
     async def export_profile(self, directory: Path, seconds: float) -> Path:
         """Sample the loop for `seconds`, write a new folder below `directory`, and return that folder."""

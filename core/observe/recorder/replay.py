@@ -21,7 +21,6 @@ from core.observe.client.signals.reader import SignalReader
 from core.observe.recorder.idle_states import repeat_ns
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.signals_table import RecordedArchive
-from core.timing.cycle_trace import SwarmTrace
 from core.timing.rounds.model import MeasuredRounds
 
 READ_AGAIN_S = 0.1
@@ -138,11 +137,6 @@ class Replay:
         raise ValueError(NOTHING_CHANGES)
 
     take_control = give_up_control = change_trading = set_toggles = kill_node = set_fault = set_condition = _refuse
-
-    async def trace(self) -> SwarmTrace:
-        raise ValueError(
-            "cannot show a cycle's timeline in a replay: a recording keeps each span's duration, but not its start time"
-        )
 
     async def rounds(self) -> MeasuredRounds:
         """Return the last rounds of voting that were recorded. Raises ValueError if they are damaged."""

@@ -13,7 +13,6 @@ from core.orders.gateway.guard import OrderGuard
 from core.orders.gateway.in_force import GatewayMembers
 from core.orders.gateway.live_quotes import LiveQuotes
 from core.orders.gateway.monitors import MonitorFeed
-from core.orders.gateway.order_trace import OrderTrace
 from core.orders.gateway.reconciliation.inherited_trades import BooksStart
 from core.orders.gateway.rules.paper import PaperRules
 from net.messages import Application
@@ -80,7 +79,6 @@ class GatewayContext:
     swarm: SwarmLink
     guard: OrderGuard
     feed: MonitorFeed
-    trace: OrderTrace
     deadlines: Deadlines
     quotes: LiveQuotes | None
     paper_rules: PaperRules | None

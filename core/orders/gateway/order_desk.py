@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from core.exchanges.connectors.connector import Answer, NoAnswer, VenueUpdate
+from core.exchanges.connectors.connector import Answer, NoAnswer, Refusal, VenueUpdate
 from core.model.order_times import Acknowledgement
 from core.model.orders import STOP_PREFIX, ExecutionReport, Order, OrderRequest
 from core.model.orders.ends import UNBOOKED_TRADE, Cause, cause_of
@@ -27,7 +27,6 @@ from core.orders.gateway.gateway import OrderGateway
 from core.orders.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
 from core.orders.gateway.live_quotes import LiveQuotes
 from core.orders.gateway.monitors import MonitorFeed
-from core.orders.gateway.order_trace import OrderTrace
 from core.orders.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
 from core.orders.gateway.release import Authority, GatewayError, TradingHalted
 from core.orders.gateway.rules.paper import PaperRules
@@ -38,7 +37,8 @@ from core.orders.gateway.sending.cancel_first import (
     sales_awaiting_price,
 )
 from core.orders.gateway.sending.end_times import EndTimes
-from core.timing.cycle_trace import Stage
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.events import EventKind
 from net.messages import Application, Committed, CommittedEntries
 from net.wire.codec import decode
 
@@ -76,7 +76,6 @@ class OrderDesk:
         feed: MonitorFeed,
         wire: Wire,
         replays: bool,
-        trace: OrderTrace,
         quotes: LiveQuotes | None,
         reports: Callable[[int], Application],
         paper_rules: PaperRules | None,
@@ -96,7 +95,6 @@ class OrderDesk:
         self._feed = feed
         self._wire = wire
         self._replays = replays
-        self._trace = trace
         self._asked_by: OrderedDict[str, frozenset[int]] = OrderedDict()
         """The nodes that requested each order. All get its outcome, as the latest request may be a former leader's."""
         self._held: deque[tuple[int, Execute, int, asyncio.TimerHandle]] = deque()
@@ -126,7 +124,7 @@ class OrderDesk:
             requests = self._guard.requests(request.epoch, request.index, request.payload)
             self._gateway.prepare(requests, sender)
             if requests:
-                self._trace.add(Stage.PREPARE, start_ns, requests[0].step)
+                FLIGHT_RECORDER.add(EventKind.PREPARE, start_ns, step=requests[0].step)
         except TradingHalted:
             pass  # The halt is already shown, and it refuses these orders too if they are committed.
         except Exception as error:
@@ -141,7 +139,7 @@ class OrderDesk:
             request = Execute.from_values(values)
         except Exception as error:
             self._refuse(sender, ids_in(values), error)
-            self._trace.refused(start_ns, step, error, _said(error))
+            _record_refusal(start_ns, step, error)
         else:
             self._execute(sender, request, step, start_ns)
 
@@ -160,7 +158,7 @@ class OrderDesk:
             return
         except Exception as error:
             self._refuse(sender, names, error)
-            self._trace.refused(start_ns, step, error, _said(error))
+            _record_refusal(start_ns, step, error)
             return
         if since < 0 or not self._due.keys().isdisjoint(names):
             self._wire.send(sender, Journaled(names).message())
@@ -169,7 +167,7 @@ class OrderDesk:
             response = _Response(sender, names, since, set(names).difference(self._closed(names)))
             self._due.update(dict.fromkeys(names, response))
             self._respond_after(RESPONSE_WAIT_S if response.open_names else 0.0, response)
-        self._trace.add(Stage.EXECUTE, start_ns, step, names)
+        FLIGHT_RECORDER.add(EventKind.EXECUTE, start_ns, step=step, orders=tuple(names))
 
     def _tell_states(self, node: int, names: list[str], closed: list[str]) -> None:
         if closed:
@@ -378,7 +376,7 @@ class OrderDesk:
 
     def answered(self, request: OrderRequest, sent_ns: int, answer: Answer) -> None:
         """Trace the venue's response to an order, and report the times of a live step's first acknowledgement."""
-        self._trace.answered(request, sent_ns, answer)
+        _record_round_trip(request, sent_ns, answer)
         trip_ms = (time.perf_counter_ns() - sent_ns) / 1e6
         if not isinstance(answer, NoAnswer):
             self._track_round_trip(trip_ms)
@@ -484,6 +482,22 @@ def ids_in(values: object) -> list[str]:
     """Extract the order ids from a possibly malformed `Execute` message; return an empty list if it has none."""
     ids = values.get("ids") if isinstance(values, dict) else None
     return list(map(str, ids)) if isinstance(ids, list) else []
+
+
+def _record_refusal(start_ns: int, step: int, error: Exception) -> None:
+    FLIGHT_RECORDER.add(EventKind.EXECUTE, start_ns, step=step, error_type=type(error).__name__, problem=_said(error))
+
+
+def _record_round_trip(request: OrderRequest, sent_ns: int, answer: Answer) -> None:
+    error_type = problem = ""
+    if isinstance(answer, Refusal):
+        error_type, problem = str(answer.code), answer.message
+    elif isinstance(answer, NoAnswer):
+        error_type, problem = "link_lost" if answer.link_lost else "no_answer", answer.reason
+    orders = (request.client_order_id,)
+    FLIGHT_RECORDER.add(
+        EventKind.PLACE, sent_ns, step=request.step, orders=orders, error_type=error_type, problem=problem
+    )
 
 
 def _said(error: Exception) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import time
 from pathlib import Path
 
 from core.model.market.spec import MarketSpec
@@ -14,8 +15,8 @@ from core.model.state.order_messages import Wire
 from core.orders.gateway.journal import read_reports
 from core.orders.gateway.ledger import OrderLedger
 from core.orders.gateway.monitors import MonitorAnswers
-from core.orders.gateway.order_trace import OrderTrace
-from core.timing.cycle_trace import Stage, clock_now
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.events import EventKind
 from net.messages import Application
 
 
@@ -24,18 +25,10 @@ class OrderHistories(MonitorAnswers):
 
     refusal = "no history"
 
-    def __init__(
-        self,
-        wire: Wire,
-        spec: MarketSpec,
-        ledger: OrderLedger,
-        trace: OrderTrace,
-        journal_file: Path,
-    ) -> None:
+    def __init__(self, wire: Wire, spec: MarketSpec, ledger: OrderLedger, journal_file: Path) -> None:
         super().__init__(wire)
         self._spec = spec
         self._ledger = ledger
-        self._trace = trace
         self._journal_file = journal_file
 
     async def _reply(self, message: Application) -> dict[str, object]:
@@ -48,10 +41,11 @@ class OrderHistories(MonitorAnswers):
         except sqlite3.Error as error:
             raise ValueError(f"the gateway's order journal cannot be read: {error}") from error
         request = order.request
-        behind_ns = clock_now()["behind_unix_ns"]
-        times = {each.stage: (each.start_ns + behind_ns, each.end_ns + behind_ns) for each in self._trace.of(name)}
-        received_ns, _ = times.get(Stage.EXECUTE, (0, 0))
-        sent_ns, answered_ns = times.get(Stage.PLACE, (0, 0))
+        behind_ns = time.time_ns() - time.perf_counter_ns()
+        events = FLIGHT_RECORDER.log.of_order(name)
+        times = {each.kind: (each.start_ns + behind_ns, each.end_ns + behind_ns) for each in events}
+        received_ns, _ = times.get(EventKind.EXECUTE, (0, 0))
+        sent_ns, answered_ns = times.get(EventKind.PLACE, (0, 0))
         return OrderHistory(
             epoch=request.epoch,
             index=request.index,

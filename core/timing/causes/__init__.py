@@ -3,7 +3,7 @@
 Life of a slow cycle
 
 1. `core/timing/probe/agent/watch.py` gathers `evidence` in every process: counters, stack samples and pauses. In the
-   swarm, `flight_recorder` keeps it, with the messages that `net/transport/traced_endpoint.py` reports.
+   swarm, `flight_recorder` keeps it, with the process's events (`core/timing/event_log.py`).
 2. `selection` finds the cycle slow, on the leader or in a program's collector.
 3. `core/observe/client/slow_cycles.py` requests each member's evidence, so the analysis never runs in a trading
    process. A probe sends all of its evidence to `core/observe/program/slow_cycles.py`.

@@ -20,9 +20,11 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from core.model.traced_cycles import CycleCause, Segment
-from core.timing.causes.evidence import EVENT, VENUE_ID, EventKind, Excerpt, Interval
+from core.timing.causes.evidence import VENUE_ID, Excerpt, Interval
 from core.timing.causes.timeline import Label, Piece, ProcessTimelines
 from core.timing.causes.verdict import segments_of
+from core.timing.clocks import MemberClock, offset_from
+from core.timing.events import EventKind
 from core.timing.probe.agent.waits import Wait
 from core.timing.probe.agent.watch import NOTABLE_NS
 
@@ -45,7 +47,8 @@ class Receipt(NamedTuple):
     """When the process began to read. The message may have arrived during the read, until `handled_ns`."""
     handled_ns: int
     peer: int
-    key: int
+    key: int | tuple[str, ...]
+    """The message's checksum, or the id of the order that it is about."""
 
 
 class _Route(NamedTuple):
@@ -78,27 +81,28 @@ class ProcessRecord:
             intervals = [replace(i, start_ns=i.start_ns + shift_ns, end_ns=i.end_ns + shift_ns) for i in intervals]
         self.timelines = ProcessTimelines(readings, intervals)
         self.receipts: list[Receipt] = []
-        self.sends: dict[int, list[tuple[int, int]]] = defaultdict(list)
+        self.sends: dict[int | tuple[str, ...], list[tuple[int, int]]] = defaultdict(list)
         """By key, the start and end of each transmission of a message."""
         self.waits: list[tuple[int, int]] = []
         self.quorums: list[tuple[int, int]] = []
         """When each quorum was completed, and by which peer."""
-        for end, start, key, peer, kind in EVENT.iter_unpack(excerpt.events):
-            start_ns, end_ns = start + shift_ns, end + shift_ns
-            if kind == EventKind.SENT:
-                self.sends[key].append((start_ns, end_ns))
-            elif kind == EventKind.RECEIVED:
-                self.receipts.append(Receipt(start_ns, end_ns, peer, key))
-            elif kind == EventKind.REQUESTED:
-                self.sends[key].append((start_ns, start_ns))
-                self.receipts.append(Receipt(end_ns, end_ns, peer, key))
-            elif kind == EventKind.SERVED:
-                self.receipts.append(Receipt(start_ns, start_ns, client, key))
-                self.sends[key].append((end_ns, end_ns))
-            elif kind == EventKind.QUORUM:
-                self.quorums.append((end_ns, peer))
-            else:
-                self.waits.append((start_ns, end_ns))
+        for event in excerpt.events:
+            start_ns, end_ns = event.start_ns + shift_ns, event.end_ns + shift_ns
+            match event.kind:
+                case EventKind.SENT:
+                    self.sends[event.key].append((start_ns, end_ns))
+                case EventKind.RECEIVED:
+                    self.receipts.append(Receipt(start_ns, end_ns, event.peer, event.key))
+                case EventKind.PLACE:
+                    self.sends[event.orders].append((start_ns, start_ns))
+                    self.receipts.append(Receipt(end_ns, end_ns, VENUE_ID, event.orders))
+                case EventKind.MATCH:
+                    self.receipts.append(Receipt(start_ns, start_ns, client, event.orders))
+                    self.sends[event.orders].append((end_ns, end_ns))
+                case EventKind.QUORUM:
+                    self.quorums.append((end_ns, event.peer))
+                case EventKind.SUSPENDED:
+                    self.waits.append((start_ns, end_ns))
         self.receipts.sort(key=_TIME)
 
     def pieces(self, start_ns: int, end_ns: int) -> list[Piece]:
@@ -147,20 +151,35 @@ class ProcessRecord:
         return next((each.start_ns for each in idle if each.end_ns - each.start_ns > NOTABLE_NS), end_ns)
 
 
-def refined_shift_ns(leader: ProcessRecord, other: ProcessRecord, ids: tuple[int, int]) -> int:
-    """Return a correction to `other`'s clock that makes the fastest messages to and from the leader equally fast.
+def on_leaders_clock(
+    excerpts: Mapping[int, Excerpt],
+    *,
+    clocks: Mapping[int, MemberClock],
+    names: Mapping[int, str],
+    leader: int,
+    gateway: int,
+) -> dict[int, ProcessRecord]:
+    """Return the record of each process that has an excerpt of one cycle. The leader must be among them."""
+    leaders = excerpts[leader]
+    records = {leader: ProcessRecord(names[leader], leaders, 0)}
+    for member in sorted(excerpts.keys() - {leader, VENUE_ID}):
+        own = excerpts[member]
+        estimate = offset_from(clocks, member, leader, leaders.readings[0].time_ns)
+        narrowed = estimate.narrowed(_transits_ns(leaders, leader, own), _transits_ns(own, member, leaders))
+        # The error grows if a receipt was taken for that of an equal message.
+        offset = min(narrowed, estimate, key=attrgetter("error_ns"))
+        records[member] = ProcessRecord(names[member], own, -offset.ahead_ns)
+    if VENUE_ID in excerpts and gateway in records:  # The embedded venue runs on its gateway's machine.
+        records[VENUE_ID] = ProcessRecord(names[VENUE_ID], excerpts[VENUE_ID], records[gateway].shift_ns, gateway)
+    return records
 
-    `ids` are the peer ids of the leader and of the other process. The result is 0 without messages in both directions.
-    """
 
-    def fastest_ns(sender: ProcessRecord, sender_id: int, receiver: ProcessRecord) -> int | None:
-        own = [each for each in receiver.receipts if each.peer == sender_id]
-        return min(
-            (r.time_ns - sender.sends[r.key][0][0] for r in own if len(sender.sends.get(r.key, ())) == 1), default=None
-        )
-
-    there_ns, back_ns = fastest_ns(leader, ids[0], other), fastest_ns(other, ids[1], leader)
-    return 0 if there_ns is None or back_ns is None else (back_ns - there_ns) // 2
+def _transits_ns(sender: Excerpt, sender_id: int, receiver: Excerpt) -> Iterator[int]:
+    """Yield the time from each message's first sending until its receipt, each on its own process's clock."""
+    sent_ns = {each.key: each.start_ns for each in reversed(sender.events) if each.kind is EventKind.SENT}
+    for each in receiver.events:
+        if each.kind is EventKind.RECEIVED and each.peer == sender_id and each.key in sent_ns:
+            yield each.end_ns - sent_ns[each.key]
 
 
 def _timers_ns(path: Sequence[Segment]) -> int:

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-import struct
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
-from enum import IntEnum
 from typing import Annotated, Final, TypeVar
 
 import msgspec
 
 from core.model.traced_cycles import StageCall
 from core.timing.causes.selection import Choice
+from core.timing.events import Bounded, Event
 from core.timing.probe.agent.waits import TASKS_MAX, Wait
 from core.timing.probe.agent.watch import Pause
 
 SAMPLES_AFTER: Final = 3
 """Number of rows kept beyond a window, because a thread that holds the interpreter lock is sampled only afterwards."""
 
-Bounded = Annotated[int, msgspec.Meta(ge=-1, le=1 << 62)]
 Row = TypeVar("Row")
 
 
@@ -88,26 +86,14 @@ def around(
     return rows[first : last + 1 + SAMPLES_AFTER]
 
 
-# The swarm's processes also record their messages.
+# The swarm's processes also record their events.
 
 VENUE_ID: Final = -1
-"""The peer id of the venue in a gateway's events."""
-EVENT: Final = struct.Struct("<qqIhh")
-"""A packed event: end and start in ns, the message's key, the peer's id, and its `EventKind`."""
-
-
-class EventKind(IntEnum):
-    SENT = 0
-    RECEIVED = 1
-    """A peer's first message in one read from the socket, which began at the start."""
-    REQUESTED = 2
-    """The gateway sent an order to the venue at the start, and received the response at the end."""
-    SERVED = 3
-    """The venue received an order at the start, and was ready to respond at the end."""
-    SUSPENDED = 4
-    """The leader's task was waiting for a future."""
-    QUORUM = 5
-    """The peer's opinion or vote has completed a quorum on the leader."""
+"""The venue's id among the swarm's processes."""
+NO_CYCLE: Final = -1
+Window = tuple[int, int, int]
+"""A cycle's number, a start and an end. A process responds with the `Excerpt` of that time, or for `NO_CYCLE` with its
+`SwarmTrace`."""
 
 
 class Excerpt(msgspec.Struct, frozen=True):
@@ -117,8 +103,8 @@ class Excerpt(msgspec.Struct, frozen=True):
     """The id of the event loop's thread."""
     readings: list[Reading]
     intervals: list[Interval]
-    events: bytes
-    """Rows of `EVENT`, ordered by end."""
+    events: list[Event]
+    """The events of `PATH_KINDS`, ordered by end."""
     has_schedstat: bool = True
     has_syscall: bool = True
     """Whether the process can use these two files of /proc."""

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from core.model.proposals import Veto, veto_quorum
+from core.timing.clocks import ClockOffset
 from core.timing.rounds.causal_chain import CausalChain, deciding_refusal
 from core.timing.rounds.evidence import CommitRow, ElectionId, Header, LeaderRow, RoundSample, WorkRow
 from core.timing.rounds.model import Lane, LaneState, MessageKind, Quorum, Round, RoundMessage, RoundWork, WorkKind
@@ -19,13 +20,6 @@ MESSAGES_MAX: Final = 5_000
 _DISTANCE_NS_MAX: Final = 1 << 56
 """The plausible distance of an event from its round: two years. Sums of such times still fit into 64 bits."""
 _VETO_CODES: Final = frozenset(each.value for each in Veto if each is not Veto.NONE)
-
-
-class ClockOffset(NamedTuple):
-    """How far a node's clock is ahead of the leader's, give or take `error_ns`."""
-
-    ahead_ns: int
-    error_ns: int
 
 
 class _Outcome(NamedTuple):
@@ -88,7 +82,10 @@ class _Assembly:
         if self._refusal is not None:
             self._outcomes = {}  # An entry that Raft has committed meanwhile decides nothing.
         self._purposes = purposes_of(self._transfers)
-        self._offsets = {node: self._narrow(node, offsets[node]) for node in self._samples}
+        self._offsets = {
+            node: offsets[node].narrowed(self._transits_ns(self._leader, node), self._transits_ns(node, self._leader))
+            for node in self._samples
+        }
         starters = list(self._samples) if header.batch is None else [self._leader]
         self._origin_ns = min(
             end.row.at_ns - self._offsets[node].ahead_ns
@@ -112,22 +109,10 @@ class _Assembly:
         commit = outcome.row if outcome is not None and isinstance(outcome.row, CommitRow) else None
         return of_batch(transfers, self._leader, batch=header.batch, commit=commit)
 
-    def _narrow(self, node: int, estimate: ClockOffset) -> ClockOffset:
-        """Narrow a clock's offset to the range in which no message to or from the leader arrives before it is sent."""
-        if not estimate.error_ns:
-            return estimate
-        lowest_ns = estimate.ahead_ns - estimate.error_ns
-        highest_ns = estimate.ahead_ns + estimate.error_ns
+    def _transits_ns(self, sender: int, receiver: int) -> Iterator[int]:
         for each in self._transfers:
-            if each.sent is None or each.received is None:
-                continue
-            transit_ns = each.received.row.at_ns - each.sent.row.at_ns
-            if (each.sender, each.receiver) == (self._leader, node):
-                highest_ns = min(highest_ns, transit_ns)
-            elif (each.sender, each.receiver) == (node, self._leader):
-                lowest_ns = max(lowest_ns, -transit_ns)
-        # If the bounds contradict each other, as after a host's suspension, the error spans the contradiction.
-        return ClockOffset((lowest_ns + highest_ns) // 2, abs(highest_ns - lowest_ns) // 2 + 1)
+            if (each.sender, each.receiver) == (sender, receiver) and each.sent and each.received:
+                yield each.received.row.at_ns - each.sent.row.at_ns
 
     def _since_start_ns(self, node: int, at_ns: int) -> int:
         return at_ns - self._offsets[node].ahead_ns - self._origin_ns

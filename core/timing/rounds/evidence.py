@@ -8,7 +8,7 @@ import msgspec
 
 from core.model.conditions import Condition
 from core.model.toggles import Toggles
-from core.timing.causes.evidence import Bounded
+from core.timing.events import Bounded
 from core.timing.rounds.model import LatestVeto, MessageKind, WorkKind
 
 ROWS_MAX: Final = 16_384

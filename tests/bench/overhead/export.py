@@ -16,17 +16,15 @@ from collections.abc import AsyncIterator
 from aiohttp import web
 from rich.console import Console
 
-from core.exchanges.connectors.connector import Refusal
 from core.exchanges.local.order_times import OrderTimes
 from core.lab.bench.harness import Run
 from core.lab.bench.rows import ROUNDS_MIN, Figure, Row, Samples
 from core.lab.bench.swarm import cpu_by_process
-from core.model.orders import OrderRequest, TimeInForce
 from core.observe.client.client import SwarmClient
 from core.observe.client.otlp_export import export
-from core.orders.gateway.order_trace import OrderTrace
 from core.session.store import LOOPBACK, Session, SessionError
-from core.timing.cycle_trace import Stage
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.events import EventKind
 from core.timing.otlp import OtlpError, trace_request
 from tests.bench.overhead.blocks import cycles_from_now, switched
 
@@ -102,16 +100,14 @@ def cost_rows(on: Samples, off: Samples) -> list[Row]:
 
 def kept_order_ns(repeats: int = 20, orders: int = 100) -> float:
     """Return the median time in ns that the gateway and the venue together spend recording one order's timestamps."""
-    trace, times, costs = OrderTrace(), OrderTimes(), []
-    request = OrderRequest("tt-order", 0, 1, 1, 1, TimeInForce.IOC, step=0, epoch=1, index=1, position=0)
-    answer = Refusal(0, "")
+    times, costs = OrderTimes(), []
     for _ in range(repeats):
         began_ns = time.perf_counter_ns()
         for _ in range(orders):
-            trace.add(Stage.EXECUTE, time.perf_counter_ns(), 0, ("tt-order",))
-            trace.answered(request, time.perf_counter_ns(), answer)
+            for kind in (EventKind.EXECUTE, EventKind.PLACE):
+                FLIGHT_RECORDER.add(kind, time.perf_counter_ns(), step=0, orders=("tt-order",))
             times.request()
-            times.order(1, "tt-order")
+            times.order("tt-order")
             times.journalled()
         costs.append((time.perf_counter_ns() - began_ns) / orders)
     return statistics.median(costs)

@@ -66,7 +66,7 @@ def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
                 await client.kill_node(9)
             began = time.monotonic()
             trace = await client.trace()
-            while len({work.node for work in trace.work}) < 4:
+            while len({work.node for work in trace.work} - {None}) < 4:
                 assert time.monotonic() - began < 20, "every node says what it did, also the one that came back"
                 await swarm.cycles(5)
                 trace = await client.trace()

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 
 from core.timing.causes.critical_path import ProcessRecord
-from core.timing.causes.evidence import EVENT, EventKind, Excerpt, Interval, Reading
+from core.timing.causes.evidence import Excerpt, Interval, Reading
+from core.timing.events import Event, EventKind
 from core.timing.probe.agent.waits import Wait
 
 MS = 1_000_000
@@ -39,12 +40,15 @@ class Thread:
 
     def event(self, kind, key=0, peer=0, *, since_ms=None):
         start_ms = self.at_ms if since_ms is None else since_ms
-        later_ns = {EventKind.REQUESTED: 1, EventKind.SENT: 2, EventKind.RECEIVED: 3, EventKind.SUSPENDED: 4}.get(
+        later_ns = {EventKind.PLACE: 1, EventKind.SENT: 2, EventKind.RECEIVED: 3, EventKind.SUSPENDED: 4}.get(
             kind, 0
         )  # A reaction follows its cause.
-        self.events.append(EVENT.pack(self.at_ms * MS + later_ns, start_ms * MS, key, peer, kind))
+        about = {"orders": (str(key),)} if kind in (EventKind.PLACE, EventKind.MATCH) else {"key": key, "peer": peer}
+        self.events.append(Event(kind, start_ms * MS, self.at_ms * MS + later_ns, **about))
         return self
 
+    def excerpt(self):
+        return Excerpt(self.number, self.readings, self.intervals, self.events)
+
     def record(self, name, shift_ms=0, client=0):
-        excerpt = Excerpt(self.number, self.readings, self.intervals, b"".join(self.events))
-        return ProcessRecord(name, excerpt, shift_ms * MS, client)
+        return ProcessRecord(name, self.excerpt(), shift_ms * MS, client)

@@ -42,7 +42,6 @@ from core.model.trade_changes import ChangeCount
 from core.model.verification import Verification
 from core.observe.client.client import TradingAnswer
 from core.observe.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
-from core.timing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
 from core.timing.rounds.model import MeasuredRounds
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
@@ -419,23 +418,6 @@ class FakeClient:
         assert self.session is not None
         self.session.condition = condition
         return f"the condition is now {condition.description}"
-
-    async def trace(self) -> SwarmTrace:
-        """The last cycle with its spans one after another, and each peer judging for a while in the middle."""
-        assert self.session is not None
-        record = self.session.cycles[-1]
-        start = 1_000_000_000
-        end = start + int(record.wall_ms * 1e6)
-        intervals, at = [], start
-        for index in range(1, len(NAMES)):
-            length = int(record.exclusive_ms[index] * 1e6)
-            intervals.append((index, at, at + length))
-            at += length
-        middle = (start + end) // 2
-        work = tuple(
-            WorkInterval(node, kind, middle, middle + 2_000_000 * (1 + node)) for node in range(4) for kind in Work
-        )
-        return SwarmTrace((CycleTrace(record.cycle, record.leader, start, end, tuple(intervals)),), work)
 
     async def rounds(self) -> MeasuredRounds:
         snapshot = self.snapshot()

@@ -14,6 +14,8 @@ from typing import Any, TextIO
 
 from core.market.live.quiet_period import QUIET, QuietPeriod
 from core.session.hosts.health import HEALTH, Health
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.event_log import EventLog
 from net.known_signatures import KNOWN_SIGNATURES, KnownSignatures
 
 
@@ -30,6 +32,7 @@ class Globals:
     quiet_period: dict[str, Any] = field(default_factory=lambda: vars(QuietPeriod()))
     health: dict[str, Any] = field(default_factory=lambda: vars(Health()))
     known_signatures: dict[str, Any] = field(default_factory=lambda: vars(KnownSignatures()))
+    event_log: EventLog = field(default_factory=EventLog)
 
     @classmethod
     def current(cls) -> Globals:
@@ -43,6 +46,7 @@ class Globals:
             quiet_period=vars(QUIET),
             health=vars(HEALTH),
             known_signatures=vars(KNOWN_SIGNATURES),
+            event_log=FLIGHT_RECORDER.log,
         )
 
     def install(self) -> None:
@@ -55,6 +59,7 @@ class Globals:
         QUIET.__dict__ = self.quiet_period
         HEALTH.__dict__ = self.health
         KNOWN_SIGNATURES.__dict__ = self.known_signatures
+        FLIGHT_RECORDER.log = self.event_log
 
 
 class VirtualProcess:

@@ -270,7 +270,7 @@ class SpotApi:
         response = params.get("newOrderRespType", "ACK" if short or new.trigger_ticks else "FULL")
         if response not in _RESPONSES:
             raise rejects.illegal_parameter("newOrderRespType")
-        self.times.order(owner, new.client_order_id)
+        self.times.order(new.client_order_id)
         if self.limits is not None:
             self.limits.new_order(now_ms)
         order, duplicate = self.exchange.place(owner, new, now_ms)
@@ -425,9 +425,7 @@ class SpotApi:
     def _times(self, params: Params, owner: int, now_ms: int) -> Any:
         if "sample" in params:
             return self._sampling.respond(str(params["sample"]), _integer(params, "profile", 0))
-        if "windows" in params:
-            return {"excerpts": excerpts_as_text(str(params["windows"]))}
-        return {"orders": self.times.after(owner, _integer(params, "after", 0))}
+        return {"excerpts": excerpts_as_text(str(params.get("windows", "")))}
 
     def _exchange_info(self, params: Params, now_ms: int) -> Any:
         exchange = self.exchange

@@ -264,7 +264,7 @@ class FixServer:
             return  # PossResend of an order that has already arrived
         try:
             new = self._new(message, name)
-            self._times.order(owner, name)
+            self._times.order(name)
             order, is_duplicate = self._exchange.place(owner, new, now_ms)
         except VenueReject as reject:
             symbol, side = message.get(55) or "NONE", message.get(54) or "1"

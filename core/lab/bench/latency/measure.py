@@ -24,7 +24,6 @@ from typing import Final
 
 import numpy as np
 
-from core.exchanges.local.journal import TRADER
 from core.exchanges.local.process import Venue
 from core.lab.bench.harness import Rows, Run, alternate, scratch
 from core.lab.bench.installation import Installation, python_of
@@ -35,6 +34,8 @@ from core.session.credentials import load_credentials
 from core.session.process.module_command import KEY_VARIABLES
 from core.session.settings.live_defaults import LIVE_TOGGLES
 from core.session.store import Session, SessionError
+from core.timing.causes.flight_recorder import FLIGHT_RECORDER
+from core.timing.events import EventKind
 from net.transport.loopback import host_port
 
 BAR_NS: Final = 1_000_000_000
@@ -131,9 +132,10 @@ def first_orders_ms(arrivals_ns: Iterable[int], bars: range) -> list[float]:
     return [first[bar] / 1e6 for bar in bars if bar in first]
 
 
-def _arrivals_ns(venue: Venue) -> list[int]:
+def _arrivals_ns() -> list[int]:
+    """Return the Unix time at which each recent order reached a venue in this process."""
     to_unix_ns = time.time_ns() - time.perf_counter_ns()
-    return [began_ns + to_unix_ns for _, began_ns, _ in venue.api.times.after(TRADER, 0)]
+    return [each.start_ns + to_unix_ns for each in FLIGHT_RECORDER.log.events if each.kind is EventKind.MATCH]
 
 
 async def sleep_until_middle_of(bar: int) -> None:
@@ -165,7 +167,7 @@ async def running_client(client: Client, folder: Path, open_venue: OpenVenue) ->
                 env=client_environment(),
             )
         stack.push_async_callback(_stop, process)
-        first_bar = await _until_first_order(venue, process)
+        first_bar = await _until_first_order(process)
         if first_bar is not None:
             yield venue, first_bar
         exited = process.returncode is not None
@@ -178,10 +180,11 @@ def _client_error(client: Client, folder: Path, what: str) -> SessionError:
     return SessionError(f"the client {client.name} {what}; the end of its output: {last or '(none)'}")
 
 
-async def _until_first_order(venue: Venue, process: asyncio.subprocess.Process) -> int | None:
+async def _until_first_order(process: asyncio.subprocess.Process) -> int | None:
     """Return the bar in which the first order arrives, or None if the client exits or takes too long."""
     deadline_s = time.monotonic() + FIRST_ORDER_TIMEOUT_S
-    while not (arrivals_ns := _arrivals_ns(venue)):
+    start_ns = time.time_ns()
+    while not (arrivals_ns := [each for each in _arrivals_ns() if each > start_ns]):
         if process.returncode is not None or time.monotonic() > deadline_s:
             return None
         await sleep_until_middle_of(int(time.time() + 0.6))
@@ -191,22 +194,22 @@ async def _until_first_order(venue: Venue, process: asyncio.subprocess.Process) 
 async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> None:
     """Run `client` at a new exchange for `bars` bars, and keep its latencies. Raises SessionError if it fails."""
     with scratch() as folder:
-        async with running_client(client, folder, open_venue) as (venue, first_bar):
+        async with running_client(client, folder, open_venue) as (_, first_bar):
             if client.monitor is None:
-                latencies_ms = await _time_bars(venue, first_bar + WARM_UP_BARS, bars)
+                latencies_ms = await _time_bars(first_bar + WARM_UP_BARS, bars)
             else:
                 screen = Screen(Session(folder / "session"), installation=client.monitor)
-                latencies_ms = await _time_bars_with_monitor(venue, bars, screen)
+                latencies_ms = await _time_bars_with_monitor(bars, screen)
         if not latencies_ms:
             raise _client_error(client, folder, "sent no orders")
     client.blocks_ms.append(latencies_ms)
 
 
-async def _time_bars_with_monitor(venue: Venue, bars: int, screen: Screen) -> list[float]:
+async def _time_bars_with_monitor(bars: int, screen: Screen) -> list[float]:
     screen.start()
     try:
         await _until_drawn(screen, MONITOR_FRAMES_MIN)
-        latencies_ms = await _time_bars(venue, time.time_ns() // BAR_NS + WARM_UP_BARS, bars)
+        latencies_ms = await _time_bars(time.time_ns() // BAR_NS + WARM_UP_BARS, bars)
         await _until_drawn(screen, screen.frames + 1)  # A monitor that has died would flatter the result.
         if "recorder" not in process_ids(screen.session):
             raise SessionError("the swarm ran without a recorder; set recording_mb_max above 0")
@@ -223,11 +226,11 @@ async def _until_drawn(screen: Screen, frames: int) -> None:
         await asyncio.sleep(0.1)
 
 
-async def _time_bars(venue: Venue, first: int, bars: int) -> list[float]:
+async def _time_bars(first: int, bars: int) -> list[float]:
     for extra_bars in range(EXTRA_BARS_MAX + 1):
         block = range(first, first + bars + extra_bars)
         await sleep_until_middle_of(block[-1])
-        if latencies_ms := first_orders_ms(_arrivals_ns(venue), block):
+        if latencies_ms := first_orders_ms(_arrivals_ns(), block):
             return latencies_ms
     return []
 

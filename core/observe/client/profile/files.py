@@ -20,8 +20,7 @@ from core.observe.client.profile.gathered import SUMMARY_FIELD, Gathered, Profil
 from core.observe.client.profile.join import Member, PathTimes, Place, not_sampled
 from core.observe.client.profile.samples import SampledProcess
 from core.observe.client.profile.scaling import scaled
-from core.timing.causes.clocks import on_leaders_clock
-from core.timing.causes.critical_path import CriticalPath
+from core.timing.causes.critical_path import CriticalPath, on_leaders_clock
 from core.timing.causes.evidence import Excerpt
 from core.timing.profile.messages import SampledCycle
 from core.timing.profile.sampler import INTERVAL_S

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from core.model.text.plain_text import counted, duration
-from core.timing.causes.clocks import MemberClock
+from core.timing.clocks import MemberClock
 from core.timing.profile.messages import SampledCycle
 
 SUMMARY_FIELD: Final = "tradetui"

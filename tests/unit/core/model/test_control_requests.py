@@ -27,8 +27,6 @@ SENT: list[tuple[ControlRequest, Control, dict[str, Any]]] = [
     (requests.SampleRequest(requests.SampleStep.STOP, 7), Control.SAMPLE, {"step": "stop", "profile": 7}),
     (requests.GetEpoch(), Control.EPOCH, {}),
     (requests.GetSession(), Control.SESSION, {}),
-    (requests.GetTrace(0), Control.TRACE, {"after_ns": 0}),
-    (requests.GetTrace(-(10**10)), Control.TRACE, {"after_ns": -(10**10)}),
     (requests.GetChart("BTCUSDT", 200), Control.CHART, {"instrument": "BTCUSDT", "steps": 200}),
     (
         requests.GetDecision(order="tt-1", epoch=1, index=2**40, position=0),
@@ -57,7 +55,6 @@ def test_a_claim_keeps_its_own_encoding() -> None:
 
 def test_unknown_keys_and_kinds_are_tolerated() -> None:
     assert decode_request(Control.CYCLES, {"cycles": 7.0, "later": 1}) == requests.RaiseCycleLimit(7)
-    assert decode_request(Control.TRACE, {}) == requests.GetTrace(0)
     assert decode_request(255, {}) is None
 
 

@@ -45,7 +45,6 @@ class Follower:
             prices=prices or RecordedPrices(self.state, self.trader, has_strategy=has_strategy),
             opinions=self.opinions,
             progress=LogProgress(self.state),
-            trace=Mock(),
             rounds=Mock(),
             gate=Mock(),
             plans=plans or Mock(is_on=False),

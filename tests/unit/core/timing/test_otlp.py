@@ -22,7 +22,8 @@ from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX, PARENT, ROOT
 from core.observe.client.otlp_export import Collector, Outcome, export, post
 from core.session.store import SessionError
-from core.timing.cycle_trace import CycleTrace, OrderInterval, Stage, SwarmTrace, Work, WorkInterval
+from core.timing.cycle_trace import CycleTrace, SwarmTrace
+from core.timing.events import Event, EventKind
 from core.timing.otlp import DURATION_BOUNDS_S, SpanKind, metrics_request, trace_id, trace_request
 from core.timing.otlp_backlog import UNSENT_MAX, TraceBacklog, TracedCycle
 from tests.support.processes.otlp_receiver import KINDS, otlp_receiver
@@ -70,23 +71,29 @@ TRACE = SwarmTrace(
         ),
     ),
     (
-        WorkInterval(1, Work.JUDGING, 105 * MS, 107 * MS, RECORD.step),
-        WorkInterval(2, Work.JUDGING, 105 * MS, 107 * MS, RECORD.step + 1),
-        WorkInterval(3, Work.CONSENSUS, 110 * MS, 111 * MS),
-        WorkInterval(3, Work.CONSENSUS, 129 * MS, 131 * MS),
-        WorkInterval(RECORD.leader, Work.CONSENSUS, 110 * MS, 111 * MS),
-    ),
-    (
-        OrderInterval(Stage.PREPARE, 108 * MS, 109 * MS, RECORD.step, ()),
-        OrderInterval(Stage.EXECUTE, 122 * MS, 123 * MS, RECORD.step, ("a",)),
-        OrderInterval(Stage.EXECUTE, 125 * MS, 127 * MS, RECORD.step, ("b", "c")),
-        OrderInterval(Stage.MATCH, 126 * MS, 127 * MS, -1, ("b",)),
-        OrderInterval(Stage.PLACE, 126 * MS, 135 * MS, RECORD.step, ("b",)),
-        OrderInterval(Stage.MATCH, 126 * MS, 127 * MS, -1, ("of nobody",)),
-        OrderInterval(Stage.PLACE, 126 * MS, 127 * MS, RECORD.step + 1, ("of another cycle",)),
+        Event(EventKind.JUDGING, 105 * MS, 107 * MS, step=RECORD.step, node=1),
+        Event(EventKind.JUDGING, 105 * MS, 107 * MS, step=RECORD.step + 1, node=2),
+        Event(EventKind.CONSENSUS, 110 * MS, 111 * MS, node=3),
+        Event(EventKind.CONSENSUS, 129 * MS, 131 * MS, node=3),
+        Event(EventKind.CONSENSUS, 110 * MS, 111 * MS, node=RECORD.leader),
+        Event(EventKind.PREPARE, 108 * MS, 109 * MS, step=RECORD.step),
+        Event(EventKind.EXECUTE, 122 * MS, 123 * MS, step=RECORD.step, orders=("a",)),
+        Event(EventKind.EXECUTE, 125 * MS, 127 * MS, step=RECORD.step, orders=("b", "c")),
+        Event(EventKind.MATCH, 126 * MS, 127 * MS, orders=("b",)),
+        Event(EventKind.PLACE, 126 * MS, 135 * MS, step=RECORD.step, orders=("b",)),
+        Event(EventKind.MATCH, 126 * MS, 127 * MS, orders=("of nobody",)),
+        Event(EventKind.PLACE, 126 * MS, 127 * MS, step=RECORD.step + 1, orders=("of another cycle",)),
     ),
 )
-REFUSED = OrderInterval(Stage.PLACE, 127 * MS, 140 * MS, RECORD.step, ("c",), "-2010", "Insufficient balance.")
+REFUSED = Event(
+    EventKind.PLACE,
+    127 * MS,
+    140 * MS,
+    step=RECORD.step,
+    orders=("c",),
+    error_type="-2010",
+    problem="Insufficient balance.",
+)
 
 
 def ready(trace: SwarmTrace, records: Sequence[CycleRecord] = (RECORD,)) -> list[TracedCycle]:
@@ -196,7 +203,7 @@ def test_the_kinds_of_nodes_spans_say_who_waits_for_whom(received):
 def test_what_becomes_known_after_a_cycle_was_sent_is_sent_by_itself():
     backlog = TraceBacklog()
     with otlp_receiver() as found:
-        for trace in (TRACE, SwarmTrace(orders=(REFUSED,))):
+        for trace in (TRACE, SwarmTrace(work=(REFUSED,))):
             backlog.hear(trace, [RECORD])
             post(f"{found.url}/v1/traces", trace_request("s", backlog.ready()))
             backlog.sent()
@@ -213,13 +220,13 @@ def test_what_becomes_known_after_a_cycle_was_sent_is_sent_by_itself():
 
 def test_the_venue_may_be_heard_before_the_gateway_and_orders_before_their_cycle():
     backlog = TraceBacklog()
-    match, *others = sorted(TRACE.orders, key=lambda each: each.stage is not Stage.MATCH)
-    for part in (SwarmTrace(orders=(match,)), SwarmTrace(orders=tuple(others)), SwarmTrace(TRACE.cycles, TRACE.work)):
+    match, *others = sorted(TRACE.work, key=lambda each: each.kind is not EventKind.MATCH)
+    for part in (SwarmTrace(work=(match,)), SwarmTrace(work=tuple(others)), SwarmTrace(TRACE.cycles)):
         backlog.hear(part, [])
         assert backlog.ready() == []
     backlog.hear(SwarmTrace(), [RECORD])
     (cycle,) = backlog.ready()
-    assert {placed.interval for placed in cycle.orders} == {placed.interval for placed in ready(TRACE)[0].orders}
+    assert set(cycle.work) == set(ready(TRACE)[0].work)
 
 
 def test_what_no_collector_took_is_ready_again_and_only_so_much_of_it():

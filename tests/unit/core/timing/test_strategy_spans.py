@@ -21,7 +21,7 @@ from core.observe.analysis.statistics import exclusive_times, own_span_names, sp
 from core.observe.analysis.what_if import family, what_if
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.report.comparison import ROWS, ProfileSeries, compare_series, load_series, save_series, swarm_times
-from core.timing.cycle_trace import CycleTrace, TraceBuffer, chrome_trace, gathered
+from core.timing.cycle_trace import CycleTrace, SwarmTrace, chrome_trace
 from core.timing.tracer import CycleTracer
 from tests.support.tui.fixtures import FakeSession
 from tui.widgets.spans import shown_spans
@@ -137,11 +137,5 @@ def test_an_experiment_on_its_switch_finds_where_the_time_went(cycles: tuple[Cyc
 
 
 def test_traces_have_it() -> None:
-    buffer = TraceBuffer(0)
-    now = time.perf_counter_ns()
-    buffer.cycles.append(
-        CycleTrace(1, 0, now, now + 9, ((GENERATION, now, now + 8),), 0, (("mine", now + 1, now + 5),))
-    )
-    trace = gathered([unpack(pack(buffer.to_dict()))])
-    assert trace.cycles[0].own == (("mine", now + 1, now + 5),)
+    trace = SwarmTrace((CycleTrace(1, 0, 0, 9, ((GENERATION, 0, 8),), 0, (("mine", 1, 5),)),))
     assert "mine" in {event["name"] for event in json.loads(chrome_trace(trace))["traceEvents"]}

@@ -26,6 +26,7 @@ from core.node.reporting.rounds.sampler import (
     RoundSampler,
 )
 from core.observe.client.rounds import RoundReader
+from core.timing.clocks import MemberClocks
 from core.timing.rounds.assembly import MESSAGES_MAX
 from core.timing.rounds.evidence import RoundsResponse
 from core.timing.rounds.model import Absence, LaneState, MeasuredRounds, Purpose
@@ -69,7 +70,7 @@ class Hosts:
         ]
         self.replies: dict[int, object] = {}
         self.asked: Counter[int] = Counter()
-        self.reader = RoundReader(Mock(connected={0, 1, 2, 3}), self)
+        self.reader = RoundReader(Mock(connected={0, 1, 2, 3}), self, MemberClocks())
 
     def clock_ns(self) -> int:
         return self.now_ns + self.running * HOUR_NS

@@ -34,7 +34,7 @@ PAYLOAD = payload_of((1, Side.HOLD, 0, 900), (0, Side.BUY, 10, 5_000), vetoes={1
 
 
 async def asked(desk: Desk, journal: Path, order: object) -> dict[str, Any]:
-    histories = OrderHistories(desk.wire, SPEC, desk.gateway.ledger, desk.trace, journal)
+    histories = OrderHistories(desk.wire, SPEC, desk.gateway.ledger, journal)
     desk.wire.sent.clear()
     histories.answer(MONITOR, application(Channel.CONTROL, Control.ORDER, {"order": order}, request_id=9))
     async with asyncio.timeout(5):

@@ -4,13 +4,15 @@ from collections import Counter
 
 import pytest
 
-from core.timing.causes.critical_path import CriticalPath, refined_shift_ns
-from core.timing.causes.evidence import VENUE_ID, EventKind
+from core.timing.causes.critical_path import CriticalPath, on_leaders_clock
+from core.timing.causes.evidence import VENUE_ID
+from core.timing.clocks import MemberClock
+from core.timing.events import EventKind
 from core.timing.probe.agent.waits import Wait
 from core.timing.probe.agent.watch import Pause
 from tests.support.causes.evidence import MS, Thread
 
-SENT, RECEIVED, REQUESTED, SERVED, SUSPENDED, QUORUM = EventKind
+SENT, RECEIVED, SUSPENDED, QUORUM, *_, PLACE, MATCH = EventKind
 GATEWAY, PROPOSAL, VOTE, ORDER = 100, 1, 2, 3
 NAMES = {0: "node-0", 1: "node-1", 2: "node-2", GATEWAY: "gateway", VENUE_ID: "venue"}
 
@@ -80,11 +82,11 @@ def test_a_stalled_follower_that_reads_a_heartbeat_before_it_votes_is_found(hear
 
 def gateway_awaiting_venue():
     gateway = Thread().idle(2).event(RECEIVED, PROPOSAL).step(cpu=1).idle(60)
-    return gateway.event(REQUESTED, ORDER, VENUE_ID, since_ms=3).step(cpu=1).event(SENT, VOTE)
+    return gateway.event(PLACE, ORDER, VENUE_ID, since_ms=3).step(cpu=1).event(SENT, VOTE)
 
 
 def test_the_path_leads_through_the_gateway_to_the_venue():
-    venue = Thread().idle(3).step(cpu=60, wait=Wait.RUNNING).event(SERVED, ORDER, since_ms=3).idle(9)
+    venue = Thread().idle(3).step(cpu=60, wait=Wait.RUNNING).event(MATCH, ORDER, since_ms=3).idle(9)
     found = path_ms({0: leader_waiting(62, GATEWAY), GATEWAY: gateway_awaiting_venue(), VENUE_ID: venue})
     assert found == {"node-0 computing": 3, "gateway computing": 2, "venue computing": 60}
 
@@ -94,8 +96,8 @@ def test_the_path_leads_to_the_venue_although_the_leader_polls_meanwhile():
     leader.event(RECEIVED, 9, GATEWAY).event(SUSPENDED, since_ms=52).idle(11)
     leader.event(RECEIVED, VOTE, GATEWAY).event(SUSPENDED, since_ms=53).step(cpu=1)
     gateway = Thread().idle(2).event(RECEIVED, PROPOSAL).step(cpu=1).event(SENT, 7).idle(49).event(RECEIVED, 8)
-    gateway.event(SENT, 9).idle(11).event(REQUESTED, ORDER, VENUE_ID, since_ms=3).step(cpu=1).event(SENT, VOTE)
-    venue = Thread().idle(3).step(cpu=60, wait=Wait.RUNNING).event(SERVED, ORDER, since_ms=3).idle(9)
+    gateway.event(SENT, 9).idle(11).event(PLACE, ORDER, VENUE_ID, since_ms=3).step(cpu=1).event(SENT, VOTE)
+    venue = Thread().idle(3).step(cpu=60, wait=Wait.RUNNING).event(MATCH, ORDER, since_ms=3).idle(9)
     found = path_ms({0: leader, GATEWAY: gateway, VENUE_ID: venue})
     assert found == {"node-0 computing": 3, "gateway computing": 2, "venue computing": 60}
 
@@ -122,5 +124,7 @@ def test_the_path_follows_a_job_to_its_thread():
 
 
 def test_another_hosts_clock_is_aligned_by_the_messages_in_both_directions():
-    leader, follower = leader_waiting(52, 1).record("node-0"), syncing(50, at_ms=7).record("node-1")
-    assert refined_shift_ns(leader, follower, (0, 1)) == -7 * MS
+    excerpts = {0: leader_waiting(52, 1).excerpt(), 1: syncing(50, at_ms=7).excerpt()}
+    clocks = {0: MemberClock(0, 0, 0), 1: MemberClock(ahead_ns=10 * MS, error_ns=5 * MS, at_ns=0)}
+    records = on_leaders_clock(excerpts, clocks=clocks, names=NAMES, leader=0, gateway=GATEWAY)
+    assert records[1].shift_ns == -7 * MS

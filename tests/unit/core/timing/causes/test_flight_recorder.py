@@ -7,9 +7,12 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
+from core.market.live.quiet_period import QUIET
 from core.timing.causes import flight_recorder
 from core.timing.causes.critical_path import CriticalPath, ProcessRecord
-from core.timing.causes.evidence import EVENT, EventKind, Excerpt
+from core.timing.causes.evidence import NO_CYCLE, Excerpt
+from core.timing.cycle_trace import SwarmTrace
+from core.timing.events import EventKind
 from core.timing.probe.agent.waits import Wait
 from core.timing.probe.agent.watch import Pause
 from tests.support.causes.evidence import MS, Thread
@@ -28,6 +31,8 @@ def excerpt(monkeypatch) -> Excerpt:
     recorder = flight_recorder.FlightRecorder()
     recorder._loop = SimpleNamespace(id=gateway.number, read_ns=1_000 * MS, read=lambda: 0)
 
+    recorder._watch.readings.append(msgspec.structs.astuple(gateway.readings[0]))
+
     gateway.idle(2)
     recorder.received(2 * MS, 0, REQUEST)
     gateway.step(blocked=300, wait=Wait.SLEEP, task="blocker")
@@ -36,13 +41,13 @@ def excerpt(monkeypatch) -> Excerpt:
     gateway.step(cpu=1)
     recorder.sent(322 * MS, [LATER])
 
-    recorder._watch.readings.extend(map(msgspec.structs.astuple, gateway.readings))
+    recorder._watch.readings.extend(map(msgspec.structs.astuple, gateway.readings[1:]))
     (packed,) = recorder.excerpts([(1, 1, WINDOW_END_MS * MS)])
     return msgspec.msgpack.decode(packed, type=Excerpt)
 
 
 def test_an_excerpt_has_the_transmissions_that_began_in_its_window(excerpt):
-    assert [key for _, _, key, _, _ in EVENT.iter_unpack(excerpt.events)] == [REQUEST, REPORT, RESPONSE]
+    assert [each.key for each in excerpt.events] == [REQUEST, REPORT, RESPONSE]
 
 
 def test_the_path_reaches_a_sender_that_is_descheduled_until_after_the_cycle(excerpt):
@@ -98,10 +103,21 @@ def test_evidence_is_kept_only_as_far_back_as_an_excerpt_can_begin(monkeypatch):
         watch.readings.append((now_ns, 1, 0, 0, 0, 0))
         watch.intervals.append((now_ns, now_ns - MS, Pause.DISK, 1))
         recorder.received(now_ns, 0, second)
-    assert len(recorder._events) // EVENT.size == len(watch.intervals) == 12
+    assert (len(recorder.log.events), len(watch.intervals)) == (10, 12)
 
     loop.read_ns = 100 * second_ns
     (packed,) = recorder.excerpts([(1, 91 * second_ns + 1, 100 * second_ns)])
     excerpt = msgspec.msgpack.decode(packed, type=Excerpt)
-    assert [key for _, _, key, _, _ in EVENT.iter_unpack(excerpt.events)] == list(range(92, 100))
+    assert [each.key for each in excerpt.events] == list(range(92, 100))
     assert [each.end_ns // second_ns for each in excerpt.intervals] == list(range(92, 101))
+
+
+def test_between_long_bars_only_work_is_recorded_with_a_bounded_error_text(monkeypatch):
+    recorder = flight_recorder.FlightRecorder()
+    monkeypatch.setattr(QUIET, "was_resting", True)
+    recorder.received(1, 0, REQUEST)
+    recorder.add(EventKind.EXECUTE, 1, step=7, problem="x" * 5_000)
+    (packed,) = recorder.excerpts([(NO_CYCLE, 0, 1 << 62)])
+    (work,) = msgspec.msgpack.decode(packed, type=SwarmTrace).work
+    assert recorder.log.events == [work]
+    assert (work.step, len(work.problem)) == (7, flight_recorder.PROBLEM_CHARACTERS_MAX)

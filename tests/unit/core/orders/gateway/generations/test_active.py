@@ -26,7 +26,6 @@ from core.model.toggles import Consensus, Serialization
 from core.orders.gateway.context import SwarmLink
 from core.orders.gateway.generations.active import ActiveGateway
 from core.orders.gateway.generations.journals import open_journal
-from core.orders.gateway.order_trace import OrderTrace
 from core.orders.gateway.storage.rows import JOURNAL_NAME
 from core.session.store import GATEWAY_ID
 from net.messages import Committed, CommittedEntries, Mode
@@ -66,7 +65,7 @@ class Appointed:
         self.guard = make_guard(mode)
         self.feed = feed = make_feed(self.wire, SPEC)
         swarm = SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), self.wire, log.state, SimpleNamespace(operators={}))
-        parts = make_context(settings, SPEC, swarm, self.guard, feed, OrderTrace(), Deadlines(8_000, 1_000))
+        parts = make_context(settings, SPEC, swarm, self.guard, feed, Deadlines(8_000, 1_000))
         handover = log.appoint()
         journal = open_journal(
             settings, handover, lambda severity, text: self.events.append(text), on_error=print, on_damaged=print

@@ -13,7 +13,6 @@ from core.model.state.deadlines import Deadlines
 from core.orders.gateway.context import SwarmLink
 from core.orders.gateway.generations.failover import Failover
 from core.orders.gateway.in_force import GatewayMembers
-from core.orders.gateway.order_trace import OrderTrace
 from core.session.store import GATEWAY_ID
 from net.messages import Mode
 from tests.support.gateway.context import make_context, make_feed
@@ -31,7 +30,7 @@ def first_gateway(folder, switch):
     members = GatewayMembers(make_state().membership, Mode.BFT, folder / "members", NEWEST_RULES)
     swarm = SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), wire, members, SimpleNamespace(operators={}))
     settings = GatewaySettings(folder, synchronous="NORMAL")
-    parts = make_context(settings, SPEC, swarm, make_guard(), feed, OrderTrace(), Deadlines(8_000, 1_000))
+    parts = make_context(settings, SPEC, swarm, make_guard(), feed, Deadlines(8_000, 1_000))
     failover = Failover(parts, switch, FakeConnector)
     failover._begin(Log().appoint())
     return failover, feed

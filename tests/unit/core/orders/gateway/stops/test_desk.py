@@ -28,7 +28,6 @@ from core.model.state.stops import WantedStop
 from core.orders.gateway.context import SwarmLink
 from core.orders.gateway.generations.active import ActiveGateway
 from core.orders.gateway.generations.journals import open_journal
-from core.orders.gateway.order_trace import OrderTrace
 from core.orders.gateway.requests.audit import audit_result
 from core.orders.gateway.rules.watch import RulesWatch
 from core.session.store import GATEWAY_ID
@@ -82,7 +81,6 @@ class Bench:
             swarm=SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), self.wire, log.state, SimpleNamespace(operators={})),
             guard=make_guard(),
             feed=make_feed(self.wire, SPEC),
-            trace=OrderTrace(),
             deadlines=Deadlines(800_000, 1_000),
             quotes=Mock(books=self.books, has_heartbeat=False, since_close_ms=lambda step: 0) if is_live else None,
         )

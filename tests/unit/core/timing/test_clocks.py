@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from core.timing.causes.clocks import MemberClock
+from core.timing.clocks import ClockOffset, MemberClock
 
 
 def test_a_clock_that_was_read_during_the_request_is_our_own():
@@ -16,3 +16,8 @@ def test_the_fastest_request_gives_another_hosts_clock_until_that_host_restarts(
         fast,
         restarted,
     )
+
+
+def test_messages_in_both_directions_narrow_an_offset():
+    assert ClockOffset(100, 50).narrowed(outward_ns=[130, 140], inward_ns=[-110]) == (120, 11)
+    assert ClockOffset(0, 0).narrowed(outward_ns=[-5], inward_ns=[]) == (0, 0)
