@@ -431,7 +431,7 @@ def _columns(series: ProfileSeries, rows: Sequence[str]) -> NDArray[np.float64]:
 
 
 def swarm_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], tuple[str, ...]]:
-    """Return a table in ms with the columns `ROWS` and then the spans of the user's strategy, and those spans' names."""
+    """Return a table in ms whose columns are `ROWS` and the spans of the user's strategy, and those spans' names."""
     names = own_span_names(cycles)
     untimed_ms = [record.untimed_ms for record in cycles]
     strategy_ms = own_span_times(cycles, names)[:, :, 1]
@@ -439,7 +439,7 @@ def swarm_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], tup
 
 
 def _running_times(cycles: Sequence[CycleRecord], tree: SpanTree) -> NDArray[np.float64]:
-    """Return ms as (cycles, spans). A program's stage also counts what it ran outside cycles, as a queue's worker does."""
+    """Return ms as (cycles, spans). A program's stage also counts its time outside cycles, such as a worker's."""
     times_ms = span_columns(cycles, "inclusive_ms", tree)
     if not tree.is_swarm:
         times_ms += span_columns(cycles, "background_ms", tree)
@@ -507,16 +507,9 @@ def _of_program(session: Session) -> dict[Toggles, ProfileSeries]:
         if len(cycles) >= SPANS_CYCLES_MIN:
             times_ms = np.column_stack([_running_times(cycles, tree), [each.untimed_ms for each in cycles]])
             settings = {"command": run.program.command}
+            facts = RunFacts.of(cycles, tree)
             found[toggles] = ProfileSeries(
-                name,
-                toggles,
-                settings,
-                session.machine(),
-                run.end.captions,
-                times_ms,
-                (),
-                tree,
-                RunFacts.of(cycles, tree),
+                name, toggles, settings, session.machine(), run.end.captions, times_ms, tree=tree, facts=facts
             )
     if not found:
         raise SessionError(

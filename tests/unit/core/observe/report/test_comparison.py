@@ -16,7 +16,7 @@ from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS
 from core.model.spans import INDEX
 from core.model.toggles import BASELINE, OPTIMISED
-from core.observe.analysis.stages import STAGES, own_time_name
+from core.observe.analysis.stages import STAGES, plain_name
 from core.observe.report.comparison import (
     FORMAT,
     ROWS,
@@ -110,7 +110,7 @@ def test_a_span_that_took_nothing_and_is_expensive_now_is_a_slowdown():
     assert change.difference_low_ms is not None
     assert change.difference_low_ms > 0.0
     assert word(change) == "SLOWER"
-    assert f"{own_time_name(ROWS[4])} 0.000 → " in verdict(result, SWARM_SPANS)
+    assert f"{plain_name(ROWS[4])} 0.000 → " in verdict(result, SWARM_SPANS)
     assert (result.changes[6].significant, result.changes[6].slowdown) == (True, False)
     gone = compare(after, before, 1).changes[4]
     assert (gone.slowdown, word(gone)) == (False, "faster")
