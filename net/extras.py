@@ -10,6 +10,7 @@ from typing import Final
 REQUIREMENTS: Final = {
     "ccxt": "ccxt>=4.5.64 protobuf>=5.29.3",
     "feather": "pyarrow>=17",
+    "gpu": "numba-cuda[cu13]>=0.30.4,<0.31",
     "mining": "distributed>=2025.1",
     "otel": "opentelemetry-proto>=1.30",
 }

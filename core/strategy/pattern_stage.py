@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from time import perf_counter_ns
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from core.model.records import Severity
 from core.model.toggles import DtwKernel
 from core.session.settings import Settings
 from core.strategy.ensemble import Ensemble
@@ -13,8 +15,6 @@ from core.strategy.patterns.library import PatternForecast, hindsight, library_o
 from core.strategy.patterns.matcher import Neighbours, PatternMatcher
 from core.strategy.step_feed import StepFeed
 from core.timing.tracer import CycleTracer
-
-GPU_CAPTION: Final = "batch DTW on a CUDA device"
 
 
 class _Match(NamedTuple):
@@ -26,23 +26,27 @@ class _Match(NamedTuple):
 class PatternStage:
     """Matches the latest prices against the pattern library, if a strategy needs patterns."""
 
-    def __init__(self, settings: Settings, steps: StepFeed, ensemble: Ensemble) -> None:
+    def __init__(
+        self, settings: Settings, steps: StepFeed, ensemble: Ensemble, *, event: Callable[[Severity, str], None]
+    ) -> None:
         """Build the pattern library; its exceptions propagate."""
         self._steps = steps
         self._ensemble = ensemble
         self._window_steps = settings.window_steps
         self._matched: _Match | None = None
-        self.captions: tuple[str, ...] = ()
+        self._library_captions: tuple[str, ...] = ()
         self.matcher: PatternMatcher | None = None
         # A live market whose symbols are all young has no patterns, and a strategy that needs them is never called.
         if steps.data.first_priced_row:
             return
         library = library_of(settings, steps.data)
-        self.matcher = PatternMatcher(library, settings.band_steps, gpu=settings.gpu)
+        self.matcher = PatternMatcher(library, settings, instruments=len(steps.data.spec.symbols), event=event)
         if settings.patterns and (caption := hindsight(library, steps.data)):
-            self.captions += (caption,)
-        if self.matcher.on_gpu:
-            self.captions += (GPU_CAPTION,)
+            self._library_captions = (caption,)
+
+    @property
+    def captions(self) -> tuple[str, ...]:
+        return self._library_captions + (self.matcher.captions if self.matcher and self.count else ())
 
     @property
     def count(self) -> int:

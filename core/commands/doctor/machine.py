@@ -23,11 +23,12 @@ from core.market.load import load_market
 from core.model.cores import usable_cores
 from core.model.market.errors import MarketDataError
 from core.session.process.consoles import remarks
+from core.session.process.gpu import GpuError, gpu_errors, open_gpu
 from core.session.process.libraries import KNOWN_VERSIONS, path_taken
 from core.session.settings import ConfigError, Settings
 from core.session.store import running_sessions, sessions_root
 from kernels import cache
-from kernels.dtw_batch import library_distances_batch, pack_patterns
+from kernels.dtw_topk import library_topk, pack_library
 from kernels.instruction_sets import available
 from net.transport.loopback import family_of, loopback
 from net.transport.loopback_probe import delivers, fallback_warning
@@ -179,18 +180,30 @@ def _kernels(_: Settings) -> str:
 
 
 def _gpu(settings: Settings) -> str:
-    """Check that the CUDA device, if there is one, computes the same distances as the CPU."""
-    from kernels.gpu import available, library_distances_gpu
+    """Check that the GPU finds the same patterns as the CPU. Without the setting `gpu`, a fault is no failure."""
+    try:
+        name = open_gpu()
+        _compare_gpu(settings)
+    except GpuError as error:
+        if settings.gpu:
+            raise DoctorError(str(error)) from error
+        return f"not in use, and {error}"
+    return f"{name} finds the same patterns as the CPU" + ("" if settings.gpu else "; set gpu to use it")
 
-    if not available():
-        asked = "gpu is set, but there is " if settings.gpu else ""
-        return f"{asked}no CUDA device: all features run on the CPU"
-    rows = np.random.default_rng(1).standard_normal((64, 32)).cumsum(axis=1).astype(np.float32)
-    expected = library_distances_batch(rows[:4], pack_patterns(rows), len(rows), 3)
-    if not np.allclose(library_distances_gpu(rows[:4], rows, 3), expected, rtol=1e-5):
-        raise DoctorError("the CUDA device computes wrong distances in pattern matching; check its driver (nvidia-smi)")
-    use = "batch DTW runs on it" if settings.gpu else "unused; set gpu to run batch DTW on it"
-    return f"a CUDA device computes the same distances as the CPU; {use}"
+
+def _compare_gpu(settings: Settings) -> None:
+    """Raise GpuError unless a search on the GPU works, and gives the CPU's result."""
+    rows = np.random.default_rng(1).standard_normal((64, settings.window_steps)).cumsum(axis=1).astype(np.float32)
+    windows, patterns = rows[:2], rows[2:]
+    band = settings.band_steps
+    expected_indices, expected_distances = library_topk(windows, pack_library(patterns, band), 4, band)
+    with gpu_errors():
+        from kernels.gpu.dtw import DeviceLibrary
+
+        indices, distances = DeviceLibrary(patterns, band, k=4, windows=len(windows)).nearest(windows)
+    # A processor without fused multiply-add rounds differently.
+    if not (np.array_equal(indices, expected_indices) and np.allclose(distances, expected_distances, rtol=1e-5)):
+        raise GpuError("the GPU finds other patterns than the CPU: check the card and its driver with `nvidia-smi`")
 
 
 CHECKS: tuple[tuple[str, Check], ...] = (

@@ -69,7 +69,8 @@ def _service(arguments: argparse.Namespace, console: Console) -> int:
     units = {}
     for name in processes:
         after = ["venue"] if name.startswith("gateway") and "venue" in processes else []
-        units[name] = unit_text(directory, name, _command(session, name, health.get(name)), user, after)
+        gpu = name.startswith("node") and session.settings().gpu
+        units[name] = unit_text(directory, name, _command(session, name, health.get(name)), user, after, gpu=gpu)
     for name, text in units.items():
         path = arguments.output / unit_name(directory, name)
         try:

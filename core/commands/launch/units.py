@@ -20,8 +20,8 @@ _UNIT: Final = """\
 # Written by `tradetui service`, which replaces this file. Make changes with `systemctl edit`.
 [Unit]
 Description=tradetui {process} of {swarm}
-Wants=network-online.target
-After=network-online.target time-sync.target{after}
+Wants=network-online.target{modules}
+After=network-online.target time-sync.target{modules}{after}
 RequiresMountsFor={directory}
 StartLimitIntervalSec=0
 
@@ -52,7 +52,7 @@ LimitCORE=0
 ProtectSystem=strict
 ProtectHome=read-only
 PrivateTmp={private_tmp}
-PrivateDevices=yes
+{devices}
 NoNewPrivileges=yes
 CapabilityBoundingSet=
 ProtectClock=yes
@@ -75,15 +75,26 @@ SystemCallErrorNumber=EPERM
 WantedBy=multi-user.target
 """
 
+_NO_DEVICES: Final = "PrivateDevices=yes"
+_GPU_DEVICES: Final = """\
+DevicePolicy=closed
+DeviceAllow=char-nvidia* rw
+# CUDA would create its device files on first use, which NoNewPrivileges prevents.
+ExecStartPre=-+nvidia-modprobe --unified-memory --create-nvidia-device-file=0"""
+_GPU_MODULES: Final = " modprobe@nvidia_uvm.service"
+"""`DeviceAllow` covers only the drivers that are loaded when the unit starts."""
+
 
 def unit_name(directory: Path, process: str) -> str:
     return f"tradetui-{_swarm(directory)}-{process}.service"
 
 
-def unit_text(directory: Path, process: str, command: Sequence[str], user: int, after: Sequence[str] = ()) -> str:
+def unit_text(
+    directory: Path, process: str, command: Sequence[str], user: int, after: Sequence[str] = (), *, gpu: bool = False
+) -> str:
     """Return a unit that runs `command` as the user with that id. `after` names processes that start earlier.
 
-    Raises ConfigError for text that a unit file cannot hold.
+    With `gpu`, the process may use NVIDIA's devices. Raises ConfigError for text that a unit file cannot hold.
     """
     # A private /tmp would hide a session or an installation that is kept there.
     uses_tmp = any(word.startswith(("/tmp/", "/var/tmp/")) for word in command)
@@ -100,6 +111,8 @@ def unit_text(directory: Path, process: str, command: Sequence[str], user: int, 
         watchdog_s=WATCHDOG_S,
         repair=EXIT_NEEDS_REPAIR,
         stopped=EXIT_STOPPED,
+        modules=_GPU_MODULES if gpu else "",
+        devices=_GPU_DEVICES if gpu else _NO_DEVICES,
         private_tmp="no" if uses_tmp else "yes",
     )
 

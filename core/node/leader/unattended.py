@@ -29,7 +29,7 @@ class Slowdown:
 
     @property
     def captions(self) -> tuple[str, ...]:
-        # Followers check too, because monitors take the captions from whichever node has the newest state.
+        # Followers check too, because monitors take the captions from any node while there is no leader.
         return (CAPTION,) if self._is_unattended() else ()
 
     def _is_unattended(self) -> bool:

@@ -277,6 +277,8 @@ class SwarmNews:
         members = _members(newest if reachable else None)
         shown = [r for r in reports if r.status.reachable or not members or r.status.node in members]
         leader = _leader(reachable)
+        # Nodes may differ, as in having a GPU, and the cycles are the leader's.
+        captioned = next((report for report in reachable if report.status.node == leader), newest)
         heard = [self._log_ends.beside_leader(report, leader) for report in shown]
         gateway, linked = self.gateways.trading, self.gateways.report(self.connected)
         trading = _trading_report(linked, newest, reachable)
@@ -310,7 +312,7 @@ class SwarmNews:
             equity=newest.equity if newest else 0.0,
             results=_results(newest, shown, heard, gateway),
             events=self._events_by_time,
-            captions=(newest.captions if newest else settings.captions()) + self._fault_captions(reachable),
+            captions=(captioned.captions if captioned else settings.captions()) + self._fault_captions(reachable),
             phase=self.phase,
             traced=self.traced,
             hangs=self._hangs.hangs,

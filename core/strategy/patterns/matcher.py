@@ -10,7 +10,10 @@ from typing import NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.records import Severity
 from core.model.toggles import DtwKernel
+from core.session.settings import Settings
+from core.strategy.patterns.gpu_search import GpuSearch
 from core.strategy.patterns.library import (
     PRUNED_FROM,
     PatternConfig,
@@ -33,6 +36,8 @@ CELLS_AT_ONCE = 40_000_000
 """Maximum DTW matrix cells computed in one go; more would leave the node unresponsive for too long."""
 DISTANCES_AT_ONCE = 8_000_000
 """Maximum distances held at once, at 12 bytes each. 500 instruments times a million patterns would take 6 GB."""
+GPU_KERNELS = (DtwKernel.BATCH, DtwKernel.TOPK)
+"""The kernels whose results the GPU reproduces bit for bit. The others compute in float64."""
 Answer = TypeVar("Answer")
 
 
@@ -49,31 +54,35 @@ class Neighbours(NamedTuple):
 class PatternMatcher:
     """Matches prices against one node's pattern library, reusing the previous step's windows."""
 
-    def __init__(self, library: PatternLibrary, band_steps: int, *, gpu: bool) -> None:
+    def __init__(
+        self, library: PatternLibrary, settings: Settings, *, instruments: int, event: Callable[[Severity, str], None]
+    ) -> None:
         self._library = library
         self._patterns = library.patterns
         self._forward_return = library.forward_return
-        self._band_steps = band_steps
+        self._band_steps = settings.band_steps
         self._neighbours = min(PatternConfig().neighbours, len(self._patterns))
-        self._packed = pack_library(library.patterns, band_steps)
+        self._packed = pack_library(library.patterns, settings.band_steps)
         self._live: SlidingWindows | None = None
         self.latest: Neighbours | None = None
         """What the last forecast was made from."""
-        self.on_gpu = gpu and self._try_gpu()
-        """Whether the batch kernel runs on a CUDA device."""
+        self._kernel = DtwKernel.BATCH
+        """The kernel of the latest forecast."""
+        self._gpu: GpuSearch | None = None
+        if settings.gpu:
+            self._gpu = GpuSearch(self._packed, k=self._neighbours, windows=instruments, event=event)
 
     @property
     def pattern_count(self) -> int:
         return len(self._patterns)
 
-    def _try_gpu(self) -> bool:
-        """Return whether there is a CUDA device. Compile the kernel for it now, so that no cycle waits for that."""
-        from kernels.gpu import available, library_distances_gpu
-
-        if not available():
-            return False
-        library_distances_gpu(self._patterns[:1], self._patterns[:1], self._band_steps)
-        return True
+    @property
+    def captions(self) -> tuple[str, ...]:
+        """Where the patterns are matched, if the setting `gpu` is on."""
+        if self._gpu is None:
+            return ()
+        is_on_gpu = self._gpu.is_on and self._kernel in GPU_KERNELS
+        return ("DTW on the GPU" if is_on_gpu else "DTW on the CPU",)
 
     async def forecast(self, closes: NDArray[np.float64], kernel: DtwKernel, tracer: CycleTracer) -> PatternForecast:
         """Find the patterns most similar to `closes`, [instruments, window steps], and forecast from their returns."""
@@ -81,7 +90,8 @@ class PatternMatcher:
         neighbours = self._neighbours
         if kernel is DtwKernel.AUTO:
             few = len(self._patterns) < PRUNED_FROM * neighbours
-            kernel = DtwKernel.BATCH if self.on_gpu or few else DtwKernel.TOPK
+            kernel = DtwKernel.BATCH if few else DtwKernel.TOPK
+        self._kernel = kernel
         start_ns = time.perf_counter_ns()
         indices, distances = await self._nearest(live, neighbours, kernel)
         tracer.timed("pattern_matching_dtw_single", start_ns, len(live.windows) * len(self._patterns))
@@ -105,10 +115,8 @@ class PatternMatcher:
         windows, band, patterns = live.windows, live.band, self._patterns
         if kernel is DtwKernel.PYTHON:
             return nearest(await self._distances_python(windows), k)
-        if kernel is DtwKernel.BATCH and self.on_gpu:
-            from kernels.gpu import library_distances_gpu
-
-            return nearest(library_distances_gpu(windows, patterns, band), k)
+        if self._gpu and kernel in GPU_KERNELS and (found := await self._gpu.nearest(windows)):
+            return found
 
         def match(at: slice) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
             if kernel is DtwKernel.TOPK:

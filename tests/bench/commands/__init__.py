@@ -26,6 +26,7 @@ def build_parser() -> CommandParser:
     parts.add_probe_bench(subjects)
     parts.add_storage_benches(subjects)
     parts.add_kernel_bench(subjects)
+    parts.add_gpu_bench(subjects)
     parts.add_transport_benches(subjects)
     parts.add_order_benchmark(subjects)
     return parser

@@ -18,6 +18,7 @@ from core.session.process.output_file import add_json_flag
 
 QUIC_CASES = ("rounds", "multiplexing", "batching", "strangers", "reconnects")
 PROBE_CASES: Final = ("span", "cycle", "fast")
+GPU_CASES: Final = ("dtw", "risk", "commands", "swarm")
 GROUPS: Final = ("batch", "nearest", "topk", "sliding", "pair", "path", "subsequence", "risk")
 
 ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
@@ -69,6 +70,24 @@ def run_kernel_bench(arguments: argparse.Namespace, console: Console) -> int:
     except Exception as error:
         report_failure(error, console)
         return 1
+
+
+def add_gpu_bench(subjects: Commands) -> None:
+    gpu = add_command(
+        subjects,
+        "gpu",
+        "check the GPU's results and commands, and compare its speed with the CPU and with CuPy",
+        example="python -m tests.bench gpu --cases dtw",
+    )
+    gpu.add_argument(
+        "--cases",
+        nargs="+",
+        choices=GPU_CASES,
+        default=list(GPU_CASES),
+        help=f"what to run (default: `{' '.join(GPU_CASES)}`)",
+    )
+    add_rounds_flag(gpu, 9)
+    measured_by(gpu, "tests.bench.gpu:bench_gpu")
 
 
 def add_storage_benches(subjects: Commands) -> None:

@@ -14,8 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
-from core.commands.research.risk import show_risk
-from core.commands.research.risk_methods import FRESH, METHODS, SOBOL
+from core.commands.research.risk import PATHS, show_risk
+from core.commands.research.risk_methods import FRESH, SOBOL, risk_methods
 from kernels.backtest import christoffersen, conditional_coverage, kupiec, traffic_light
 from kernels.risk import parametric_var_es
 from kernels.value_at_risk import (
@@ -156,7 +156,7 @@ def test_command_shows_every_method_with_its_backtest(tmp_path: Path) -> None:
     console, path = Console(file=io.StringIO(), width=120), tmp_path / "risk.json"
     show_risk("us-stocks", 0.99, 60, path, console)
     document = json.loads(path.read_text(encoding="utf-8"))
-    assert [row["method"] for row in document["methods"]] == list(METHODS)
+    assert [row["method"] for row in document["methods"]] == list(risk_methods(PATHS))
     for row in document["methods"]:
         assert 0.0 < row["var"] < 0.2
         assert row["es"] is None or row["es"] >= row["var"]
@@ -180,5 +180,5 @@ def test_command_takes_a_recording_whose_instruments_make_up_others(tmp_path: Pa
     console, path = Console(file=io.StringIO(), width=120), tmp_path / "risk.json"
     show_risk(str(sheet.write(tmp_path / "panel.csv")), 0.95, 2, path, console)
     found = {row["method"]: row["var"] for row in json.loads(path.read_text(encoding="utf-8"))["methods"]}
-    assert list(found) == list(METHODS)
+    assert list(found) == list(risk_methods(PATHS))
     assert found[SOBOL] == pytest.approx(found[FRESH], rel=0.2)

@@ -21,16 +21,24 @@ NAMES = ["desk", "my desk %h $HOME ${X} \"a\" 'b' ; é"]
 @pytest.mark.parametrize("name", NAMES)
 def test_systemd_accepts_the_units_and_keeps_the_path_whole(tmp_path, name):
     directory, files = Path("/srv") / name, []
-    for process in ("venue", "gateway"):
+    for process in ("venue", "gateway", "node-0"):
         files.append(tmp_path / unit_name(directory, process))
         after = ["venue"] if process == "gateway" else []
-        files[-1].write_text(unit_text(directory, process, [sys.executable, str(directory)], 1000, after), "utf-8")
+        text = unit_text(directory, process, [sys.executable, str(directory)], 1000, after, gpu=process == "node-0")
+        files[-1].write_text(text, "utf-8")
     command = ["systemd-analyze", "verify", "--man=no", *files]
     checked = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (checked.returncode, [line for line in checked.stderr.splitlines() if "tradetui" in line]) == (0, [])
     debug = os.environ | {"SYSTEMD_LOG_LEVEL": "debug"}
     parsed = subprocess.run(command, capture_output=True, text=True, env=debug, check=False).stdout
     assert f"ReadWritePaths: {directory}\n" in parsed
+
+
+@pytest.mark.parametrize("gpu", [False, True])
+def test_only_a_unit_with_gpu_sees_devices(gpu):
+    lines = unit_text(Path("/srv/desk"), "node-0", [sys.executable], 1000, gpu=gpu).splitlines()
+    assert ("PrivateDevices=yes" in lines) is not gpu
+    assert ("DeviceAllow=char-nvidia* rw" in lines) is gpu
 
 
 @pytest.mark.parametrize("name", ["a\nExecStartPre=/bin/false", "a\\", "a\udcff"])

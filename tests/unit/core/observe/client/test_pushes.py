@@ -165,6 +165,15 @@ def test_captions_name_the_faults_that_nodes_tell_of_and_those_of_the_session(he
     assert faults == ["fault: node 1 is paused", "fault: node 3 gives false opinions on proposals"]
 
 
+def test_the_captions_are_the_leaders(heard: tuple[SwarmNews, Clock]) -> None:
+    news, _ = heard
+    for node in range(4):
+        status = SESSION.snapshot().nodes[node]
+        status = replace(status, replica=replace(status.replica, leader=2))
+        news.hear(node, Telemetry.STATUS, report(node, status=status, captions=(f"of node {node}",)))
+    assert news.snapshot().captions == ("of node 2",)
+
+
 def test_cycles_are_kept_once_and_the_oldest_go() -> None:
     news = SwarmNews(keep_cycles=10)
     rows = [cycle_to_dict(record) for record in SESSION.cycles]
