@@ -186,10 +186,12 @@ HOTTEST: Final = (
 )
 
 RESULTS: Final[Rows] = (
+    ("Conclusion", "The total compares the session's first setting with its last: by an experiment on those two, or "
+     "else by their cycles. It is not the product of the keys' gains."),
     ("What each key did", "Each setting that has run has a row, named by the key that led to it; ● marks the running "
      "one. Times are means, and the bars divide them into stages on one scale. ! refers to a warning below the rows."),
     ("Gain", "The gain is the quotient of the row's two times, with a 95 % interval. The first time is that of the "
-     "setting after “vs”. “Before/after” uses the cycles around the change. “Experiment” is more precise, and "
+     "setting under “from”. “Before/after” uses the cycles around the change. “Experiment” is more precise, and "
      "“factorial” is averaged over an experiment's other toggles. “Unclear” means that the interval contains 1. "
      "└ marks a further comparison of the same setting."),
 )  # fmt: skip

@@ -85,7 +85,11 @@ class ResultTracker:
             asked = self._snapshot
             if self.past is Past.UNREAD and asked is not None:
                 self.past = Past.READING
-                found = await asyncio.to_thread(_read, source, asked, self._experiments)
+                try:
+                    found = await asyncio.to_thread(_read, source, asked, self._experiments)
+                except asyncio.CancelledError:  # The monitor closes, and its conclusion will ask again.
+                    self.past = Past.UNREAD
+                    raise
                 self.past = found if isinstance(found, Past) else self._continue_from(found, asked)
         return self.results
 

@@ -22,7 +22,8 @@ from core.commands.research.experiment.running import lines_of
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.text.plain_text import duration_change
-from core.model.toggles import BASELINE, changed_keys, pressed, word_of
+from core.model.toggles import changed_keys, pressed, word_of
+from core.observe.analysis.conclusion import conclude
 from core.observe.analysis.designs import toggle_design
 from core.observe.analysis.experiment_log import state_of, to_dict
 from core.observe.analysis.interleaved import InterleavedExperiment, Plan
@@ -33,6 +34,7 @@ from core.observe.report.evidence import read_evidence
 from core.observe.report.layout import to_markdown
 from core.observe.report.report import make_report
 from core.observe.report.report import to_dict as report_values
+from core.observe.report.results.conclusion import conclusion_text
 from core.observe.report.results.document import results_values, write_results
 from core.observe.report.results.row_text import ResultWords, speed_text
 from core.session.store import Session
@@ -215,7 +217,7 @@ class Sitting:
 def check_monitor_and_export(sitting, view, folder):
     """Return the results that screen 2 states, after comparing them with screen 1 and the export."""
     results = view.key_results
-    table = results_in(line for line in drawn(ResultsPanel(), view) if "“" not in line)
+    table = results_in(line for line in drawn(ResultsPanel(), view) if "“" not in line and "cycles/s" not in line)
     measured = [row for row in results.rows if row.gain and row.gain.interval]
     assert len(table) == len(measured)
     for each in results.tables:
@@ -275,36 +277,27 @@ def test_every_view_states_the_same_results_and_none_disappears(seed, tmp_path):
     sitting.write_session()
     report = make_report(read_evidence(sitting.session), {})
     assert report.evidence.results == view.key_results
-    page, _, folded = to_markdown(document_of(report)).partition("\n---\n")
-    assert results_in(folded.splitlines()) == table
-    assert set(results_in(page.splitlines())) <= set(table)
+    page = [line for line in to_markdown(document_of(report)).splitlines() if line.startswith("|")]
+    assert set() < set(results_in(page)) <= set(table)
+    stated = conclusion_text(report.evidence.conclusion, view.snapshot.loop)
+    screen = " ".join(drawn(ResultsPanel(), view))
+    assert all(each[1:] in screen for each in (stated.total, stated.keys, stated.bottleneck))
     assert report_values(report)["results"] == results_values(view.key_results, view.snapshot.loop)
     assert len(table) >= 3
 
 
-def stated_gains(table):
-    """Return the gain of each measured row with its keys. A clear loss from turning keys off is their gain."""
-    gains = []
-    for row in table.rows:
-        if row.gain and row.gain.interval:
-            turns_off = set(row.keys).isdisjoint(changed_keys(BASELINE, row.toggles))
-            gains.append((row.keys, row.gain.turned() if turns_off and row.gain.interval.high < 1.0 else row.gain))
-    return gains
+def check_conclusion(conclusion):
+    total = conclusion.total
+    assert (total is None) == (conclusion.first == conclusion.last)
+    if total is not None and total.interval is not None:
+        assert total.interval.ratio == pytest.approx(total.before.cycle_ms / total.after.cycle_ms)
+    keys = [key for row in conclusion.keys for key in row.keys]
+    assert len(set(keys)) == len(keys)
+    assert set(keys) <= set(changed_keys(conclusion.first, conclusion.last))
 
 
-def check_verdict(table, loop):
+def check_load_warning(table, loop):
     words = ResultWords(table, loop)
-    verdict = words.headline()
-    clear = [(keys, gain) for keys, gain in stated_gains(table) if gain.interval.low > 1.0]
-    clear.sort(key=lambda each: -each[1].interval.ratio)
-    assert ("helped most" in verdict) == bool(clear)
-    if clear:
-        assert f"helped most: cycles are {speed_text(clear[0][1])}" in verdict
-    if single := [gain for keys, gain in clear if len(keys) == 1]:
-        assert speed_text(single[0]) in verdict
-    unmeasured = verdict.partition("No gain is measured")[2]
-    assert not any(f"“{words.label(row)}”" in unmeasured for row in table.rows if row.gain and row.gain.interval)
-
     times_ms = {}
     for row in table.rows:
         if row.gain and row.gain.basis != "factorial":
@@ -348,9 +341,11 @@ def test_no_verdict_or_advice_contradicts_its_table(seed, tmp_path):
         view = sitting.look()
         results = view.key_results
         for table in results.tables:
-            check_verdict(table, view.snapshot.loop)
+            check_load_warning(table, view.snapshot.loop)
+        check_conclusion(conclude(results, view.snapshot))
         screen = " ".join(drawn(ResultsPanel(), view))
-        for key in re.findall(r"Next to try: (\w)", screen):
-            assert not is_measured(results.present, view.snapshot.toggles, key)
+        for key in re.findall(r"Next: press (\w)", screen):
+            row = results.present.measurement_of(view.snapshot.toggles, pressed(view.snapshot.toggles, key))
+            assert row is None or row.clear_ratio > 1.0 or row.gain.are_fills_sooner
     sitting.write_session()
     check_advice(make_report(read_evidence(sitting.session), {}))

@@ -54,7 +54,7 @@ def test_a_whole_tour_ends_on_the_table_of_results(size):
         assert "Tour 1/8  Everything is off" in await settle(app, pilot)
         await trade_until(app, client, lambda: not app.guided_tour.is_running)
         text = await settle(app, pilot)
-        assert "“b batching” helped most" in text
+        assert "The bottleneck is" in text
         assert "Killing the leader paused trading for 1.5 s" in " ".join(each.message for each in app._notifications)
         rows = app.shown().key_results.rows[1:6]
         assert ["".join(row.keys) for row in rows] == ["d", "b", "s", "m", "oxzpc"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import csv
+import io
 import json
 import re
 from dataclasses import replace
@@ -14,22 +15,26 @@ from types import SimpleNamespace
 
 import duckdb
 import pytest
+from rich.console import Console
 
 from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.toggles import parse_toggles, pressed
+from core.observe.analysis.conclusion import conclude
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.recorder.replay import Replay
 from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
 from core.observe.report.layout import to_markdown
 from core.observe.report.report import make_report
+from core.observe.report.results.conclusion import conclusion_text
 from core.observe.report.results.document import results_values
 from core.session.store import Session
 from tests.support.program import FakeProgram
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, is_as_stored, settle
 from tui.app import MonitorApp
+from tui.cli.running import print_conclusion
 from tui.results import Past, ResultTracker
 from tui.widgets.compare.results import ResultsPanel
 
@@ -129,7 +134,7 @@ def test_a_replay_shows_and_exports_the_rows_up_to_its_position(sitting, tmp_pat
             app.action_seek_to(replay.recording.end_of_cycle_ns(1_090))
             await app.workers.wait_for_complete()
             assert [row.keys for row in app.shown().key_results.rows] == [(), ("b",), ("s",)]
-            assert "“b batching” helped most" in await settle(app, pilot)
+            assert "Largest gain: batching (key b, " in await settle(app, pilot)
         await replay.close()
 
     asyncio.run(session())
@@ -142,7 +147,24 @@ def test_the_report_has_the_same_table(sitting):
     sitting.session.settings_file.touch()
     evidence = read_evidence(sitting.session, parse_toggles("b,s"))
     assert evidence.results == sitting.watched
-    assert "| 4 | m Raft |" in to_markdown(document_of(make_report(evidence, {})))
+    assert "| m Raft | batching + Cap'n Proto |" in to_markdown(document_of(make_report(evidence, {})))
+
+
+@pytest.mark.parametrize("choice", [False, None])
+def test_a_user_who_quits_gets_the_conclusion_of_the_whole_recording(sitting, choice):
+    tracker = ResultTracker()
+    tracker.update(sitting.last, (), at_once=True)
+    app = SimpleNamespace(
+        is_web=False,
+        return_value=choice,
+        live=SimpleNamespace(snapshot=sitting.last),
+        complete_results=lambda: tracker.complete(SimpleNamespace(session=sitting.session)),
+    )
+    console = Console(file=io.StringIO(), width=200)
+    asyncio.run(print_conclusion(app, console))
+    sentences = conclusion_text(conclude(sitting.watched, sitting.last), sitting.last.loop).sentences
+    assert sentences[0].startswith("Total: 4.")
+    assert tuple(console.file.getvalue().splitlines()) == (() if choice is None else sentences)
 
 
 def test_the_switch_of_a_program_gets_a_row():
@@ -194,14 +216,14 @@ def test_a_row_under_another_condition_stays_in_view_and_is_not_settled_here():
             session.cycles[at] = replace(session.cycles[at], condition=Condition.SLOW_EXCHANGE)
         session.advance(80)  # so many that the quick presses no longer look like an experiment
         await pilot.press("2")
-        assert re.search(r"With a slow exchange +│\n.* 1 .*\n.* 2 p parallel orders .* → ", await settle(app, pilot))
+        assert re.search(r"With a slow exchange +│(\n.*){2,3} p parallel orders .* → ", await settle(app, pilot))
         await pilot.press("up", "down", "down", "A")  # the selection begins at the running row
         assert "that row was measured with a slow exchange" in await settle(app, pilot)
         assert app._experiments.running is None
         low = ResultsPanel().rows(app.shown(), 76, 10)
         assert sum("→" in "".join(part.text for part in line) for line in low) >= 2, "sentences give way to rows"
 
-    drive(SIZES[0], body)
+    drive(SIZES[1], body)
 
 
 def test_the_palette_sets_a_value_directly():

@@ -92,17 +92,19 @@ def attach_elsewhere(place: RemotePlace, read_only: bool, console: Console) -> i
     """Open the monitor on a swarm whose session directory is on another machine, or belongs to another user."""
     import uvloop
 
+    from tui.cli.running import print_conclusion
     from tui.keys import own_keys
 
     keymap = own_keys()
     remarks(console).print(f"attaching to {place.name}", style="dim")
     try:
-        _, last = uvloop.run(_show(place, _Opening(keymap, read_only)))
+        _, last, app = uvloop.run(_show(place, _Opening(keymap, read_only)))
     except SessionError:  # The swarm was not reached, and the message explains why.
         raise
     except Exception as error:
         error.add_note(f"this does not stop the swarm at {place.name}; `tradetui stop` on its machine does")
         raise
+    uvloop.run(print_conclusion(app, remarks(console)))
     remarks(console).print(left_elsewhere(place.name, last))
     return 0
 
@@ -266,13 +268,14 @@ def _is_unchanged(arguments: argparse.Namespace, session: Session) -> bool:
 
 
 def _attend(session: Session, opening: _Opening, console: Console) -> None:
-    """Show the monitor, then stop the swarm or say that it keeps running."""
+    """Show the monitor, then stop the swarm or say that it keeps running, and print the session's conclusion."""
     import uvloop
 
     from core.commands.hosts.stop import print_undelivered
     from core.session.left_stops import read_left_stops
     from core.session.registry.stranded import stop_swarm
     from core.session.store.attendance import Attendance, runs_endlessly_at_full_speed
+    from tui.cli.running import print_conclusion
     from tui.dialogs.quit import stop_warning
 
     attendance = Attendance(session)
@@ -281,20 +284,25 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
         attendance.require()
     with attendance.attending():
         try:
-            stop, last = uvloop.run(_show(session, opening))
+            stop, last, app = uvloop.run(_show(session, opening))
             is_finished = opening.watched is None or not opening.watched.has_changed
         except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
             stop = opening.owns_swarm
             is_finished = False
+            app = None
         if stop and not opening.read_only:
             console.print("stopping the swarm", style="dim")
             began_ns = time.time_ns()
             asyncio.run(stop_swarm(session))
+            if app is not None:  # Only now, because reading a long recording must not delay the stop.
+                asyncio.run(print_conclusion(app, console))
             if is_finished and (text := "\n".join(read_left_stops(session, began_ns)) or stop_warning(last)):
                 PlainConsole(stderr=True).print(text, style="yellow")
             print_undelivered(session, console)
             attendance.waive()
         else:
+            if app is not None:
+                asyncio.run(print_conclusion(app, console))
             if opening.was_unattended and not attendance.is_required:
                 console.print("the demonstration now runs at full speed, even without a monitor")
             console.print(way_back(session))
@@ -434,9 +442,11 @@ def _mismatch(arguments: argparse.Namespace, session: Session) -> str:
     )
 
 
-async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot]:
-    """Run the monitor until it exits. Return whether the caller must stop the swarm, and the last snapshot. The swarm
-    must be stopped if the user chose that, or if `--watch` found a changed strategy."""
+async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot, MonitorApp]:
+    """Run the monitor until it exits. Return whether the caller must stop the swarm, the last snapshot, and the app.
+
+    The swarm must be stopped if the user chose that, or if `--watch` found a changed strategy.
+    """
     from core.model.records import Severity
     from core.observe.ledger.bot_results import LedgerReader
     from core.session.process.process_care import (
@@ -498,7 +508,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
             Attendance(place).waive()
     finally:
         last = await _leave(app, client)
-    return ending is Ending.STOP, last
+    return ending is Ending.STOP, last, app
 
 
 async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClient:

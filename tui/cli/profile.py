@@ -65,7 +65,7 @@ async def _show(
     """Run the monitor. Return the last snapshot, and whether the user stopped the program."""
     from core.observe.program.monitors.source import ProgramSource
     from core.session.process.process_care import SCREENS, give_way, tune_garbage_collection
-    from tui.cli.running import Ending, new_app, run_app
+    from tui.cli.running import Ending, new_app, print_conclusion, run_app
     from tui.keys import keys_file
 
     give_way()
@@ -101,6 +101,8 @@ async def _show(
             await source.stop_swarm()
         elif started_here and source.is_attached and source.may_control:
             await source.stop_swarm()  # This only detaches.
+        if len(app.live.key_results.rows) > 1:  # The program's findings follow, and have the rest.
+            await print_conclusion(app, console)
         return source.snapshot(), stop
     except Exception as error:
         error.add_note(_way_back(session))

@@ -10,9 +10,13 @@ from collections.abc import Coroutine
 from enum import Enum, auto
 from typing import Any, Final
 
+from rich.console import Console
+
 from core.commands.launch.loading.phase import finish_loading
+from core.observe.analysis.conclusion import conclude
 from core.observe.client.order_checks import UNKNOWN_CHECKS, order_checks
 from core.observe.client.source import CycleSource
+from core.observe.report.results.conclusion import conclusion_text
 from core.session.store import sessions_root
 from tui.app import FRAME_S, MonitorApp
 from tui.messages import Noted
@@ -67,6 +71,17 @@ async def run_app(app: MonitorApp, *background: Coroutine[Any, Any, object]) -> 
     if app.return_code:
         raise MonitorCrashError("the monitor crashed; the traceback above shows where")
     return Ending.CLOSED
+
+
+async def print_conclusion(app: MonitorApp, console: Console) -> None:
+    """Print the conclusion of the session that `app` showed, if a user has closed it in a terminal."""
+    if app.is_web or app.return_value is None:
+        return
+    results = await app.complete_results()
+    snapshot = app.live.snapshot
+    sentences = conclusion_text(conclude(results, snapshot), snapshot.loop).sentences
+    for sentence in (*sentences, *results.omissions) if sentences else ():
+        console.print(sentence, markup=False, highlight=False)
 
 
 async def announce_checks(app: MonitorApp) -> None:

@@ -15,10 +15,10 @@ from core.model.loop import SpanTree
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles, changed_keys
 from core.observe.analysis.adviser import CYCLES_MIN, Suggestion, advise, unrefuted
-from core.observe.analysis.key_conditions import crowding
-from core.observe.analysis.results.change import CYCLES_KEPT
+from core.observe.analysis.key_conditions import crowding, overload_share
+from core.observe.analysis.results.change import CYCLES_KEPT, SAME_LOAD_RATIO
 from core.observe.analysis.results.log import Sample
-from core.observe.analysis.results.measures import Basis, Figures, Gain, adjacent_gain
+from core.observe.analysis.results.measures import Basis, Gain, adjacent_gain, stage_shares
 from core.observe.analysis.results.table import ResultRow, Results, ResultTable
 from core.observe.analysis.stages import mean_stage_times_ms
 from core.observe.analysis.statistics import span_table, under
@@ -47,8 +47,22 @@ class Conclusion:
     bottleneck: Bottleneck | None = None
     next_step: ResultRow | Suggestion | None = None
     """A measured gain that the last setting forgoes, or else the adviser's best key."""
+    is_overloaded: bool = False
     is_advised: bool = False
     """True if the adviser has judged the last setting, so that the lack of a next step is a finding."""
+
+    @property
+    def cycle_ms(self) -> float:
+        """The mean of the latest cycles."""
+        return fmean(record.wall_ms for record in self.cycles)
+
+    @property
+    def has_drifted(self) -> bool:
+        """Whether the latest cycles no longer take the time that the total states."""
+        if self.total is None:
+            return False
+        times_ms = (self.cycle_ms, self.total.after.cycle_ms)
+        return max(times_ms) > SAME_LOAD_RATIO * min(times_ms)
 
     @property
     def has_load_changed(self) -> bool:
@@ -75,20 +89,24 @@ def conclude(
     if not last.cycles:
         return Conclusion(table=table, first=snapshot.toggles, last=snapshot.toggles)
     first = table.first or last
-    is_running = (table.context, last.toggles) == (results.context, snapshot.toggles)
-    if advice is None or not is_running:
+    if advice is None:
         advice = _advice(last, snapshot)
+    elif (table.context, last.toggles) != (results.context, snapshot.toggles):
+        advice = None
     predicted = next(iter(unrefuted(advice or (), last.toggles, table)), None)
+    crowded = crowding(snapshot)
+    total = None if first.toggles == last.toggles else _total(table, first, last, crowded)
     return Conclusion(
         table=table,
         first=first.toggles,
         last=last.toggles,
         cycles=last.cycles,
-        total=None if first.toggles == last.toggles else _total(table, first, last, crowding(snapshot)),
+        total=total,
         keys=_helpful_keys(table, first.toggles, last.toggles),
         bottleneck=_bottleneck(last.cycles, snapshot.loop.spans),
         next_step=_forgone_gain(table, last.toggles) or predicted,
-        is_advised=advice is not None,
+        is_overloaded=bool(overload_share(last.cycles, crowded)) or (total is not None and total.is_overloaded),
+        is_advised=advice is not None and snapshot.program is None,
     )
 
 
@@ -115,21 +133,24 @@ def _table_under(results: Results, record: CycleRecord) -> ResultTable:
 
 
 def _total(table: ResultTable, first: Sample, last: Sample, crowded: float) -> Gain:
-    """Return the table's own comparison of two settings if it has one, and otherwise compare their cycles."""
-    for row in _measured_rows(table):
-        assert row.gain is not None
-        if (row.reference, row.toggles) == (first.toggles, last.toggles) and row.gain.basis is not Basis.FACTORIAL:
-            # The stages are those of the latest cycles, so that they show the bottleneck now.
-            before = replace(row.gain.before, shares=Figures.of(first.cycles, crowded).shares)
-            after = replace(row.gain.after, shares=Figures.of(last.cycles, crowded).shares)
-            return replace(row.gain, before=before, after=after)
-    return adjacent_gain(
-        first.cycles,
-        last.cycles,
-        crowded=crowded,
-        started_ns=last.cycles[0].started_ns,
-        is_rough=first.is_rough or last.is_rough,
+    """Compare two settings. The stages are those of the latest cycles, so that they show the bottleneck now."""
+    gain = _direct_gain(table, first.toggles, last.toggles)
+    if gain is None:
+        # These are the cycles that the first and the last key's rows compare, so that the times agree.
+        after = last.head or last.cycles
+        is_rough = first.is_rough or last.is_rough
+        gain = adjacent_gain(first.cycles, after, crowded=crowded, started_ns=after[0].started_ns, is_rough=is_rough)
+    return replace(
+        gain,
+        before=replace(gain.before, shares=stage_shares(first.cycles)),
+        after=replace(gain.after, shares=stage_shares(last.cycles)),
     )
+
+
+def _direct_gain(table: ResultTable, first: Toggles, last: Toggles) -> Gain | None:
+    """Return the table's own comparison of two settings. A factorial experiment only has averages of settings."""
+    gains = (row.gain for row in _measured_rows(table) if (row.reference, row.toggles) == (first, last))
+    return next((gain for gain in gains if gain is not None and gain.basis is not Basis.FACTORIAL), None)
 
 
 def _measured_rows(table: ResultTable) -> Iterator[ResultRow]:
@@ -171,8 +192,8 @@ def _forgone_gain(table: ResultTable, last: Toggles) -> ResultRow | None:
 
 
 def _advice(last: Sample, snapshot: SwarmSnapshot) -> Sequence[Suggestion] | None:
-    """Return the adviser's keys for a sample; None for a program, or if the cycles are too few."""
-    if snapshot.program is not None or last.is_rough or len(last.cycles) < CYCLES_MIN:
+    """Return the adviser's keys for a sample; None if its cycles are too few."""
+    if last.is_rough or len(last.cycles) < CYCLES_MIN:
         return None
     ending = replace(snapshot, toggles=last.toggles, condition=last.cycles[-1].condition, cycles=tuple(last.cycles))
     return advise(last.cycles, span_table(last.cycles), ending)

@@ -21,14 +21,15 @@ from core.observe.report.details.cycle import cycle_sections, measured_under
 from core.observe.report.details.demonstration import demonstration_sections
 from core.observe.report.details.keys import key_details
 from core.observe.report.layout import Block, Document, Note, Paragraph, ReportTable, Section, Tiles
-from core.observe.report.page.bottleneck import opening_section
-from core.observe.report.page.keys import keys_section, table_to_draw
+from core.observe.report.page.keys import keys_section
 from core.observe.report.page.notes import notes_sections, unread_cycles_notes
+from core.observe.report.page.opening import opening_section
 from core.observe.report.report import Report
 from core.observe.report.slow_causes import SlowCauses, main_cause, slow_causes_section
 
 TIMING_TITLE: Final = "Where the cycle's time goes"
 TRADING_TITLE: Final = "Trading result"
+CHANGES_SHOWN: Final = 4
 
 
 def document_of(
@@ -44,20 +45,21 @@ def document_of(
     `ledger` is the trading page, which comes first if a user's strategy traded.
     """
     evidence = report.evidence
-    loop = evidence.end.loop
-    table = table_to_draw(evidence.results, evidence.condition)
-    opening = opening_section(evidence.cycles, table, evidence.end, around=evidence.requested_toggles)
-    findings = (keys_section(table, loop), *(() if functions is None else (functions,)))
+    conclusion = evidence.conclusion
+    opening = opening_section(conclusion, evidence.end)
+    keys = keys_section(conclusion.table, evidence.end.loop)
+    profile = () if functions is None else (functions,)
     notes = notes_sections((*_ending_notes(was_killed), *_notes(report), *main_cause(slow)))
-    details = [key_details(report, table), *cycle_sections(report), slow_causes_section(slow, evidence.end.hangs)]
+    causes = slow_causes_section(slow, evidence.end.hangs)
+    details = [key_details(report, conclusion.table), *cycle_sections(report), causes]
     changes = changes_section(evidence.changes, is_complete=evidence.are_changes_complete)
     if ledger:
         title = TRADING_TITLE
-        page = (*ledger, *notes, replace(opening, title=TIMING_TITLE))
-        details = [changes, *findings, *details]
+        page = (*ledger, *notes, replace(opening, title=TIMING_TITLE), *profile)
+        details = [changes, keys, *details]
     else:
         title = TIMING_TITLE
-        page = (opening, *findings, *notes)
+        page = (opening, keys, *profile, *notes)
         details += [_recorded_totals(evidence.final), changes]
     if not evidence.settings.strategy:
         details += demonstration_sections(report)
@@ -118,12 +120,12 @@ def changes_section(changes: tuple[ChangeCount, ...], *, is_complete: bool = Tru
     """Lay out what was cut, vetoed, denied or left unfilled, with the setting that controls each reason."""
     blocks: list[Block] = []
     if changes:
-        rows = tuple(
-            (plain(each.word), plain(each.reason), each.meaning, each.setting, f"{each.count:,}") for each in changes
-        )
-        columns = ("change", "reason", "meaning", "controlled by", "count")
+        commonest = sorted(changes, key=lambda each: -each.count)[:CHANGES_SHOWN]
+        rows = tuple((plain(each.word), plain(each.reason), each.setting, f"{each.count:,}") for each in commonest)
         caption = "Each instrument counts once per market step and reason."
-        blocks.append(ReportTable(columns, rows, caption, text_columns=4, wrapped=(2, 3)))
+        if len(commonest) < len(changes):
+            caption += f" The commonest of {len(changes)} reasons; `--json` has all."
+        blocks.append(ReportTable(("change", "reason", "controlled by", "count"), rows, caption, text_columns=3))
     if not is_complete:
         blocks.append(Paragraph(f"{INCOMPLETE.capitalize()}."))
     return Section("Changed trades", tuple(blocks) or (Paragraph("No trade was cut, vetoed, denied or unfilled."),))

@@ -6,25 +6,25 @@ from pathlib import Path
 from typing import Final
 
 from core.model.loop import Loop
-from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.records import SwarmSnapshot
 from core.model.text.formats import ZONE, TimeForm, format_time
 from core.model.text.plain_text import counted
-from core.model.toggles import Toggles, from_dict, listed
+from core.model.toggles import from_dict, listed
 from core.observe.analysis.captions import CaptionKind
+from core.observe.analysis.conclusion import conclude
 from core.observe.analysis.results.table import Results
-from core.observe.analysis.rhythm import counted_cycles
-from core.observe.analysis.statistics import in_condition, under
 from core.observe.client.hangs.description import hang_notes
 from core.observe.client.profile.gathered import ProfileSummary, summary_of
 from core.observe.client.profile_snapshot import DIFF_FILE, TRACE_FILE
 from core.observe.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
-from core.observe.report.evidence import warmed_up
 from core.observe.report.layout import Document, Link, Paragraph, Section, to_html
-from core.observe.report.page.bottleneck import opening_section
+from core.observe.report.page.flame import flame_picture
 from core.observe.report.page.functions import functions_section, hot_functions, waits_text
-from core.observe.report.page.keys import keys_section, result_tables, table_to_draw
+from core.observe.report.page.keys import keys_section
 from core.observe.report.page.notes import notes_sections
+from core.observe.report.page.opening import opening_section
 from core.observe.report.results.document import write_results
+from core.observe.report.toggle_names import setting_name
 from core.session.store import Session
 from core.timing.stacks import HTML_FILE, SESSION_FILE, FlameFrame, flame_of_session
 
@@ -57,15 +57,13 @@ def finish_export(
     if snapshot.traced and (with_slow_cycles or not (folder / TRACE_FILE).exists()):
         (folder / SLOW_CYCLES_FILE).write_text(slow_cycle_trace(snapshot.traced), encoding="utf-8")
     loop = snapshot.loop
-    table = table_to_draw(results, snapshot.condition)
-    toggles = snapshot.toggles if summary is None else from_dict(summary.toggles)
-    sections = [opening_section(_reported_cycles(snapshot, toggles), table, snapshot), keys_section(table, loop)]
+    conclusion = conclude(results, snapshot)
+    sections = [opening_section(conclusion, snapshot), keys_section(conclusion.table, loop)]
     if profile is not None:
         page = HTML_FILE if (folder / HTML_FILE).exists() else f"b/{HTML_FILE}"
         sections.append(_functions(profile, summary, loop, Link("The whole call tree, by pyinstrument", page)))
     sections += notes_sections(_notes(snapshot, summary))
     links = [Link(f"{name}: {about}", name) for name, about in _OTHER_FILES.items() if (folder / name).exists()]
-    sections.append(Section("All results", tuple(result_tables(results, loop, table)), is_folded=True))
     sections.append(Section("Files", tuple(links), is_folded=True))
     at = format_time(snapshot.taken_ns, TimeForm.MINUTE, with_zone=False)
     document = Document(
@@ -76,17 +74,8 @@ def finish_export(
     (folder / PAGE_FILE).write_text(to_html(document), encoding="utf-8")
 
 
-def _reported_cycles(snapshot: SwarmSnapshot, toggles: Toggles) -> list[CycleRecord]:
-    """Return the cycles under `toggles` that a report would count. Warm-up counts only while there are no others."""
-    if snapshot.program is not None:
-        return counted_cycles(snapshot.cycles, toggles, snapshot.program.counted_from_cycle)
-    limit = len(snapshot.cycles)
-    warm = under(in_condition(warmed_up(snapshot.cycles), snapshot.condition), toggles, limit)
-    return warm or under(in_condition(snapshot.cycles, snapshot.condition), toggles, limit)
-
-
 def stored_functions(session: Session, loop: Loop) -> Section | None:
-    """Return the top functions of the session's latest profile; None if none was taken."""
+    """Return the flame graph and the top functions of the session's latest profile; None if none was taken."""
     try:
         samples = (session.directory / SESSION_FILE).read_bytes()
         return _functions(flame_of_session(samples), summary_of(samples), loop, link=None)
@@ -97,17 +86,18 @@ def stored_functions(session: Session, loop: Loop) -> Section | None:
 
 
 def _functions(profile: FlameFrame, summary: ProfileSummary | None, loop: Loop, link: Link | None) -> Section:
-    caption = "Each function's own share of the sampled time."
-    if summary is not None and summary.cycles:
-        setting = loop.in_words(from_dict(summary.toggles))
-        caption = (
-            f"Each function's own share of the cycle with {setting}, in {counted(summary.cycles, 'sampled cycle')}."
-        )
+    """Return the section on a profile. Only that of a swarm's cycle has a `summary`, and a flame graph."""
     functions = hot_functions(profile)
+    caption = "Each function's own share of the sampled time."
     outside = 1.0 - sum(each.share for each in functions)
     if outside >= 0.1:  # enough to explain why the functions' shares are small
         caption += f" Waits and unsampled time take {outside:.0%}."
-    return functions_section(functions, caption, link, waits=waits_text(profile))
+    section = functions_section(functions, caption, link, waits=waits_text(profile))
+    if summary is None or not summary.cycles or not profile.total_us:
+        return section
+    setting = setting_name(from_dict(summary.toggles), loop.switches)
+    footing = f"From {counted(summary.cycles, 'sampled cycle')} with {setting}."
+    return Section("The cycle across all processes", (flame_picture(profile, footing), *section.blocks))
 
 
 def _notes(snapshot: SwarmSnapshot, summary: ProfileSummary | None) -> list[str]:

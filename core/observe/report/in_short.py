@@ -1,15 +1,11 @@
-"""The opening sentences of a report: the combined gain of all optimisations, and the result of each experiment."""
+"""The sentences of the report's JSON: the session's conclusion, and the result of each experiment."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from math import inf
-
-import numpy as np
 
 from core.model.node_status import own_switches
-from core.model.records import CycleRecord
-from core.model.text.plain_text import duration, duration_change
+from core.model.text.plain_text import duration_change
 from core.model.toggles import (
     BASELINE,
     OPTIMISED,
@@ -21,86 +17,17 @@ from core.model.toggles import (
     name_of,
     with_preset,
 )
-from core.observe.analysis.bootstrap import PairedRatio
 from core.observe.analysis.captions import CaptionKind, is_injected
 from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.interleaved import ContrastResult
-from core.observe.analysis.promptness import Fills
-from core.observe.analysis.ratios import change_text
-from core.observe.analysis.results.change import Context
-from core.observe.report.evidence import CYCLES_MIN, Evidence
+from core.observe.report.evidence import Evidence
 from core.observe.report.experiment_words import effect_text, fill_clause, fill_words
-from core.observe.report.results.row_text import gain_clause
-
-ALL_NOT_MEASURED = (
-    "The combined gain of all optimisations was not measured in this session. To measure it, run `tradetui experiment"
-    " 9 --attach` while the swarm runs with all off (key 0 in the monitor)."
-)
-_PROVE_IT = "For a narrower interval, run `tradetui experiment 9 --attach`."
-CYCLES_TOLD_MIN = 5
-"""Minimum cycles per setting for a headline. It is low because new users soon leave the slow all-off setting."""
+from core.observe.report.results.conclusion import conclusion_text
 
 
 def headline(evidence: Evidence) -> str:
-    """Return the gain of all on over all off: `All on: 42.1 → 3.76 ms per cycle, 11.2× faster`."""
-    for state in map(from_off_to_on, reversed(evidence.experiment_states)):
-        if state.failure or state.result is None or len(state.cells) != 2:
-            continue
-        first, second = state.cells
-        if (first, second) == (with_preset(first, BASELINE), with_preset(first, OPTIMISED)):
-            return f"All on: {_took(*state.result.cell_ms)}, {_found(state.result.main)}{_under(state.captions)}."
-    return _from_the_table(evidence) or _one_after_another(evidence)
-
-
-def _from_the_table(evidence: Evidence) -> str:
-    """Return the headline if the table of results compares all off with all on; otherwise an empty string."""
-    links = tuple(CaptionKind.LINK.among(evidence.end.captions))
-    for row in evidence.results.rows:
-        if row.reference is None or row.gain is None or row.context != Context(evidence.condition, links):
-            continue
-        off, on = (with_preset(row.toggles, preset) for preset in (BASELINE, OPTIMISED))
-        if {row.reference, row.toggles} != {off, on} or row.gain.interval is None:
-            continue
-        gain = row.gain if row.toggles == on else row.gain.turned()
-        told = _told(evidence, evidence.by_toggles.get(off, ()), evidence.by_toggles.get(on, ()))
-        took = _took(gain.before.cycle_ms, gain.after.cycle_ms)
-        return f"All on: {took}, {gain_clause(gain)}{_under(told)}. {_PROVE_IT}"
-    return ""
-
-
-def _told(evidence: Evidence, *sides: Sequence[CycleRecord]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(each for cycles in sides for each in evidence.caption_history.told(cycles)))
-
-
-def _one_after_another(evidence: Evidence) -> str:
-    """Return the headline for a session that ran all off and all on, but never next to each other."""
-    ran = evidence.by_toggles
-    for off, before in ran.items():
-        on = with_preset(off, OPTIMISED)
-        after = ran.get(on, ())
-        fewest = min(len(before), len(after))
-        if off == with_preset(off, BASELINE) and fewest >= CYCLES_TOLD_MIN:
-            was, now = (float(np.mean([record.wall_ms for record in cycles])) for cycles in (before, after))
-            told = _told(evidence, before, after)
-            few = f", one of them for {fewest} cycles only" if fewest < CYCLES_MIN else ""
-            speed = change_text(PairedRatio(was / now, 0.0, inf))
-            return (
-                f"All on: {_took(was, now)}, {speed}{_fill_change(before, after)}{_under(told)}. The two "
-                f"settings ran one after the other{few}; for a confidence interval, run `tradetui experiment 9 "
-                "--attach`."
-            )
-    return ALL_NOT_MEASURED
-
-
-def _fill_change(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -> str:
-    """Return a clause with the mean time to the fill of both sides; empty unless both timed their orders."""
-    was = Fills.of(before)
-    now = Fills.of(after)
-    if was.summary is None or now.summary is None:
-        return ""
-    link = "but" if now.summary.mean_ms > was.summary.mean_ms else "and"
-    return f", {link} {was.text(duration)} → {now.text(duration)} to the fill"
+    return " ".join(conclusion_text(evidence.conclusion, evidence.end.loop).sentences)
 
 
 def experiments(evidence: Evidence) -> tuple[str, ...]:

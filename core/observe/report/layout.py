@@ -206,7 +206,7 @@ class Picture:
     """A drawing. Markdown shows `table` instead, or nothing."""
 
     markup: str
-    """Inline SVG from `core.observe.report.svg`. It is not escaped again."""
+    """Elements from `core.observe.report.svg`. It is not escaped again."""
     caption: str = ""
     table: ReportTable | None = None
 

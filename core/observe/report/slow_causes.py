@@ -15,11 +15,12 @@ from core.observe.analysis.slow_cycles import CAUSE_NAMES, place_name, process_n
 from core.observe.client.hangs.description import hang_text
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.traced_table import damage_sentence
-from core.observe.report.layout import Block, Items, Paragraph, ReportTable, Section
+from core.observe.report.layout import Block, Paragraph, ReportTable, Section
 from core.session.store import Session
 
 SHARE_MIN: Final = 0.01
 """A cause with a smaller share is shown only if it was the main cause of a cycle."""
+CAUSES_SHOWN: Final = 3
 NOT_TRACED: Final = (
     "This recording is from a release that did not trace slow cycles. Record a new session to see their causes."
 )
@@ -55,7 +56,7 @@ _SWARM_REMEDIES: Final = _REMEDIES | {
     CycleCause.DISK: "Put the session on a local SSD that nothing else writes to. Check that batching is on (key b),"
     " which needs fewer syncs.",
     CycleCause.NETWORK: "Check the links and the venue for delay and loss. If a toggle would save round trips, the"
-    " recommendations name it.",
+    " conclusion names it.",
 }
 
 
@@ -148,22 +149,14 @@ def _blocks(slow: SlowCauses | None) -> tuple[Block, ...]:
             process_name(each.process) if each.process else "–",
             place_name(each.where) if each.where else "–",
         )
-        for each in shown
+        for each in shown[:CAUSES_SHOWN]
     )
     caption = (
-        "The excess is the time by which slow cycles exceeded usual ones with the same settings. Each cycle counts for"
-        " its largest cause; process and place are the commonest among those cycles."
+        "The excess is the time by which slow cycles exceeded usual ones. Each cycle counts for its largest cause."
     )
-    columns = ("cause", "share", "excess", "cycles", "process", "place")
-    advice = tuple(
-        f"{CAUSE_NAMES[each.cause][0].upper()}{CAUSE_NAMES[each.cause][1:]}: {each.remedy}" for each in shown
-    )
-    slowest = tuple(each.slowest for each in shown if each.slowest)
-    return (
-        Paragraph(text),
-        ReportTable(columns, rows, caption, wrapped=(4, 5)),
-        Paragraph("The slowest cycle of each cause:"),
-        Items(slowest),
-        Paragraph("What to do:"),
-        Items(advice),
-    )
+    if len(shown) > CAUSES_SHOWN:
+        caption += f" The largest of {len(shown)} causes; `--json` has all."
+    table = ReportTable(("cause", "share", "excess", "cycles", "process", "place"), rows, caption, wrapped=(4, 5))
+    main = shown[0]
+    advice = " ".join(filter(None, (main.slowest, f"What to do: {main.remedy}")))
+    return Paragraph(text), table, Paragraph(advice)

@@ -92,6 +92,12 @@ _ROWS: Final = """
 .tradetui .legend { display: flex; flex-wrap: wrap; gap: .1rem 1.4rem; margin: .8rem 0 .3rem; font-size: .9rem; }
 .tradetui .legend svg { display: inline; }
 .tradetui svg .track { color: var(--panel); } .tradetui svg .extra { color: #b48ae0; }
+.tradetui .flame { position: relative; margin-bottom: .5rem; font-size: 12px; line-height: 23px; }
+.tradetui .flame span { position: absolute; height: 23px; box-sizing: border-box; border-right: 1px solid var(--paper);
+  text-indent: 4px; white-space: nowrap; overflow: hidden; text-overflow: ellipsis; }
+.tradetui .flame .work { background: var(--stage); color: #0d1620; }
+.tradetui .flame .wait { background: color-mix(in srgb, var(--stage) 30%, var(--paper)); }
+.tradetui header + section > ul { font-size: 1.1rem; }
 .tradetui svg .inscription { color: #0d1620; font-size: 14px; font-weight: 600; }
 @media screen and (max-width: 620px) {
   .tradetui dl > div { padding: .5rem .6rem; }

@@ -50,9 +50,9 @@ def shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
         shown.started.append(session.directory)
         return core.commands.launch.start.StartedSwarm(session, Mock())
 
-    async def show(session: Session, opening: Any) -> tuple[bool, None]:
+    async def show(session: Session, opening: Any) -> tuple[bool, None, None]:
         shown.monitor = asdict(opening) | {"directory": session.directory}
-        return False, None
+        return False, None, None
 
     monkeypatch.setattr(core.commands.launch.start, "start_swarm", start)
     monkeypatch.setattr(tui.cli.monitor, "_show", show)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from textual import events
 from textual.widgets import Input
@@ -27,14 +29,11 @@ def test_every_screen_has_its_help_and_every_short_text_fits() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
-def test_the_keys_come_first_then_the_screen_that_is_shown_and_words_are_found(size):
+def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
     async def body(app, client, pilot):
         await pilot.press(KEY_OF_SCREEN["orders"], "question_mark")
         await pilot.pause()
-        assert " batching " in "".join(screen_text(app).split("\n")[:6])
-        app.screen.action_scroll(19)
-        await pilot.pause()
-        assert "This screen: orders" in screen_text(app)
+        assert "This screen: orders" in "".join(screen_text(app).split("\n")[:6])
         assert "Open positions" in screen_text(app)
         await pilot.press("slash", *"amdahl")
         await pilot.pause()
@@ -46,25 +45,13 @@ def test_the_keys_come_first_then_the_screen_that_is_shown_and_words_are_found(s
         assert "No matches for “amdahlxyz”." in screen_text(app)
         await pilot.press("escape")
         await pilot.pause()
-        assert " batching " in "".join(screen_text(app).split("\n")[:6])
+        assert "This screen: orders" in "".join(screen_text(app).split("\n")[:6])
         assert isinstance(app.screen, HelpScreen)
         await pilot.press("escape")
         await pilot.pause()
         assert not isinstance(app.screen, HelpScreen)
 
     drive(size, body)
-
-
-@pytest.mark.slow
-def test_keys_stand_beside_one_another():
-    async def body(app, client, pilot):
-        await pilot.press(KEY_OF_SCREEN["cycle"], "question_mark")
-        await pilot.pause()
-        (line,) = [each for each in screen_text(app).split("\n") if " batching " in each]
-        assert "screens" in line
-        assert "kill switch" in line
-
-    drive(SIZES[0], body)
 
 
 @pytest.mark.slow
@@ -94,14 +81,16 @@ def test_the_tour_opens_the_help_that_it_tells_of():
 
 
 @pytest.mark.slow
-def test_no_label_of_a_key_is_cut_in_a_small_window():
+def test_the_keys_follow_in_columns_and_no_label_is_cut_in_a_small_window():
     async def body(app, client, pilot):
-        await pilot.press("question_mark")
+        await pilot.press(KEY_OF_SCREEN["cycle"], "question_mark")
         await pilot.pause()
-        text = screen_text(app)
-        app.screen.action_scroll(12)
-        await pilot.pause()
-        text += screen_text(app)
+        text = ""
+        for _ in range(5):
+            app.screen.action_scroll(15)
+            await pilot.pause()
+            text += screen_text(app)
         assert [key.short for keys in KEY_GROUPS.values() for key in keys if key.short not in text] == []
+        assert re.search(" batching .*screens.*kill switch", text)
 
     drive((80, 24), body)

@@ -292,6 +292,6 @@ def test_a_span_keeps_the_gain_of_an_earlier_key():
             client.session.advance(40)
             await settle(app, pilot)
         text = await opened(app, pilot, "span", "quic_network_send")
-        assert re.search(r"switching to “on”: \S+ faster \(\S+\); see row 2 of screen 2", text), text
+        assert re.search(r"switching to “on”: \S+ faster \(\S+\); see screen 2", text), text
 
     drive((120, 40), body)

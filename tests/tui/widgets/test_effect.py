@@ -94,7 +94,7 @@ def test_neither_screen_offers_an_experiment_on_an_encoding_that_is_too_small_to
     for record in session.cycles:
         record.exclusive_ms[INDEX["quic_message_serialization"]] = 0.01
     view = ViewBuilder().update(session.snapshot(), session.now_ns)
-    for rows in (EffectPanel().rows(view, 51, 6), ResultsPanel().rows(view, 76, 20)[:4]):
+    for rows in (EffectPanel().rows(view, 51, 6), ResultsPanel().rows(view, 76, 20)[:-1]):
         assert "s can gain at most 1 %; any more is noise. Try it with a narrow link" in text_of(rows)
         assert "settle" not in text_of(rows)
     assert "of the cycle" not in text_of(EffectPanel().rows(view, 51, 20))
@@ -118,7 +118,7 @@ def test_a_win_under_a_condition_stays_in_view_and_ends_the_advice_to_try_it():
         record.exclusive_ms[INDEX["quic_message_serialization"]] = 0.01
     view = ViewBuilder().update(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
     table = text_of(ResultsPanel().rows(view, 116, 20))
-    assert "With a narrow link: “s Cap'n Proto” helped most" in table
+    assert "3.0× faster" in table.partition("With a narrow link")[2]
     for text in (table, text_of(EffectPanel().rows(view, 51, 6))):
         assert "s can gain at most" in text
         assert "Try it" not in text
@@ -134,7 +134,7 @@ def test_a_low_table_shows_the_present_rows_once_a_condition_has_ended():
         session.advance(10)
         cycles += [replace(each, condition=condition) for each in list(session.cycles)[-10:]]
     view = ViewBuilder().update(replace(session.snapshot(), cycles=tuple(cycles)), session.now_ns)
-    assert "2 b batching" in text_of(ResultsPanel().rows(view, 116, 11))
+    assert "b batching" in text_of(ResultsPanel().rows(view, 116, 11))
 
 
 def test_only_a_toggle_without_gain_names_a_condition():

@@ -21,7 +21,7 @@ from tui.widgets.table import Value
 
 _TEXTURES: Final = dict(zip(Group, "▒█▓░", strict=True))
 """Each kind of stage has its own texture, so that a bar can be read without colour."""
-_MARK_CELLS: Final = 4
+_MARK_CELLS: Final = 2
 _TIMES_CELLS_MIN: Final = 15
 _GAIN_CELLS_MIN: Final = 24
 _BASIS_CELLS: Final = 14
@@ -59,8 +59,9 @@ class ResultRows:
         label_cells_max = max(_SWARM_LABEL_CELLS, width // 7) if words.loop.is_swarm else _LABEL_CELLS_MAX
         label_cells = max(1, min(room, longest, label_cells_max))
         room -= label_cells
-        self._name_cells_max = width // 6 if lines > 1 or width >= 100 else 0
-        start_cells = max(len("from"), *(cell_len(self._start_name(row)) for row in rows)) + 1
+        self._name_cells_max = width // 6
+        longest_start = max(len("from"), *(cell_len(self._start_name(row)) for row in rows))
+        start_cells = min(longest_start, self._name_cells_max) + 1
         self._origin_cells = max(len(self._origin(row)) for row in rows)
         if lines == 1:
             room -= start_cells
@@ -106,7 +107,7 @@ class ResultRows:
     def draw(self, row: ResultRow) -> list[Row]:
         figures = self._words.figures(row)
         details = [
-            self._origin(row).ljust(self._origin_cells),
+            self._origin(row).ljust(self._origin_cells if self._figures_below else 0),
             *(f"{each} {figures[each]}" for each in self._figures_below),
         ]
         note = Part(" " * self._warning_cells + "  ".join(details), "muted")
@@ -114,9 +115,11 @@ class ResultRows:
         return [item_row(self.columns, row), below, EMPTY][: self._lines]
 
     def _start_name(self, row: ResultRow) -> str:
-        """Name the setting that a row started from. If the name is too long, give the number of its row."""
+        """Name the setting that a row started from. If the name is too long, point to its row or leave out spaces."""
         name = "" if row.reference is None else self._words.short_name(row.reference)
-        return name if cell_len(name) <= self._name_cells_max else f"row {row.reference_number}"
+        if cell_len(name) <= self._name_cells_max:
+            return name
+        return "above" if row.reference_number == row.number - 1 else name.replace(" + ", "+")
 
     def _origin(self, row: ResultRow) -> str:
         """Say where a row's change started from, and how it was measured."""

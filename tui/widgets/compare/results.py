@@ -1,14 +1,16 @@
-"""The table of results: what each key did, under a sentence that says which helped most."""
+"""The table of results: what each key did, under the session's conclusion."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
-from core.observe.analysis.adviser import untried
+from core.observe.analysis.adviser import Suggestion
+from core.observe.analysis.conclusion import Conclusion, conclude
 from core.observe.analysis.results.change import UNDISTURBED
 from core.observe.analysis.results.measures import Basis
 from core.observe.analysis.results.table import ResultRow, Results, ResultTable
+from core.observe.report.results.conclusion import conclusion_text
 from core.observe.report.results.row_text import FACTORIAL_NOTE, TITLE, ResultWords, context_text
 from tui.view import View
 from tui.widgets.columns import header_row, set_columns
@@ -28,6 +30,7 @@ class ResultsPanel(TablePanel):
     is_read_only = False
     _hidden = ""
     _heading_lines: frozenset[int] = frozenset()
+    _concluded: tuple[View, Conclusion] | None = None
 
     def new_table(self) -> Table[ResultRow]:
         return Table(_key_of, (), newest_last=True)
@@ -70,7 +73,7 @@ class ResultsPanel(TablePanel):
         self._note_hidden(len(self.table.rows) - shown, layout.is_complete and has_all_text)
 
         room = height - key_lines - len(kept_warnings)
-        for detail in (layout.legend(), _factorial_note(rows), self._advice(view) if len(rows) > 1 else EMPTY):
+        for detail in (layout.legend(), _factorial_note(rows)):
             folded = fold(detail, width, 0)
             if detail and len(page) + len(folded) <= room:
                 page += folded
@@ -92,7 +95,7 @@ class ResultsPanel(TablePanel):
 
         home = results.newest_row
         if home is not None and home.context != results.context and len(results.present.rows) > 1:
-            home = results.present_row  # the first headline is about the present table
+            home = results.present_row  # the conclusion is about the present table
         self.table.home = None if home is None else _key_of(home)
         shown = self.table.show(results.rows, first_line, room, lines_of)
         body: list[Row] = []
@@ -110,20 +113,43 @@ class ResultsPanel(TablePanel):
 
     def _mark(self, results: Results, row: ResultRow) -> Row:
         is_running = (row.context, row.toggles) == (results.context, results.toggles) and not row.is_continuation
-        number = "" if row.is_continuation else row.number
         cursor = "›" if _key_of(row) == self.table.cursor else " "
-        return Part("●" if is_running else " ", "accent"), Part(f"{number:>2}{cursor}", "muted")
+        return Part("●" if is_running else " ", "accent"), Part(cursor, "muted")
 
     def _note_hidden(self, rows: int, is_complete: bool) -> None:
         self._hidden = f" · {rows} hidden" if rows else ""
         if not is_complete:
             self._hidden += " · more in a larger panel (Z)"
 
+    def _conclusion(self, view: View) -> Conclusion:
+        """Return the session's conclusion, which is computed again only when the results or the advice are new."""
+        if self._concluded is not None:
+            earlier, conclusion = self._concluded
+            if earlier.key_results is view.key_results and earlier.advice == view.advice:
+                return conclusion
+        conclusion = conclude(view.key_results, view.snapshot, advice=view.advice or ())
+        self._concluded = (view, conclusion)
+        return conclusion
+
     def _answer(self, view: View) -> Iterator[Part]:
-        if headlines := _headlines(view):
-            yield from (Part(each, "strong") for each in headlines)
-            yield from self._offer(view)
-        elif not view.snapshot.loop.keys:
+        conclusion = self._conclusion(view)
+        text = conclusion_text(conclusion, view.snapshot.loop)
+        if len(view.key_results.rows) < 2:
+            yield from self._invitation(view)
+        sentences = [Part(text.total, "strong"), Part(text.warning, "warning"), Part(text.keys), Part(text.bottleneck)]
+        if self._may_advise(view, conclusion):
+            step = conclusion.next_step
+            action = f"app.press('{step.key}')" if isinstance(step, Suggestion) else ""
+            sentences.append(Part(text.next_step, "plain" if text.total else "strong", action))
+        if sentences := [each for each in sentences if each.text]:
+            yield sentences[0]._replace(text=_in_context(view.key_results, conclusion.table, sentences[0].text))
+            yield from sentences[1:]
+        yield from self._offer(view)
+        if view.is_experiment_elsewhere:
+            yield Part("Another operator's experiment is running.", "warning")
+
+    def _invitation(self, view: View) -> Iterator[Part]:
+        if not view.snapshot.loop.keys:
             yield Part("This program has nothing to switch.", "strong")
             yield Part("Start it with --try OLD=NEW, or mark alternatives with tradetui.probe.switch.")
         elif self.is_read_only or (view.experiment is not None and view.experiment.running):
@@ -131,9 +157,13 @@ class ResultsPanel(TablePanel):
         else:
             keys = (self.own_keys.get(f"app.press('{key}')", key) for key in view.snapshot.loop.keys)
             yield Part(f"Press a toggle's key ({' '.join(keys)}). Each setting keeps a row here.", "strong")
-            yield from self._advice(view)
-        if view.is_experiment_elsewhere:
-            yield Part("Another operator's experiment is running.", "warning")
+
+    def _may_advise(self, view: View, conclusion: Conclusion) -> bool:
+        """Return whether the next step starts from the running setting, and this monitor could take it now."""
+        is_experimenting = view.is_experiment_elsewhere or (view.experiment is not None and view.experiment.running)
+        if self.is_read_only or is_experimenting or conclusion.last != view.snapshot.toggles:
+            return False
+        return conclusion.next_step is not None or view.advice is not None
 
     def _offer(self, view: View) -> Row:
         """Name the present context's open questions. This is the only place where the table offers an experiment."""
@@ -156,14 +186,6 @@ class ResultsPanel(TablePanel):
             remedy = "" if self.is_read_only else f": select the row (↑↓), and press {key} to settle it"
             sentences.insert(0, f"{unsettled}{remedy}.")
         return tuple(Part(_in_context(view.key_results, table, each)) for each in sentences)
-
-    def _advice(self, view: View) -> Row:
-        is_experimenting = view.is_experiment_elsewhere or (view.experiment is not None and view.experiment.running)
-        advice = untried(view.advice or (), view.snapshot.toggles, view.key_results.present)
-        if self.is_read_only or is_experimenting or not advice:
-            return EMPTY
-        best = advice[0]
-        return (Part(f"Next to try: {best.key}, to {best.purpose}.", "plain", f"app.press('{best.key}')"),)
 
     def _keys(self, view: View, words: ResultWords, width: int) -> Row:
         if not view.snapshot.loop.keys or (view.experiment is not None and view.experiment.running):
@@ -198,17 +220,6 @@ def _in_context(results: Results, table: ResultTable, sentence: str) -> str:
         return sentence
     text = context_text(table.context)
     return f"{text[0].upper()}{text[1:]}: {sentence[0].lower()}{sentence[1:]}"
-
-
-def _headlines(view: View) -> list[str]:
-    """Return the headline of the present table, of the newest result's, and of each other one in which a key won."""
-    results = view.key_results
-    newest = results.context if results.change is None else results.change.context
-    with_gain = (row.context for row in reversed(results.rows) if row.as_turned_on().clear_ratio > 1.0)
-    contexts = (results.context, newest, *with_gain)
-    tables = [results.table_of(context) for context in dict.fromkeys(contexts)]
-    found = ((table, _words(view, table).headline()) for table in tables)
-    return [_in_context(results, table, headline) for table, headline in found if headline]
 
 
 def _warnings(view: View) -> Iterator[str]:

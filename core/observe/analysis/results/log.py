@@ -69,6 +69,8 @@ class Sample(NamedTuple):
     cycles: Sequence[CycleRecord]
     is_brief: bool = False
     """True if the setting ran too briefly to leave out its warm-up."""
+    head: Sequence[CycleRecord] = ()
+    """The first cycles of the same run, which its row shows; empty if the cycles are not from a run."""
 
     @property
     def toggles(self) -> Toggles:
@@ -339,7 +341,7 @@ class ResultLog:
             self._compare(run)
         run.summarised_cycles = run.cycles
         measured = self._present()
-        measured.keep_sample(Sample(run.last_cycles, is_brief=not run.is_measured))
+        measured.keep_sample(Sample(run.last_cycles, is_brief=not run.is_measured, head=tuple(run.first_cycles)))
         if not measured.samples[run.toggles].is_brief:
             measured.latest = run.toggles
         if not run.is_measured:

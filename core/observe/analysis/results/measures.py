@@ -61,13 +61,14 @@ class Figures:
             rounds=median_low(record.rounds for record in cycles),
             messages=median_low(record.messages for record in cycles),
             bytes_on_wire=median_low(record.bytes_on_wire for record in cycles),
-            shares=_shares(cycles),
+            shares=stage_shares(cycles),
             is_compiling=bool(cycles[0].numpy_kernels),
             is_overloaded=overload_share(cycles, crowded) is not None,
         )
 
 
-def _shares(cycles: Sequence[CycleRecord]) -> dict[str, float]:
+def stage_shares(cycles: Sequence[CycleRecord]) -> dict[str, float]:
+    """Return `Figures.shares` of at least one cycle."""
     tree = cycles[-1].tree
     if tree.is_swarm:
         return {group.value: share for group, share in group_shares(cycles).items()}

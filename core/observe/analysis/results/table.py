@@ -11,11 +11,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf, log
-from typing import NamedTuple
 
 from core.model.conditions import Condition
 from core.model.records import SwarmSnapshot
-from core.model.toggles import BASELINE, Toggles, changed_keys, word_of
+from core.model.toggles import Toggles, changed_keys, word_of
 from core.observe.analysis.bootstrap import PairedRatio
 from core.observe.analysis.direction import goes_back
 from core.observe.analysis.experiment_log import ExperimentState
@@ -69,24 +68,12 @@ class ResultRow:
         is_excused = self.is_measuring or self.is_measured_elsewhere
         return self.gain is None and self.reference is not None and not is_excused
 
-    def as_turned_on(self) -> ResultRow:
-        """Restate a clear loss from turning keys off as the gain of turning them on. Other rows are unchanged."""
-        turns_off = set(self.keys).isdisjoint(changed_keys(BASELINE, self.toggles))
-        return self.turned() if turns_off and self.clear_ratio < 1.0 else self
-
     def turned(self) -> ResultRow:
         """Return the opposite change. It keeps the numbers of this row, which must have a gain."""
         assert self.reference is not None
         assert self.gain is not None
         gain = self.gain.turned()
         return replace(self, toggles=self.reference, reference=self.toggles, figures=gain.after, gain=gain)
-
-
-class ShownTime(NamedTuple):
-    """A mean cycle time that a table shows for a setting."""
-
-    cycle_ms: float
-    row: ResultRow
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,20 +110,19 @@ class ResultTable:
         found = (row for row in measured if is_same_change(row))
         return min(found, key=lambda row: len(changed_keys(row.toggles, after)), default=None)
 
-    def load_changes(self) -> Iterator[tuple[Toggles, ShownTime, ShownTime]]:
+    def load_changes(self) -> Iterator[tuple[Toggles, float, float]]:
         """Yield each setting whose times in the table differ too much for one load, with its shortest and longest."""
-        shown: dict[Toggles, list[ShownTime]] = {}
+        shown_ms: dict[Toggles, list[float]] = {}
         for row in self.rows:
             if row.gain is not None and row.gain.basis is Basis.FACTORIAL:  # its times are averages of settings
                 continue
             if row.gain is not None and row.reference is not None:
-                shown.setdefault(row.reference, []).append(ShownTime(row.gain.before.cycle_ms, row))
+                shown_ms.setdefault(row.reference, []).append(row.gain.before.cycle_ms)
             if row.figures is not None:
-                shown.setdefault(row.toggles, []).append(ShownTime(row.figures.cycle_ms, row))
-        for toggles, times in shown.items():
-            times.sort(key=lambda each: each.cycle_ms)
-            if times[-1].cycle_ms > SAME_LOAD_RATIO * times[0].cycle_ms:
-                yield toggles, times[0], times[-1]
+                shown_ms.setdefault(row.toggles, []).append(row.figures.cycle_ms)
+        for toggles, times_ms in shown_ms.items():
+            if max(times_ms) > SAME_LOAD_RATIO * min(times_ms):
+                yield toggles, min(times_ms), max(times_ms)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

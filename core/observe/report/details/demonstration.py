@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
-from core.observe.analysis.stages import plain_name
-from core.observe.report.layout import Items, Paragraph, ReportTable, Section
+from typing import Final
+
+from core.observe.analysis.stages import CONSENSUS, MATCHING, ORDERS, plain_name
+from core.observe.report.details.cycle import footing
+from core.observe.report.layout import Paragraph, ReportTable, Section
 from core.observe.report.report import Report
+
+_COMPARED_SPANS: Final = (MATCHING.span, CONSENSUS.span, ORDERS.span)
 
 
 def demonstration_sections(report: Report) -> tuple[Section, ...]:
@@ -13,27 +18,13 @@ def demonstration_sections(report: Report) -> tuple[Section, ...]:
 
 def _reference(report: Report) -> Section:
     rows = tuple(
-        (
-            plain_name(row.name),
-            f"{row.reference_ms:.3f}",
-            f"{row.ms:.3f}",
-            f"{row.reference_inclusive_share:.1%}",
-            f"{row.inclusive_share:.1%}",
-            f"{row.reference_exclusive_share:.1%}",
-            f"{row.exclusive_share:.1%}",
-        )
+        (plain_name(row.name), f"{row.reference_inclusive_share:.1%}", f"{row.inclusive_share:.1%}")
         for row in report.compared
+        if row.name in _COMPARED_SPANS
     )
-    columns = ("operation", "ref. ms", "ms", "ref. total share", "total share", "ref. own share", "own share")
-    return Section(
-        "Comparison with the reference profile",
-        (
-            Paragraph(
-                "The reference profile was measured on the trading system that tradetui was modelled on, over 100"
-                " cycles of the same operations: it shows where the time went there."
-            ),
-            ReportTable(columns, rows, "Per cycle. Columns marked 'ref.' show the reference, counted the same way."),
-            Paragraph("Caveats about the reference profile's own figures:"),
-            Items(report.flaws),
-        ),
+    origin = (
+        "The reference profile was measured on the trading system that tradetui was modelled on. Its votes and fills"
+        " were timed waits, so only shares are comparable."
     )
+    table = ReportTable(("share of the cycle", "reference", "here"), rows, f"Here: {footing(report)}.")
+    return Section("Comparison with the reference profile", (Paragraph(origin), table))

@@ -6,13 +6,13 @@ from dataclasses import replace
 from pathlib import PurePath
 from typing import Final
 
-from core.model.conditions import Condition
 from core.model.hangs import HangState, final_hangs
 from core.model.loop import UNTIMED, short_names
 from core.model.program import ProgramState, ProgramStatus
 from core.model.text.formats import ZONE
 from core.model.text.plain_text import duration
 from core.model.tries import NOT_A_SANDBOX
+from core.observe.analysis.conclusion import conclude
 from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.slow_cycles import sentence
 from core.observe.analysis.statistics import cycle_parts
@@ -23,19 +23,13 @@ from core.observe.report.evidence import CYCLES_MIN
 from core.observe.report.experiment_words import effect_text, processor_words
 from core.observe.report.layout import Block, Document, Headline, Items, Paragraph, ReportTable, Section
 from core.observe.report.overload import overload_of
-from core.observe.report.page.bottleneck import (
-    before_and_after,
-    cycle_tiles,
-    largest_gain,
-    overload_warning,
-    relation_to_row,
-    stage_picture,
-)
 from core.observe.report.page.functions import HotFunction, functions_section
 from core.observe.report.page.history import history_picture
-from core.observe.report.page.keys import keys_section, result_tables, table_to_draw
+from core.observe.report.page.keys import keys_section, other_results
 from core.observe.report.page.notes import notes_sections, unread_cycles_notes
+from core.observe.report.page.opening import cycle_tiles, overload_warning, stage_picture, start_and_end
 from core.observe.report.program.findings import ProgramReport
+from core.observe.report.results.conclusion import conclusion_text
 from core.observe.report.slow_causes import SlowCauses, main_cause, slow_causes_section
 
 PARTS_SHOWN: Final = 4
@@ -44,22 +38,23 @@ PART_SHARE_MIN: Final = 0.02
 
 def document_of(report: ProgramReport, slow: SlowCauses | None = None) -> Document:
     program = report.run.program
-    table = table_to_draw(report.results, Condition.NONE)
+    conclusion = conclude(report.results, report.run.end)
+    table = conclusion.table
     headline, notes = _findings(report)
-    caption = f"Mean own time; {_footing(report)}. {relation_to_row(report.cycles, table)}"
-    stages = stage_picture(report.cycles, report.table.tree, caption.strip())
-    gain = largest_gain(table)
-    overload = overload_warning(report.run.end, None if gain is None else gain.gain)
-    comparison = () if gain is None else (before_and_after(gain, table, program.loop),)
+    stages = stage_picture(report.cycles, report.table.tree, f"Mean own time; {_footing(report)}.")
+    overload = overload_warning(report.run.end, conclusion.total)
+    text = conclusion_text(conclusion, program.loop)
+    gains = tuple(Paragraph(each) for each in (text.total, text.warning, text.keys, text.next_step) if each)
+    comparison = () if conclusion.total is None else (start_and_end(conclusion, program.loop),)
     keys = keys_section(table, program.loop)
     page = (
         Section("", (Headline(headline), *overload, stages, cycle_tiles(report.cycles, program.loop))),
-        replace(keys, blocks=(*keys.blocks, *comparison)),
+        replace(keys, blocks=(*gains, *keys.blocks, *comparison)),
         _top_lines(report),
         *notes_sections((*unread_cycles_notes(report.run.cycles_recorded), *notes, *main_cause(slow))),
     )
     details = (
-        Section("Keys and experiments", (*result_tables(report.results, program.loop, table), *_experiments(report))),
+        Section("Keys and experiments", (*other_results(report.results, program.loop, table), *_experiments(report))),
         _whole_run(report),
         _stages(report),
         _slowest(report),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import astuple, dataclass
-from statistics import fmean
 from typing import Final
 
 from core.model.loop import UNTIMED, Loop, short_names
@@ -18,7 +17,8 @@ from core.observe.analysis.results.change import UNDISTURBED
 from core.observe.analysis.results.measures import Basis, Gain
 from core.observe.analysis.results.table import ResultRow
 from core.observe.analysis.stages import STAGES
-from core.observe.report.results.row_text import ResultWords, context_text, speed_text
+from core.observe.report.results.row_text import OVERLOADED, ResultWords, context_text, speed_text
+from core.observe.report.toggle_names import option_name
 
 KEYS_NAMED: Final = 3
 ROUGH_FACTOR_MIN: Final = 2.0
@@ -30,11 +30,13 @@ class ConclusionText:
 
     total: str = ""
     warning: str = ""
+    overload: str = ""
     keys: str = ""
     bottleneck: str = ""
     next_step: str = ""
     basis: str = ""
-    """The settings, the time to the fill, and how the total was measured."""
+    """The settings, and how the total was measured."""
+    fills: str = ""
 
     @property
     def sentences(self) -> tuple[str, ...]:
@@ -51,13 +53,16 @@ def conclusion_text(conclusion: Conclusion, loop: Loop) -> ConclusionText:
     if conclusion.bottleneck is not None:
         verb = "is" if conclusion.total is None else "is now"
         bottleneck = f"The bottleneck {verb} {stage}: {conclusion.bottleneck.share:.0%} of the cycle."
+    fills = _fill_change(conclusion.total)
     return ConclusionText(
         total=_total(conclusion, loop),
         warning=_warning(conclusion),
+        overload=OVERLOADED if conclusion.is_overloaded else "",
         keys=_keys(conclusion, words),
         bottleneck=bottleneck,
         next_step=_next_step(conclusion, words, stage),
         basis=_basis(conclusion, words),
+        fills=f"Mean time to the fill: {fills}." if fills and _runs_flat_out(conclusion, loop) else "",
     )
 
 
@@ -67,9 +72,11 @@ def _total(conclusion: Conclusion, loop: Loop) -> str:
         return ""
     before_ms = total.before.cycle_ms
     after_ms = total.after.cycle_ms
-    figures = f"{duration_change(before_ms, after_ms)} per cycle"
+    figures = f"cycle {duration_change(before_ms, after_ms)}"
     if _runs_flat_out(conclusion, loop):
         figures += f", {_rate(before_ms)} → {_rate(after_ms)} cycles/s"
+    elif fills := _fill_change(total):
+        figures += f", to the fill {fills}"
     return f"Total: {_verdict(total)}, {figures}."
 
 
@@ -109,8 +116,8 @@ def _warning(conclusion: Conclusion) -> str:
         clauses.append("kernels were still compiling" if total.is_compiling else "too few cycles for an interval")
     if conclusion.has_load_changed:
         clauses.append("the machine's load changed, so the total is rough")
-    elif total.is_overloaded:
-        clauses.append("the machine was overloaded, so times are inflated")
+    if conclusion.has_drifted:
+        clauses.append(f"the latest cycles took {duration(conclusion.cycle_ms)}")
     return f"Note: {'; '.join(clauses)}." if clauses else ""
 
 
@@ -124,10 +131,18 @@ def _keys(conclusion: Conclusion, words: ResultWords) -> str:
     is_one_step = len(changed) == 1 or any(row.keys == changed for row in named)
     if is_one_step or not named or total.after.cycle_ms >= total.before.cycle_ms:
         return f"Changed: {words.change_name(conclusion.first, conclusion.last)}."
-    gains = [f"{words.label(row)} ({factor_text(row.interval)})" for row in named if row.interval is not None]
+    gains = [_key_gain(row, words) for row in named]
     others = [key for key in changed if not any(key in row.keys for row in named)]
     rest = f" Also changed: {', '.join(others)}." if others else ""
     return f"Largest {'gains' if len(gains) > 1 else 'gain'}: {listed(gains)}.{rest}"
+
+
+def _key_gain(row: ResultRow, words: ResultWords) -> str:
+    assert row.interval is not None
+    if len(row.keys) > 1:
+        return f"{words.label(row)} ({factor_text(row.interval)})"
+    (key,) = row.keys
+    return f"{option_name(row.toggles, key, words.loop.switches)} (key {key}, {factor_text(row.interval)})"
 
 
 def _bottleneck_name(conclusion: Conclusion, loop: Loop) -> str:
@@ -159,12 +174,15 @@ def _basis(conclusion: Conclusion, words: ResultWords) -> str:
     last = words.name(conclusion.last)
     total = conclusion.total
     if total is None:
-        cycle_ms = fmean(record.wall_ms for record in conclusion.cycles)
+        cycle_ms = conclusion.cycle_ms
         rate = f" ({_rate(cycle_ms)} cycles/s)" if cycle_ms and _runs_flat_out(conclusion, words.loop) else ""
         return f"A cycle takes {duration(cycle_ms)}{rate} with {last}{under}."
     method = "by experiment" if total.basis is Basis.EXPERIMENT else "by their cycles"
-    text = f"The total compares {words.name(conclusion.first)} with {last}, {method}{under}."
-    sides = (total.before.orders, total.after.orders)
-    if all(orders is not None and orders.mean_ms is not None for orders in sides):
-        text += f" Time to the fill: {' → '.join(fill_time_text(orders, duration) for orders in sides)}."
-    return text
+    return f"The total compares {words.name(conclusion.first)} with {last}, {method}{under}."
+
+
+def _fill_change(total: Gain | None) -> str:
+    sides = () if total is None else (total.before.orders, total.after.orders)
+    if not sides or any(orders is None or orders.mean_ms is None for orders in sides):
+        return ""
+    return " → ".join(fill_time_text(orders, duration) for orders in sides)

@@ -10,7 +10,7 @@ from core.model.loop import Loop
 from core.model.text.plain_text import plain
 from core.observe.analysis.captions import CaptionKind
 from core.observe.analysis.results.table import ResultRow, Results
-from core.observe.report.layout import Block, Document, Headline, Items, ReportTable, Section, to_markdown
+from core.observe.report.layout import Block, Document, Items, ReportTable, Section, to_markdown
 from core.observe.report.results.row_text import (
     FACTORIAL_NOTE,
     ResultWords,
@@ -38,10 +38,9 @@ def results_sections(results: Results, loop: Loop) -> list[Section]:
 
 def _section(words: ResultWords, omissions: Sequence[str]) -> Section:
     rows = words.table.rows
-    columns = ("row", "key", "from", "cycle", "gain", *words.figures(rows[0]), "measured", "setting")
+    columns = ("key", "from", "cycle", "gain", *words.figures(rows[0]), "measured", "setting")
     cells = tuple(
         (
-            "" if row.is_continuation else str(row.number),
             words.label(row),
             words.start(row),
             times_text(row),
@@ -52,9 +51,7 @@ def _section(words: ResultWords, omissions: Sequence[str]) -> Section:
         )
         for row in rows
     )
-    blocks: list[Block] = [ReportTable(columns, cells, METHOD, text_columns=3, wrapped=(2, len(columns) - 1))]
-    if headline := words.headline():
-        blocks.insert(0, Headline(headline))
+    blocks: list[Block] = [ReportTable(columns, cells, METHOD, text_columns=2, wrapped=(1, len(columns) - 1))]
     if notes := (*words.warnings(), *omissions):
         blocks.append(Items(notes))
     return Section(words.title, tuple(blocks))

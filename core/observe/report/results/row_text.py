@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -14,12 +14,13 @@ from core.observe.analysis.experiments.fills import fill_time_text
 from core.observe.analysis.ratios import ratio_text
 from core.observe.analysis.results.change import UNDISTURBED, Context
 from core.observe.analysis.results.measures import Gain
-from core.observe.analysis.results.ranking import Ranking, rank_rows
 from core.observe.analysis.results.table import ResultRow, ResultTable
 from core.observe.report.toggle_names import option_name, setting_name
 
 TITLE: Final = "What each key did"
 FACTORIAL_NOTE: Final = "A factorial experiment averages each toggle's times over the others."
+OVERLOADED: Final = "The machine was overloaded, so times are inflated."
+ROWS_NAMED: Final = 3
 UNKNOWN: Final = "–"
 LOWER_BOUND: Final = "≥ marks a lower bound: some orders expired or were overdue."
 
@@ -36,11 +37,6 @@ def speed_text(gain: Gain) -> str:
     if gain.interval is None:
         return "unclear: was compiling" if gain.is_compiling else "unclear: too few cycles"
     return ratio_text(gain.interval, is_tight=gain.is_tight)
-
-
-def gain_clause(gain: Gain) -> str:
-    """State a gain's verdict on the cycle, followed by any harm to the fills."""
-    return f"{speed_text(gain)}, but {gain.harm}" if gain.harm else speed_text(gain)
 
 
 def gain_text(row: ResultRow) -> str:
@@ -74,15 +70,9 @@ def is_overloaded(row: ResultRow) -> bool:
     return any(each is not None and each.is_overloaded for each in (row.figures, row.gain))
 
 
-def _result(row: ResultRow) -> str:
-    """State a measured row's gain with everything that qualifies it."""
-    assert row.gain is not None
-    return f"{gain_clause(row.gain)}, on an overloaded machine" if row.gain.is_overloaded else gain_clause(row.gain)
-
-
-def _rows_text(rows: Sequence[ResultRow]) -> str:
-    numbers = list(dict.fromkeys(str(row.number) for row in rows))
-    return f"{'Row' if len(numbers) == 1 else 'Rows'} {listed(numbers)}"
+def _some_of(names: Sequence[str]) -> str:
+    rest = len(names) - ROWS_NAMED
+    return listed([*names[:ROWS_NAMED], f"{rest} more"] if rest > 1 else names)
 
 
 class ResultWords:
@@ -113,7 +103,7 @@ class ResultWords:
         lacking = changed_keys(OPTIMISED, toggles)
         if not switched_on or not lacking or not self.loop.is_swarm:
             return self.name(toggles)
-        return f"all on but {', '.join(lacking)}" if len(lacking) < len(switched_on) else " + ".join(switched_on)
+        return min(" + ".join(switched_on), f"all on but {', '.join(lacking)}", key=len)
 
     def setting(self, row: ResultRow) -> str:
         return self.name(row.toggles)
@@ -160,68 +150,33 @@ class ResultWords:
             texts["bytes"] = byte_count(found.bytes_on_wire)
         return texts
 
-    def headline(self) -> str:
-        """Say which key helped most, and name the keys that could not be ranked. Empty if there is nothing to say."""
-        ranking = rank_rows(self.table)
-        known = {self.label(each) for row in ranking.measured for each in (row, row.turned())}
-        rows = (row for row in self.table.rows if row.reference is not None and not row.is_measured_elsewhere)
-        unknown = [f"“{label}”" for label in dict.fromkeys(map(self.label, rows)) if label not in known]
-        missing = f"No gain is measured yet for {listed(unknown)}." if unknown else ""
-        if not known:
-            return missing
-        verdict = self._verdict(ranking)
-        return f"Of those measured, {verdict[0].lower()}{verdict[1:]} {missing}" if missing else verdict
-
-    def _verdict(self, ranking: Ranking) -> str:
-        best = ranking.best
-        if best is None:
-            if ranking.worst is None:
-                return "No key has clearly changed the cycle time."
-            return f"No key has clearly helped. {self._quoted(ranking.worst)} made cycles {_result(ranking.worst)}."
-        sentences = [f"{self._quoted(best)} helped most: cycles are {_result(best)}."]
-        if ranking.best_key is not None and ranking.best_key is not best:
-            sentences.append(f"The best single key is {self._quoted(ranking.best_key)}: {_result(ranking.best_key)}.")
-        if ranking.rival is not None:
-            sentences.append(f"{self._quoted(ranking.rival)} may have helped as much.")
-        return " ".join(sentences)
-
-    def _quoted(self, row: ResultRow) -> str:
-        """Name a row in the headline, so that the reader can find it in the table."""
-        label = self.label(row)
-        if row not in self.table.rows:
-            return f"“{label}” (row {row.number} in reverse)"
-        if row.reference is not None and sum(self.label(each) == label for each in self.table.rows) > 1:
-            return f"“{label}” from {self.short_name(row.reference)}"
-        return f"“{label}”"
-
     def unsettled(self, rows: Sequence[ResultRow]) -> str:
         """Name those of `rows` that an experiment could settle, without a full stop; empty if there are none."""
         unclear = [row for row in rows if row.is_unclear]
         uncompared = [row for row in rows if row.is_uncompared]
         clauses = []
         for found, word in ((unclear, "unclear"), (uncompared, "not compared")):
-            if len({row.number for row in found}) == 1:
-                clauses.append(f"“{self.label(found[0])}” is {word}")
-            elif found:
-                clauses.append(f"{_rows_text(found).lower()} are {word}")
-        text = ", and ".join(clauses)
-        return text[:1].upper() + text[1:]
+            if names := self._quoted(found):
+                clauses.append(f"{_some_of(names)} {'is' if len(names) == 1 else 'are'} {word}")
+        return ", and ".join(clauses)
+
+    def _quoted(self, rows: Iterable[ResultRow]) -> list[str]:
+        return list(dict.fromkeys(f"“{self.label(row)}”" for row in rows))
 
     def warnings(self, *, with_overload: bool = True, with_lower_bound: bool = True) -> Iterator[str]:
         rows = self.table.rows
         for row in rows:
-            against = f" against row {row.reference_number}" if row.is_continuation else ""
             if harm := harm_of(row):
-                yield f"Row {row.number}{against}: {harm}."
-        for toggles, *ends in self.table.load_changes():
-            shortest, longest = (f"{duration(each.cycle_ms)} in row {each.row.number}" for each in ends)
-            yield f"The load changed: “{self.short_name(toggles)}” took {shortest}, but {longest}."
-        if brief := [row for row in rows if row.is_brief]:
-            yield f"{_rows_text(brief)} ran too few cycles to be compared."
-        if with_overload and (overloaded := list(filter(is_overloaded, rows))):
-            yield f"{_rows_text(overloaded)}: the machine was overloaded, so times are inflated."
-        if compiling := [row for row in rows if row.figures is not None and row.figures.is_compiling]:
-            yield f"{_rows_text(compiling)}: kernels were still being compiled, so times are rough."
+                yield f"“{self.label(row)}”: {harm}."
+        for toggles, shortest_ms, longest_ms in self.table.load_changes():
+            times = f"between {duration(shortest_ms)} and {duration(longest_ms)}"
+            yield f"The load changed: “{self.short_name(toggles)}” took {times}."
+        if brief := self._quoted(row for row in rows if row.is_brief):
+            yield f"{_some_of(brief)} ran too few cycles to be compared."
+        if with_overload and any(map(is_overloaded, rows)):
+            yield OVERLOADED
+        if compiling := self._quoted(row for row in rows if row.figures is not None and row.figures.is_compiling):
+            yield f"{_some_of(compiling)}: kernels were still being compiled, so times are rough."
         if with_lower_bound and self.has_lower_bound:
             yield LOWER_BOUND
         if passed := self.table.passed_settings:

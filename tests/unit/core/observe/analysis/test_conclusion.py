@@ -24,8 +24,8 @@ def test_the_total_compares_the_first_setting_with_the_last_and_names_the_larges
     sitting = Sitting().run("b", 20.0).run("b,s", 20.0).run("b,s,t", 2.5)
     text = sitting.text()
     assert text.total.startswith("Total: 40× faster (")
-    assert text.total.endswith("), 100 → 2.50 ms per cycle, 10.0 → 400 cycles/s.")
-    assert text.keys == "Largest gains: t cache warm (8.0×) and b batching (5.0×). Also changed: s."
+    assert text.total.endswith("), cycle 100 → 2.50 ms, 10.0 → 400 cycles/s.")
+    assert text.keys == "Largest gains: cache warm (key t, 8.0×) and batching (key b, 5.0×). Also changed: s."
     assert text.bottleneck.startswith("The bottleneck is now ")
     assert not text.warning
 
@@ -36,6 +36,12 @@ def test_gains_are_not_multiplied_and_a_change_of_load_is_noted():
     assert [row.clear_ratio for row in conclusion.keys] == [6.0, 5.0]
     assert conclusion.total.interval.ratio == 10.0
     assert "load changed" in sitting.text().warning
+
+
+def test_the_total_ends_with_the_time_of_the_last_row_and_notes_a_later_drift():
+    sitting = Sitting().run("b", 20.0).run("b,c", 10.0, 243).run("b,c", 30.0, 480)
+    assert sitting.conclusion().total.after.cycle_ms == sitting.table().rows[-1].figures.cycle_ms == 10.0
+    assert sitting.text().warning == "Note: the latest cycles took 30.0 ms."
 
 
 def test_a_key_that_was_undone_is_no_part_of_the_total():
@@ -53,7 +59,7 @@ def test_a_setting_counts_as_the_last_only_once_it_is_measured():
 
 def test_a_brief_first_setting_gives_a_total_without_an_interval():
     text = Sitting(count=4).run("b", 10.0).run("b,c", 2.0).text()
-    assert text.total.startswith("Total: about 50× faster, 100 → 2.00 ms")
+    assert text.total.startswith("Total: about 50× faster, cycle 100 → 2.00 ms")
     assert text.warning == "Note: too few cycles for an interval."
 
 
@@ -94,12 +100,14 @@ def test_the_next_step_is_the_best_advice_that_no_measurement_refutes():
 def test_later_fills_are_noted_and_are_no_next_step():
     sitting = Sitting(order_times=OrderTimes((100.0,))).run("c", 10.0, order_times=OrderTimes((900.0,)))
     assert sitting.text().warning == "Note: fills come 9.0× later."
-    assert sitting.text().basis.endswith("Time to the fill: 100 ms → 900 ms.")
+    assert sitting.text().fills == "Mean time to the fill: 100 ms → 900 ms."
     assert sitting.run("baseline", 100.0, order_times=OrderTimes((100.0,))).conclusion().next_step is None
 
 
-def test_a_paced_market_has_no_throughput():
-    assert Sitting(late_ms=0.0).run("b", 20.0, late_ms=0.0).text().total.endswith("100 → 20.0 ms per cycle.")
+def test_a_paced_market_has_the_time_to_the_fill_in_place_of_the_throughput():
+    sitting = Sitting(late_ms=0.0, order_times=OrderTimes((90.0,)))
+    sitting.run("b", 20.0, late_ms=0.0, order_times=OrderTimes((15.0,)))
+    assert sitting.text().total.endswith("cycle 100 → 20.0 ms, to the fill 90.0 ms → 15.0 ms.")
 
 
 def test_a_condition_has_its_own_conclusion_once_a_key_was_tried_under_it():

@@ -29,7 +29,9 @@ def test_the_page_names_the_bottleneck_and_the_top_function_and_links_to_every_f
     profile = flame_of_session(samples)
     finish_export(tmp_path, snapshot, Results(), profile=profile, summary=summary_of(samples), with_slow_cycles=False)
     page = (tmp_path / "report.html").read_text(encoding="utf-8")
-    assert all(text in page for text in ("The bottleneck is", "guard.py:7", "30.0%", "Not sampled: node-3"))
+    assert all(
+        text in page for text in ("The bottleneck is", 'class="flame"', "guard.py:7", "30.0%", "Not sampled: node-3")
+    )
     assert {"report.html", *re.findall(r'href="([^"]+)"', page)} == {path.name for path in tmp_path.iterdir()}
 
 
@@ -51,6 +53,7 @@ def test_a_sessions_report_has_the_functions_of_its_latest_profile(tmp_path):
 
     assert text() == ""
     write_profile(tmp_path, STACKS_MS)
+    assert "| orders | gateway | \\[disk\\] | 70.0% |" in text()
     assert "30.0%" in text()
     (tmp_path / "profile.pyisession").write_text("{", encoding="utf-8")
     assert "cannot be read" in text()

@@ -52,8 +52,9 @@ def test_a_swarms_causes_are_ranked_by_their_excess(tmp_path, report):
     assert "Main cause of slow cycles: waiting for a CPU, with 75% of their extra time." in text
     assert "holds 4 slow cycles. To limit the cost of tracing, 4 more went untraced" in text
     assert "| disk | 25.0% | 100 ms | 3 | node 2 | sync (log, line 7) |" in text
-    assert "- Cycle 4 took 70 ms, 60 more than usual: the gateway waited 60 ms for its disk" in text
-    assert "- Disk: Put the session on a local SSD" in text
+    assert "Cycle 5 took 310 ms, 300 more than usual" in text
+    assert "What to do: The swarm's processes also compete" in text
+    assert found["causes"][1]["remedy"].startswith("Put the session on a local SSD")
 
 
 def test_a_report_covers_one_condition_and_lists_the_others(tmp_path, report):
@@ -63,7 +64,7 @@ def test_a_report_covers_one_condition_and_lists_the_others(tmp_path, report):
     text, found = report(session)
     assert [each["cause"] for each in found["causes"]] == ["cpu_queue"]
     assert "those under the condition “one region”" in text
-    assert text.count("| none: ") == 2
+    assert "100 cycles had another" in text
 
 
 def test_the_ranking_covers_more_cycles_than_a_monitor_keeps(program):

@@ -8,7 +8,6 @@ import numpy as np
 import pytest
 
 from core.model.conditions import Condition
-from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, parse_toggles, pressed
 from core.observe.analysis.designs import pair_design, toggle_design
 from core.observe.analysis.results.change import Context
@@ -51,7 +50,7 @@ def test_a_gain_is_against_the_neighbouring_cycles_and_not_against_the_older_row
     assert (batched.figures.cycle_ms, batched.clear_ratio) == (20.0, 5.0)
     assert times_text(compact) == "60.0 → 60.0 ms"
     assert compact.is_unclear
-    assert list(sitting.words().warnings()) == ["The load changed: “b” took 20.0 ms in row 2, but 60.0 ms in row 3."]
+    assert list(sitting.words().warnings()) == ["The load changed: “b” took between 20.0 ms and 60.0 ms."]
 
 
 @pytest.mark.parametrize("between", [{"leader": 0}, {"idle_s": 60}, {"numpy_kernels": 1}])
@@ -85,7 +84,6 @@ def test_of_two_comparisons_the_longer_stays_although_the_shorter_looks_better()
 def test_an_overall_gain_needs_a_comparison_of_its_own():
     sitting = Sitting().run("b", 20.0).run("b,t", 5.0)
     assert not any(row.is_continuation for row in sitting.table().rows)
-    assert sitting.words().headline().endswith("“t cache warm” may have helped as much.")
     rows = sitting.run("baseline", 50.0).table().rows
     assert [(row.number, row.reference_number, row.is_continuation) for row in rows[2:]] == [
         (3, 2, False),
@@ -94,17 +92,10 @@ def test_an_overall_gain_needs_a_comparison_of_its_own():
     assert (times_text(rows[3]), rows[3].clear_ratio) == ("50.0 → 5.00 ms", 10.0)
 
 
-def test_the_largest_gain_leads_and_names_its_start_if_two_rows_have_its_label():
+def test_two_rows_with_one_label_differ_by_their_start():
     words = Sitting().run("b", 20.0).run("optimised", 10.0).run("baseline", 100.0).words()
-    first, second = words.headline().split(". ")[:2]
-    assert first.startswith("“9 all on” from all off helped most: cycles are 10.0× faster")
-    assert second.startswith("The best single key is “b batching”: 5.0× faster")
-    assert [words.start(row) for row in words.table.rows] == ["", "all off", "batching", "all off"]
-
-
-def test_the_headline_says_that_fills_came_later():
-    sitting = Sitting(order_times=OrderTimes((100.0,))).run("c", 10.0, order_times=OrderTimes((900.0,)))
-    assert sitting.words().headline().endswith("but fills come 9.0× later.")
+    rows = [(words.label(row), words.start(row)) for row in words.table.rows[2:]]
+    assert rows == [("9 all on", "batching"), ("9 all on", "all off")]
 
 
 def test_an_experiment_settles_its_row_in_either_direction_but_only_under_its_condition():
@@ -127,24 +118,13 @@ def test_a_brief_first_setting_keeps_its_row_so_that_the_first_key_can_be_settle
     sitting = Sitting(count=4).run("b", 10.0).run("b,c", 2.0)
     words = sitting.words()
     assert [row.figures.cycle_ms for row in words.table.rows] == [100.0, 10.0, 2.0]
-    assert words.headline().startswith("Of those measured, “c async confirm” helped most")
-    assert words.headline().endswith("No gain is measured yet for “b batching”.")
     assert words.unsettled(words.table.rows) == "“b batching” is unclear"
-    assert "measured" not in sitting.experiment(pair_design(BASELINE, BATCHED)).words().headline()
+    assert sitting.experiment(pair_design(BASELINE, BATCHED)).table().rows[1].clear_ratio > 1.0
 
 
 def test_a_key_that_was_undone_too_soon_is_named():
     words = Sitting().run("b", 10.0, 2).run("baseline", 100.0).run("c", 20.0).words()
-    assert words.headline().endswith("No gain is measured yet for “b batching”.")
     assert words.unsettled(words.table.rows) == "“b batching” is not compared"
-
-
-def test_a_key_helped_if_turning_it_off_made_cycles_slower():
-    words = Sitting("b").experiment(pair_design(BASELINE, BATCHED)).words()
-    assert words.headline().startswith("“b batching” helped most: cycles are 1.25× faster")
-    sitting = Sitting("c", order_times=OrderTimes((900.0,))).run("baseline", 900.0, order_times=OrderTimes((100.0,)))
-    assert sitting.words().headline().endswith("but fills come 9.0× later.")
-    assert Sitting().run("b", 900.0).words().headline().startswith("No key has clearly helped.")
 
 
 @pytest.mark.parametrize("design", [pair_design(BATCHED, BASELINE), toggle_design(BATCHED, "b")])
@@ -157,12 +137,7 @@ def test_the_row_of_an_experiment_runs_from_off_to_on(design):
 def test_an_experiment_on_a_key_that_was_turned_off_leaves_one_gain_and_no_open_question():
     words = Sitting("b").run("baseline", 110.0).experiment(pair_design(BATCHED, BASELINE)).words()
     assert [times_text(row) for row in words.table.rows] == ["100 → 80.0 ms", "100 ms"]
-    assert words.headline().startswith("“b batching” helped most")
     assert not words.unsettled(words.table.rows)
-
-
-def test_a_headline_points_to_the_row_that_it_reverses():
-    assert Sitting("b").run("baseline", 900.0).words().headline().startswith("“b batching” (row 2 in reverse) helped")
 
 
 def test_a_limited_link_is_named_in_the_heading_and_in_each_exported_row():
@@ -173,12 +148,6 @@ def test_a_limited_link_is_named_in_the_heading_and_in_each_exported_row():
     assert [row_values(words, row)["disturbances"] for row in words.table.rows] == [link, link]
 
 
-def test_an_unclear_key_whose_interval_ends_below_the_best_gain_is_no_rival():
-    headline = Sitting().run("s", 100.0).run("s,c", 50.0).words().headline()
-    assert "helped most" in headline
-    assert "as much" not in headline
-
-
 @pytest.mark.parametrize("lines", [1, 2])
 def test_narrow_rows_show_the_changed_keys_and_the_times_behind_a_gain(lines):
     sitting = Sitting("b,s,m=raft").run("b,s,m=raft,p", 100.0).run("b,s,m=raft", 40.0, idle_s=60)
@@ -187,7 +156,7 @@ def test_narrow_rows_show_the_changed_keys_and_the_times_behind_a_gain(lines):
     layout = ResultRows(words, words.table.rows, width=76, lines=lines, mark=lambda row: ())
     text = "".join(part.text for row in words.table.rows for line in layout.draw(row) for part in line)
     assert "b + s + m " in text
-    assert ("row 1" if lines == 1 else "from b + s + m") in text
+    assert ("c async confirm   b + s + m" if lines == 1 else "from b + s + m") in text
     assert "40.0 → 10.0 ms  4.0× faster" in text
 
 
@@ -219,7 +188,7 @@ def test_a_key_that_was_measured_under_a_condition_is_not_called_unmeasured_with
     slow = {"condition": Condition.SLOW_EXCHANGE}
     sitting = Sitting().run("baseline", 400.0, **slow).run("p", 100.0, **slow).run("p", 90.0)
     words = sitting.words()
-    assert (words.headline(), words.unsettled(words.table.rows)) == ("", "")
+    assert not words.unsettled(words.table.rows)
     assert sitting.results().newest_row.clear_ratio == 4.0
 
 

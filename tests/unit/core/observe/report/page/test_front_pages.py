@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from statistics import fmean
 from tempfile import mkdtemp
 
 import pytest
@@ -12,22 +11,21 @@ from msgspec.structs import replace as replace_struct
 
 from core.model.hangs import Hang, HangState
 from core.model.spans import INDEX
-from core.model.text.plain_text import duration
-from core.model.toggles import BASELINE, OPTIMISED
+from core.model.toggles import BASELINE
 from core.model.traced_cycles import CycleCause
 from core.observe.analysis.experiments.fills import OrderTotals
-from core.observe.analysis.results.measures import Figures
-from core.observe.analysis.results.table import Results, ResultTable
+from core.observe.analysis.results.table import Results
 from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
 from core.observe.report.export import PAGE_FILE, finish_export
 from core.observe.report.layout import Headline, Section, to_html
 from core.observe.report.overload import overload_of
-from core.observe.report.page.bottleneck import opening_section
 from core.observe.report.page.functions import functions_section, hot_functions, waits_text
+from core.observe.report.page.opening import opening_section
 from core.observe.report.program import document as program_document
 from core.observe.report.program.findings import make_program_report
-from core.observe.report.report import make_report
+from core.observe.report.report import make_report, to_dict
+from core.observe.report.results.conclusion import conclusion_text
 from core.timing.stacks import flame
 from tests.support.program import FakeProgram
 from tests.support.report_pages import must_be_one_page, words_of
@@ -93,39 +91,12 @@ def test_an_overload_that_has_passed_is_stated_with_its_extent(evidence):
     assert not overload.is_prevailing
 
 
-def unclear(table):
-    """Return `table` without clear gains, so that a page opens with the stages of one setting."""
-    rows = (replace(row, gain=row.gain and replace(row.gain, interval=None)) for row in table.rows)
-    return replace(table, rows=tuple(rows))
-
-
-def test_the_tile_has_the_mean_of_its_row_or_says_why_not(evidence):
-    table = unclear(evidence.results.present)
-    row = table.row_between(BASELINE, OPTIMISED)
-    cycles = evidence.by_toggles[OPTIMISED]
-    later = [replace(each, cycle=each.cycle + 1000, wall_ms=3 * each.wall_ms) for each in cycles]
-
-    *_, bars, tiles = opening_section([*cycles, *later], table, evidence.end).blocks
-    assert dict(tiles.figures)["mean cycle"] == duration(row.figures.cycle_ms)
-    assert f"those of row {row.number}" in bars.caption
-
-    *_, bars, tiles = opening_section(later, table, evidence.end).blocks
-    assert dict(tiles.figures)["mean cycle"] == duration(fmean(each.wall_ms for each in later))
-    assert f"Row {row.number} of the keys has {duration(row.figures.cycle_ms)}" in bars.caption
-
-
-@pytest.mark.parametrize(("counted", "shown"), [(19, 19), (5, 32)])
-def test_a_short_row_gives_the_tile_its_cycles_unless_they_are_a_small_minority(evidence, counted, shown):
-    cycles = evidence.by_toggles[OPTIMISED][:32]
-    first, row = unclear(evidence.results.present).rows
-    table = ResultTable(rows=(first, replace(row, figures=Figures.of(cycles[:counted], 1.0))))
-    *_, bars, _ = opening_section(cycles, table, evidence.end).blocks
-    assert bars.caption.startswith(f"Mean of {shown} cycles")
-
-
-def test_an_export_leaves_out_the_same_warm_up_as_the_report(evidence, tmp_path):
-    count = len(evidence.by_toggles[evidence.end.toggles])
-    assert f"Mean of {count} cycles" in front(exported(tmp_path, evidence.end))
+def test_every_front_page_has_the_same_conclusion(evidence, tmp_path):
+    text = conclusion_text(evidence.conclusion, evidence.end.loop)
+    assert text.total.startswith("Total: ")
+    for page in map(front, swarm_pages(evidence, tmp_path)):
+        assert all(each in page for each in (text.total, text.keys, text.bottleneck, text.next_step))
+    assert to_dict(make_report(evidence, {}))["in_short"]["headline"] == " ".join(text.sentences)
 
 
 def test_a_hang_has_the_cause_from_its_trace_and_only_the_users_places(evidence, tmp_path):
@@ -181,7 +152,7 @@ def test_a_lower_bound_is_explained_on_the_front_page_that_shows_it(evidence, tm
     first, row = table.rows
     row = replace(row, gain=replace(row.gain, before=with_lost_order(row.gain.before)))
     table = replace(table, rows=(replace(first, figures=with_lost_order(first.figures)), row))
-    for shown, has_bound in ((table, True), (unclear(table), False)):
+    for shown, has_bound in ((table, True), (replace(table, last=table.first), False)):
         results = replace(evidence.results, tables=(shown,))
         for text in map(front, swarm_pages(replace(evidence, results=results), tmp_path)):
             assert ("≥" in text.replace("≥ marks", "")) == has_bound
@@ -207,5 +178,6 @@ def test_a_gain_without_recorded_orders_has_no_tile_for_their_fills(evidence):
     first, row = table.rows
     gain = replace(row.gain, before=replace(row.gain.before, orders=None), after=replace(row.gain.after, orders=None))
     table = replace(table, rows=(first, replace(row, gain=gain)))
-    tiles = opening_section(evidence.cycles, table, evidence.end).blocks[-1]
-    assert [name for name, _ in tiles.figures] == ["mean cycle", "consensus rounds", "leader's traffic"]
+    conclusion = replace(evidence, results=replace(evidence.results, tables=(table,))).conclusion
+    tiles = opening_section(conclusion, evidence.end).blocks[-1]
+    assert [name for name, _ in tiles.figures] == ["consensus rounds", "leader's traffic"]
