@@ -313,15 +313,10 @@ class CounterStarts:
 
 
 def metrics_request(
-    session: str,
-    snapshot: SwarmSnapshot,
-    cycles: Sequence[CycleRecord] | CycleDurations,
-    since_ns: int,
-    starts: CounterStarts | None = None,
+    session: str, snapshot: SwarmSnapshot, cycles: CycleDurations, since_ns: int, starts: CounterStarts
 ) -> bytes:
     """Encode an ExportMetricsServiceRequest with a histogram of cycle durations and the swarm's counters.
     The histogram starts at `since_ns`. Raises OtlpError."""
-    starts = starts or CounterStarts()
     _, service, _, metrics_pb, common = _protobufs()
     request = service.ExportMetricsServiceRequest()
     resource = request.resource_metrics.add()
@@ -329,9 +324,6 @@ def metrics_request(
     scope = resource.scope_metrics.add()
     scope.scope.name = SERVICE
     now_ns = snapshot.taken_ns
-    if not isinstance(cycles, CycleDurations):
-        records, cycles = cycles, CycleDurations()
-        cycles.add(records)
     duration = scope.metrics.add(name="tradetui.cycle.duration", unit="s", description="Wall time of a trading cycle.")
     duration.histogram.aggregation_temporality = metrics_pb.AGGREGATION_TEMPORALITY_CUMULATIVE
     for condition, histogram in {Condition.NONE: cycles, **cycles.injected}.items():

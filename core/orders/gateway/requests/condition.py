@@ -9,7 +9,7 @@ from core.exchanges.connectors.own_venue import request_own_venue
 from core.model.conditions import Condition
 from core.model.state.order_messages import ConditionApplied, ConditionReport
 from core.orders.gateway.context import SwarmLink
-from core.orders.gateway.order_trace import UNREADABLE
+from core.orders.gateway.requests.evidence import UNREADABLE
 from core.session.credentials import load_credentials
 from core.session.store import Session
 from net.consensus.membership import includes_honest_voter

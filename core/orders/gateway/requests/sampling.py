@@ -9,7 +9,7 @@ from core.model.control_requests import SampleRequest, SampleStep
 from core.model.messages import unpack
 from core.model.state.order_messages import Wire
 from core.orders.gateway.monitors import MonitorAnswers
-from core.orders.gateway.order_trace import VenueTimes
+from core.orders.gateway.requests.evidence import VenueTimes
 from core.session.process.waiting import wait_until
 from core.timing.profile.messages import SampleResponse
 from core.timing.profile.sampler import LEASE_S, ProcessSampler

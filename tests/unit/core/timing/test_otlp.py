@@ -24,7 +24,15 @@ from core.observe.client.otlp_export import Collector, Outcome, export, post
 from core.session.store import SessionError
 from core.timing.cycle_trace import CycleTrace, SwarmTrace
 from core.timing.events import Event, EventKind
-from core.timing.otlp import DURATION_BOUNDS_S, SpanKind, metrics_request, trace_id, trace_request
+from core.timing.otlp import (
+    DURATION_BOUNDS_S,
+    CounterStarts,
+    CycleDurations,
+    SpanKind,
+    metrics_request,
+    trace_id,
+    trace_request,
+)
 from core.timing.otlp_backlog import UNSENT_MAX, TraceBacklog, TracedCycle
 from tests.support.processes.otlp_receiver import KINDS, otlp_receiver
 from tests.support.sessions.running import session_that_runs
@@ -251,7 +259,9 @@ def test_metrics_count_each_cycle_in_its_bucket():
     snapshot = SESSION.snapshot()
     cycles = [replace(RECORD, wall_ms=ms) for ms in (0.5, 1.0, 1.1, 40.0, 9_000.0)]
     with otlp_receiver() as found:
-        post(f"{found.url}/v1/metrics", metrics_request("s", snapshot, cycles, 5))
+        durations = CycleDurations()
+        durations.add(cycles)
+        post(f"{found.url}/v1/metrics", metrics_request("s", snapshot, durations, 5, CounterStarts()))
         (request,) = found.requests["/v1/metrics"]
     metrics = {each.name: each for each in request.resource_metrics[0].scope_metrics[0].metrics}
     (point,) = metrics["tradetui.cycle.duration"].histogram.data_points

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from core.observe.client.otlp_export import Collector, Outcome, configured_headers
-from core.timing.otlp import CounterStarts, metrics_request
+from core.timing.otlp import CounterStarts, CycleDurations, metrics_request
 from tests.support.processes.otlp_receiver import KINDS
 from tests.support.tui.fixtures import FakeSession
 
@@ -108,7 +108,9 @@ def test_a_collector_is_reached_through_the_proxy(monkeypatch):
 def test_a_sum_keeps_its_start_time_until_it_falls():
     snapshot, starts, points = FakeSession(seed=1, cycles=1).snapshot(), CounterStarts(), []
     for now_ns, orders in enumerate([5, 9, 0, 9, 2, 3], start=100):
-        body = metrics_request("s", replace(snapshot, taken_ns=now_ns, orders_sent_total=orders), [], 1, starts)
+        body = metrics_request(
+            "s", replace(snapshot, taken_ns=now_ns, orders_sent_total=orders), CycleDurations(), 1, starts
+        )
         for metric in KINDS["/v1/metrics"].FromString(body).resource_metrics[0].scope_metrics[0].metrics:
             if metric.name == "tradetui.orders":
                 points += [(each.start_time_unix_nano, each.as_int) for each in metric.sum.data_points]

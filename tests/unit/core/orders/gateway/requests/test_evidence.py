@@ -11,7 +11,7 @@ import pytest
 
 from core.exchanges.connectors.connector import NoAnswer, Refusal
 from core.model.messages import OrderKind
-from core.orders.gateway.order_trace import VenueTimes
+from core.orders.gateway.requests.evidence import VenueTimes
 from core.session.credentials import Credentials
 from core.timing.causes.evidence import NO_CYCLE
 from core.timing.causes.flight_recorder import FLIGHT_RECORDER

@@ -55,25 +55,23 @@ class VenueTimes:
         """Return the venue's `FlightRecorder.excerpts`, or an empty list if it does not respond."""
         named = "_".join(str(int(number)) for window in windows for number in window)
         try:
-            async with asyncio.timeout(TIMEOUT_S):
-                answer = await self._get(f"windows={named}&timestamp={self._clock_ms()}")
-            return [base64.b64decode(each) for each in answer["excerpts"]]
+            return [base64.b64decode(each) for each in (await self._get(f"windows={named}"))["excerpts"]]
         except UNREADABLE:
             return []
 
     async def sample(self, request: SampleRequest) -> bytes:
         """Pass on a step of a profile. Return the venue's packed samples; no bytes if it sends none."""
         try:
-            async with asyncio.timeout(TIMEOUT_S):
-                query = f"sample={request.step}&profile={request.profile}&timestamp={self._clock_ms()}"
-                return base64.b64decode((await self._get(query))["samples"])
+            return base64.b64decode((await self._get(f"sample={request.step}&profile={request.profile}"))["samples"])
         except UNREADABLE:
             return b""
 
     async def _get(self, query: str) -> Any:
         keys = self._credentials()
+        query += f"&timestamp={self._clock_ms()}"
         query += "&signature=" + hmac.digest(keys.secret.encode(), query.encode(), "sha256").hex()
-        status, body = await request_own_venue(self._port_file, keys.api_key, f"{PATH}?{query}")
+        async with asyncio.timeout(TIMEOUT_S):
+            status, body = await request_own_venue(self._port_file, keys.api_key, f"{PATH}?{query}")
         if status != 200:
             raise ValueError(f"HTTP status {status}: {body[:200]!r}")
         return json.loads(body)
