@@ -323,9 +323,8 @@ def check_advice(report):
     evidence = report.evidence
     table = next((each for each in evidence.results.tables if each.context.condition is evidence.condition), None)
     values = report_values(report)
-    texts = " ".join(each["text"] for each in values["recommendations"])
-    for key in re.findall(r"tradetui experiment (\w) --attach", texts) if table else ():
-        assert not is_measured(table, evidence.toggles, key), texts
+    for each in values["keys_to_try"] if table else ():
+        assert not is_measured(table, evidence.toggles, each["key"])
     limits = {each["key"]: each["projected"] or inf for each in values["optimisations"]}
     for each in values["keys_to_try"]:
         assert each["goal"] != "cycle time" or each["gain"] <= limits.get(each["key"], inf)

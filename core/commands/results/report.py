@@ -92,7 +92,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
             )
         slow = read_slow_causes(found.session, condition=evidence.condition)
     functions = stored_functions(session, evidence.end.loop)
-    report = make_report(evidence, days, trading.earned, trading.bot, has_samples=functions is not None)
+    report = make_report(evidence, days, trading.earned, trading.bot)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
     document = document_of(report, slow, functions=functions, ledger=trading.sections, was_killed=session.was_killed())
     return _write(document, lambda: to_dict(report) | _slow_field(slow), about, arguments, console)

@@ -19,7 +19,7 @@ from core.observe.client.profile_snapshot import DIFF_FILE, TRACE_FILE
 from core.observe.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
 from core.observe.report.layout import Document, Link, Paragraph, Section, to_html
 from core.observe.report.page.flame import flame_picture
-from core.observe.report.page.functions import functions_section, hot_functions, waits_text
+from core.observe.report.page.functions import functions_section, hot_functions
 from core.observe.report.page.keys import keys_section
 from core.observe.report.page.notes import notes_sections
 from core.observe.report.page.opening import opening_section
@@ -92,7 +92,7 @@ def _functions(profile: FlameFrame, summary: ProfileSummary | None, loop: Loop, 
     outside = 1.0 - sum(each.share for each in functions)
     if outside >= 0.1:  # enough to explain why the functions' shares are small
         caption += f" Waits and unsampled time take {outside:.0%}."
-    section = functions_section(functions, caption, link, waits=waits_text(profile))
+    section = functions_section(functions, caption, link)
     if summary is None or not summary.cycles or not profile.total_us:
         return section
     setting = setting_name(from_dict(summary.toggles), loop.switches)

@@ -24,12 +24,9 @@ from core.model.toggles import (
     pressed,
     word_of,
 )
-from core.observe.analysis.bootstrap import PairedRatio
 from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState
-from core.observe.analysis.interleaved import SpeedVerdict
 from core.observe.analysis.link_bytes import slowest_link
-from core.observe.analysis.ratios import ratio_text
 from core.observe.analysis.stages import plain_name
 from core.observe.analysis.what_if import batch_of, remaining, shortened_spans, what_if
 from core.observe.report.evidence import Evidence
@@ -123,12 +120,6 @@ class Optimisation:
     estimate, or if the gain equals or exceeds the share."""
     saved_ms_per_day: float | None
     """Milliseconds saved per cycle for each day of work; optimisations are ranked by this."""
-
-
-def gain_words(found: Measured | MeasuredContrast) -> str:
-    """Format a measured ratio with its verdict and its interval."""
-    is_tight = found.verdict == SpeedVerdict.NO_DIFFERENCE
-    return ratio_text(PairedRatio(found.ratio, found.low, found.high), is_tight=is_tight)
 
 
 def measured_contrasts(evidence: Evidence) -> tuple[MeasuredContrast, ...]:

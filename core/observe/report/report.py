@@ -19,7 +19,7 @@ from core.observe.report.in_short import experiments, headline
 from core.observe.report.optimisations import MeasuredContrast, Optimisation, measured_contrasts, optimisations
 from core.observe.report.profile import Profile, Verdict, make_profile, summary_of_all, verdict_of
 from core.observe.report.promptness import promptness_to_dict
-from core.observe.report.recommendations import GpuVerdict, Recommendation, gpu_verdict, keys_to_try, recommendations
+from core.observe.report.recommendations import GpuVerdict, gpu_verdict, keys_to_try, recommendations
 from core.observe.report.reference import ReferenceProfile, known_flaws, reference_profile
 from core.observe.report.results.document import results_values
 
@@ -47,7 +47,6 @@ class Report:
     optimisations: tuple[Optimisation, ...]
     experiments: tuple[MeasuredContrast, ...]
     """Every ratio that the session's experiments measured, whatever settings they started from."""
-    recommendations: tuple[Recommendation, ...]
     gpu: GpuVerdict
     compared: tuple[ComparedSpan, ...]
     flaws: tuple[str, ...]
@@ -64,12 +63,9 @@ def make_report(
     days: Mapping[str, float],
     earned: EquityCurve | None = None,
     bot: BotResults | None = None,
-    *,
-    has_samples: bool = False,
 ) -> Report:
     """Compute a session's performance report.
-    `days` estimates the working days to implement each optimisation, by toggle key; it overrides the defaults.
-    `has_samples` is true if the key `e` has profiled the session."""
+    `days` estimates the working days to implement each optimisation, by toggle key; it overrides the defaults."""
     profile = make_profile(evidence)
     found = optimisations(evidence, profile, days)
     reference = reference_profile()
@@ -79,7 +75,6 @@ def make_report(
         profile=profile,
         optimisations=found,
         experiments=measured_contrasts(evidence),
-        recommendations=recommendations(evidence, profile, found, has_samples=has_samples),
         gpu=gpu_verdict(profile),
         compared=_compared(profile, reference),
         flaws=known_flaws(reference),
@@ -199,7 +194,7 @@ def to_dict(report: Report) -> dict[str, Any]:
         "optimisations": [asdict(each) for each in report.optimisations],
         "experiments": [asdict(each) for each in report.experiments],
         "keys_to_try": [asdict(each) for each in keys_to_try(evidence, profile, report.optimisations)],
-        "recommendations": [asdict(each) for each in report.recommendations],
+        "recommendations": [asdict(each) for each in recommendations(evidence.conclusion, evidence.end.loop)],
         "gpu": asdict(report.gpu),
         **trading_fields(report.earned, report.bot),
         "instruments_not_traded": [each.as_dict() for each in instruments_out(evidence.end)],

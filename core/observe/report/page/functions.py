@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from core.model.toggles import listed
 from core.observe.report.layout import Link, Paragraph, Picture, ReportTable, Section
 from core.observe.report.page.pictures import Bar, Label, ranked_bars
 from core.timing.stacks import FlameFrame
@@ -52,35 +51,15 @@ def _is_wait(frame: FlameFrame) -> bool:
     return frame.name.startswith("[")
 
 
-def _wait_times_us(frame: FlameFrame) -> Counter[str]:
-    times_us = Counter({frame.name.strip("[]"): frame.self_us} if _is_wait(frame) else {})
-    for callee in frame.below:
-        times_us.update(_wait_times_us(callee))
-    return times_us
-
-
-def waits_text(profile: FlameFrame) -> str:
-    """Return a sentence on a profile's largest parts that belong to no function; empty if there are none."""
-    largest = _wait_times_us(profile).most_common(FUNCTIONS_SHOWN)
-    shares = {name: us / profile.total_us for name, us in largest if us}
-    parts = [f"{name} ({share:.0%})" for name, share in shares.items() if share >= SHARE_MIN]
-    return f"Where the time went: {listed(parts)}." if parts else ""
-
-
-def functions_section(
-    functions: Sequence[HotFunction], caption: str, link: Link | None = None, *, waits: str = ""
-) -> Section:
-    """Return the first of the ranked `functions`. `caption` says what their shares are shares of.
-
-    If none of them matters, the section has the sentence `waits` instead.
-    """
+def functions_section(functions: Sequence[HotFunction], caption: str, link: Link | None = None) -> Section:
+    """Return the first of the ranked `functions`. `caption` says what their shares are shares of."""
     shown = [each for each in functions[:FUNCTIONS_SHOWN] if each.share >= SHARE_MIN]
     links = () if link is None else (link,)
-    if not functions and not waits:
+    if not functions:
         return Section("Top functions", links)
     if not shown:
-        text = f"No function takes {SHARE_MIN:.0%} of the sampled time. {waits}"
-        return Section("Top functions", (Paragraph(text.strip()), *links))
+        text = f"No function takes {SHARE_MIN:.0%} of the sampled time."
+        return Section("Top functions", (Paragraph(text), *links))
     bars = [
         Bar(label=Label(text=name, note=place), value=Label(text=f"{share:.1%}"), parts={"own": share})
         for name, place, share in shown

@@ -8,6 +8,7 @@ import pytest
 
 from core.model.order_times import OrderTimes
 from core.model.toggles import pressed
+from core.observe.analysis.results.table import Results
 from core.observe.report.document import document_of
 from core.observe.report.evidence import read_evidence
 from core.observe.report.layout import to_html, to_markdown
@@ -46,11 +47,11 @@ def test_lost_orders_the_backlog_and_lateness_are_in_every_format(evidence):
     assert to_dict(report)["pace"]["late_last_ms"] == 2_500.0
 
 
-def test_the_report_names_the_next_key_and_warns_of_later_fills(evidence):
-    texts = [each.text for each in report_on(evidence, snapshot_of("b,p@SLOW_EXCHANGE")).recommendations]
-    advice = "Try next: press m to use Raft, which trusts every node. To measure it: tradetui experiment m --attach."
-    assert advice in texts
-    assert "Leave async confirmation off if fills matter more than cycles per second." in texts
+def test_the_report_names_the_next_key(evidence):
+    report = report_on(replace(evidence, results=Results()), snapshot_of("b,p@SLOW_EXCHANGE"))
+    (advice,) = to_dict(report)["recommendations"]
+    assert advice["text"].startswith("Next: press m to use Raft, which trusts every node (predicted: ")
+    assert advice["text"] in to_markdown(document_of(report))
 
 
 def test_an_experiment_that_found_later_fills_overrules_the_estimate(evidence):
@@ -62,7 +63,6 @@ def test_an_experiment_that_found_later_fills_overrules_the_estimate(evidence):
     found["contrasts"][0]["fills"] = sides | {"ratio": 0.5, "ratio_lo": 0.4, "ratio_hi": 0.6}
     report = report_on(evidence, snapshot, (found,))
     assert to_dict(report)["keys_to_try"][0]["key"] == "p"
-    assert "Leave async confirmation off: fills come 2.0× later." in [each.text for each in report.recommendations]
 
 
 def test_the_totals_cover_all_conditions_but_the_times_only_one(evidence):

@@ -10,8 +10,6 @@ import pytest
 from msgspec.structs import replace as replace_struct
 
 from core.model.hangs import Hang, HangState
-from core.model.spans import INDEX
-from core.model.toggles import BASELINE
 from core.model.traced_cycles import CycleCause
 from core.observe.analysis.experiments.fills import OrderTotals
 from core.observe.analysis.results.table import Results
@@ -20,7 +18,7 @@ from core.observe.report.evidence import read_evidence
 from core.observe.report.export import PAGE_FILE, finish_export
 from core.observe.report.layout import Headline, Section, to_html
 from core.observe.report.overload import overload_of
-from core.observe.report.page.functions import functions_section, hot_functions, waits_text
+from core.observe.report.page.functions import functions_section, hot_functions
 from core.observe.report.page.opening import opening_section
 from core.observe.report.program import document as program_document
 from core.observe.report.program.findings import make_program_report
@@ -116,32 +114,10 @@ def test_a_hang_has_the_cause_from_its_trace_and_only_the_users_places(evidence,
 def test_noise_and_the_profiler_are_not_top_functions():
     folded = b"c;a a.py:1 5\nc;StackSampler.unsubscribe stack_sampler.py:114;len 95\nc;[waiting for a CPU] 900\n"
     profile = flame(folded)
-    (paragraph,) = functions_section(hot_functions(profile), "", waits=waits_text(profile)).blocks
-    assert paragraph.text == "No function takes 1% of the sampled time. Where the time went: waiting for a CPU (90%)."
+    (paragraph,) = functions_section(hot_functions(profile), "").blocks
+    assert paragraph.text == "No function takes 1% of the sampled time."
     (picture,) = functions_section(hot_functions(flame(folded + b"c;b b.py:2 50\n")), "").blocks
     assert [name for name, *_ in picture.table.rows] == ["b"]
-
-
-def advice(evidence, **options) -> str:
-    return " ".join(each.text for each in make_report(evidence, {}, **options).recommendations)
-
-
-def test_a_profile_is_advised_only_if_none_was_taken(evidence):
-    cycles = tuple(replace(each, wall_ms=2 * each.wall_ms, untimed_ms=each.wall_ms) for each in evidence.cycles)
-    evidence = replace(evidence, cycles=cycles)
-    assert "the time in “other”: export a profile" in advice(evidence)
-    assert "export a profile" not in advice(evidence, has_samples=True)
-
-
-def test_a_stage_that_never_ran_gets_no_advice(evidence):
-    def without_patterns(record):
-        own_ms = record.exclusive_ms.copy()
-        own_ms[[INDEX["pattern_matching_dtw"], INDEX["pattern_matching_dtw_single"]]] = 0.0
-        return replace(record, exclusive_ms=own_ms)
-
-    evidence = replace(evidence, toggles=BASELINE, cycles=evidence.by_toggles[BASELINE])
-    assert "Leave patterns (DTW) alone." in advice(evidence)
-    assert "patterns" not in advice(replace(evidence, cycles=tuple(map(without_patterns, evidence.cycles))))
 
 
 def test_a_lower_bound_is_explained_on_the_front_page_that_shows_it(evidence, tmp_path):
