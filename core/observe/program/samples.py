@@ -95,11 +95,14 @@ def scaled_to_stages(stacks: Stacks, cycles: Sequence[CycleRecord], tree: SpanTr
     cycle waits for. `removed` are the stages that are no longer timed.
     """
     rows = span_table(cycles, tree).rows
-    shares = {row.name: row.exclusive_share for row in rows[1:-1] if row.inclusive_ms or row.name not in removed}
+    shares = {row.name: row.exclusive_share for row in rows[1:-1]}
     by_stage: defaultdict[str, dict[tuple[messages.Frame, ...], int]] = defaultdict(dict)
     for frames, ns in stacks.items():
         names = (span_name(frame.name) for frame in reversed(frames))
-        by_stage[next((name for name in names if name in shares), tree.root)][frames] = ns
+        for name in (*filter(shares.__contains__, names), tree.root):
+            by_stage[name][frames] = ns
+            if name not in removed:  # The time of a removed stage has since counted as its caller's.
+                break
     shares[tree.root] = rows[-1].exclusive_share
     for name in reversed(tree.family(tree.root)[1:]):
         is_marked = tree[name].meaning == MEANING_OF_ROLE[Role.MARKED]

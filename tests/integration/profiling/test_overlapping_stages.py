@@ -89,6 +89,36 @@ if __name__ == "__main__":
     asyncio.run(main())
 """
 
+BUSY_TASKS = """
+import asyncio, time
+
+def compute():
+    end = time.perf_counter() + 0.003
+    while time.perf_counter() < end: pass
+
+async def task():
+    compute()
+    await asyncio.sleep(0.003)
+
+async def step(): await asyncio.gather(task(), task())
+
+async def main():
+    while True: await step()
+
+asyncio.run(main())
+"""
+
+
+def test_a_task_that_computes_is_sampled_without_the_frames_of_its_event_loop(tmp_path):
+    def paths():
+        stacks = (stack for message in probed.of(Samples) for stack in message.stacks if stack.inside)
+        return {tuple(frame.name for frame in stack.frames) for stack in stacks}
+
+    config = Config(cycles=("bot:step",), spans=("bot:task", "bot:compute"), find=False)
+    with started(tmp_path, BUSY_TASKS, config) as probed:
+        probed.until(lambda: any("bot:compute" in path for path in paths()))
+    assert {path for path in paths() if "bot:compute" in path} == {("bot:step", "bot:task", "bot:compute")}
+
 
 def test_a_parent_that_only_waits_for_its_workers_gets_no_samples(tmp_path):
     own_ns, workers_ns = Counter(), Counter()

@@ -67,6 +67,13 @@ def _chain(places: list[Place], ids: list[int], marked: dict[int, CodeType | Non
     return Chain(places, (), False, places[:])
 
 
+def _below_event_loop(places: list[Place]) -> list[Place]:
+    """Return the frames of the running task. Those that run its event loop are not callees of the cycle's stages."""
+    modules = [namespace.get("__name__") for _, namespace, _ in places]
+    in_loop = [depth for depth, module in enumerate(modules) if module in ("asyncio.events", "asyncio.runners")]
+    return places[in_loop[-1] + 1 :] if in_loop else places
+
+
 class Points:
     """The schedule of samples. Whichever thread first notices that a sample is due takes it."""
 
@@ -89,6 +96,8 @@ class Points:
             places = [(code, namespace, line or 0) for code, namespace, line in frames]
             stack = _chain(places, ids, _marked(cycles, skipped_id), call)
             stack.places[-1:] = [(code, namespace, last_line) for code, namespace, _ in stack.places[-1:]]
+            if stack.spans and thread == call.cycle.thread:
+                stack = stack._replace(places=_below_event_loop(stack.places))
             self._taken.append((claimed_ns, thread, stack, now, stack.is_inside or bool(cycles)))
         return self._taken
 

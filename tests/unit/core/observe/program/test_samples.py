@@ -59,3 +59,5 @@ def test_samples_keep_the_time_of_a_block_that_they_cannot_see_or_of_a_function_
     sampled_ns = {"step get": 75, "step parse": 25}
     assert scaled(sampled_ns, {"block": 100}, Role.MARKED) == sampled_ns
     assert scaled(sampled_ns, {"get": 0}, removed="get") == sampled_ns
+    assert scaled({"step spot get": 99, "step spot": 1}, {"spot": 100, "get": 0}, removed="get")["step spot get"] == 99
+    assert scaled({"step spot get": 100}, {"spot": 98, "get": 2}, removed="get") == {"step spot get": 100}
