@@ -390,7 +390,7 @@ def size(change: SpanChange) -> tuple[str, str]:
 def word(change: SpanChange) -> str:
     """Return the verdict shown for a span, such as "faster"; empty if the change is not significant."""
     if not _has_run(change):
-        return "not in the cycle"  # it may still have run after the cycle
+        return "no time"  # it may still have run after the cycle
     doubt = "" if change.exceeds_drift else "?"
     if change.slowdown:
         return f"SLOWER{doubt}"

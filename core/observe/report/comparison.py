@@ -16,11 +16,13 @@ cycle time and the time to the fill, which count the cycles that trade even if t
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from math import exp
 from pathlib import Path
+from statistics import median
 from typing import Annotated, Any
 
 import msgspec
@@ -48,7 +50,7 @@ from core.observe.analysis.rhythm import heavy_cycles, trading_period
 from core.observe.analysis.statistics import own_span_names, own_span_times, span_columns
 from core.observe.recorder.recording import SessionRecording
 from core.observe.report.evidence import CYCLES_MIN, read_cycles
-from core.observe.report.program.findings import read_run
+from core.observe.report.program.findings import ProgramRun, read_run
 from core.session.store import Session, SessionError
 from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
 
@@ -248,7 +250,9 @@ FILE_STRATEGY_SPANS_MAX = 256
 OVERLAP_SHARE_MIN = 0.05
 """A span overlaps others if exclusive times miss this share of its running time."""
 
-_BACKLOG = "order_backpressure"
+_BACKLOG = ("order_backpressure", PARENT["order_backpressure"])
+_JOINS = ("asyncio.locks:", "asyncio.queues:", "concurrent.futures.", "multiprocessing.", "queue:", "threading:")
+"""The prefixes of the functions in which a stage waits for the work of others."""
 
 
 class RunFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -263,8 +267,8 @@ class RunFacts(msgspec.Struct, frozen=True, kw_only=True):
     """One entry per cycle; empty if the time to the fill was not recorded."""
     overlapping: tuple[str, ...] = ()
     """The spans that ran beside others."""
-    elastic: tuple[str, ...] = ()
-    """The spans, besides `untimed`, that can grow because others shrink."""
+    ends_ms: dict[str, float] = {}
+    """For each stage of a program that may wait for others, when it usually ends, counted from the cycle's start."""
     has_own_times: bool = False
     """Whether the times are sums of exclusive times, which are too low for a span that ran beside others."""
 
@@ -281,7 +285,6 @@ class RunFacts(msgspec.Struct, frozen=True, kw_only=True):
             period=period,
             orders=orders,
             overlapping=_overlapping_spans(cycles, tree),
-            elastic=_elastic_spans(cycles, tree),
         )
 
 
@@ -292,14 +295,22 @@ def _overlapping_spans(cycles: Sequence[CycleRecord], tree: SpanTree) -> tuple[s
     return tuple(span.name for at, span in enumerate(tree.spans) if at and (span.overlaps or is_hidden[at]))
 
 
-def _elastic_spans(cycles: Sequence[CycleRecord], tree: SpanTree) -> tuple[str, ...]:
-    """Return the swarm's wait for the gateway, or a program's functions whose concurrent calls can move apart."""
-    if tree.is_swarm:
-        return (_BACKLOG, PARENT[_BACKLOG]) if cycles[-1].toggles.async_confirmation else ()
-    if not any(span.overlaps for span in tree.spans):
-        return ()
-    calls = span_columns(cycles, "count", tree).max(axis=0)
-    return tuple(name for name, count in zip(tree.names, calls, strict=True) if count > 1)
+def _elastic_ends_ms(run: ProgramRun, cycles: Sequence[CycleRecord]) -> dict[str, float]:
+    """Return `RunFacts.ends_ms` from the traces of the usual ones among a program's `cycles`."""
+    tree = run.program.loop.spans
+    elastic = {span.name for span in tree.spans if span.overlaps}
+    if elastic:  # The concurrent calls of one function can move apart.
+        calls = span_columns(cycles, "count", tree).max(axis=0)
+        elastic.update(name for name, count in zip(tree.names, calls, strict=True) if count > 1)
+    elastic.update(line.stage for line in run.program.lines if line.share > 0.5 and line.call.startswith(_JOINS))
+    numbers = {record.cycle for record in cycles}
+    ends_ms = defaultdict(list)
+    for traced in run.end.traced or ():
+        if traced.verdict is None and traced.cycle in numbers:
+            last_calls = {call.name: call for call in sorted(traced.stages, key=lambda call: call.end_ns)}
+            for name in elastic & last_calls.keys():
+                ends_ms[name].append(last_calls[name].end_ns / 1e6)
+    return {name: median(ends_ms[name]) for name in sorted(ends_ms)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -397,9 +408,19 @@ def compare_series(before: ProfileSeries, after: ProfileSeries, seed: int, thres
         by_means=not after.tree.is_swarm,
         period=common_period(before, after),
     )
-    if before.facts.has_own_times or after.facts.has_own_times:
-        return without_absorbed(found, rows)
-    return without_absorbed(found, {UNTIMED, *before.facts.elastic, *after.facts.elastic})
+    return without_absorbed(found, [each.name for each in found.changes if _is_elastic(each, before, after)])
+
+
+def _is_elastic(change: SpanChange, before: ProfileSeries, after: ProfileSeries) -> bool:
+    """Return whether a span may have grown only because others shrank."""
+    if change.name == UNTIMED or before.facts.has_own_times or after.facts.has_own_times:
+        return True
+    if after.tree.is_swarm:
+        return change.name in _BACKLOG and after.toggles.async_confirmation
+    # A stage that only waits for others begins earlier now, but ends no later.
+    first_ms = before.facts.ends_ms.get(change.name)
+    second_ms = after.facts.ends_ms.get(change.name)
+    return first_ms is not None and second_ms is not None and second_ms - first_ms < change.growth_ms / 2
 
 
 def common_rows(before: ProfileSeries, after: ProfileSeries) -> tuple[str, ...]:
@@ -507,7 +528,7 @@ def _of_program(session: Session) -> dict[Toggles, ProfileSeries]:
         if len(cycles) >= SPANS_CYCLES_MIN:
             times_ms = np.column_stack([_running_times(cycles, tree), [each.untimed_ms for each in cycles]])
             settings = {"command": run.program.command}
-            facts = RunFacts.of(cycles, tree)
+            facts = msgspec.structs.replace(RunFacts.of(cycles, tree), ends_ms=_elastic_ends_ms(run, cycles))
             found[toggles] = ProfileSeries(
                 name, toggles, settings, session.machine(), run.end.captions, times_ms, tree=tree, facts=facts
             )

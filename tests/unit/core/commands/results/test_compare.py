@@ -11,6 +11,7 @@ import pytest
 from core.model.loop import Span
 from core.model.spans import INDEX
 from core.model.toggles import OPTIMISED
+from core.model.traced_cycles import PROGRAM, StageCall, TracedCycle
 from core.observe.program import messages
 from core.observe.program.cycles import CycleBuilder
 from core.observe.report.comparison import OWN_TIMES_FORMAT
@@ -22,7 +23,7 @@ from tests.support.sessions.recorded import recorded_session
 pytestmark = pytest.mark.slow
 
 CYCLES = 40
-IDS = {name: at for at, name in enumerate(("tick", "spot", "perp", "both", "get"))}
+IDS = {name: at for at, name in enumerate(("tick", "spot", "perp", "both", "get", "join"))}
 SPANS = {at: messages.Span(at, name, "named", "timed") for name, at in IDS.items()}
 
 
@@ -35,6 +36,8 @@ class Timeline(FakeProgram):
         for path, start_ms, end_ms in calls:
             ids = [-1, *(IDS[name] for name in path.split("/"))]
             rows.append([ids[-1], ids[-2], len(ids) - 1, start_ms * 10**6, end_ms * 10**6])
+        stages = tuple(StageCall(SPANS[span].name, depth, start, end) for span, _, depth, start, end in rows)
+        self.usual = TracedCycle(CYCLES, START_NS, wall_ms, wall_ms, PROGRAM, {}, (), stages=stages)
         builder = CycleBuilder(Span("tick"))
         for number in range(1, CYCLES + 1):
             started_ns, folded = START_NS + number * 10**9, np.zeros((0, 5), np.int64)
@@ -45,6 +48,9 @@ class Timeline(FakeProgram):
 
     def advance(self, cycles):
         return self
+
+    def snapshot(self):
+        return replace(super().snapshot(), traced=(self.usual,))
 
 
 @pytest.fixture
@@ -93,6 +99,22 @@ def test_a_shared_helper_is_not_slower_because_its_calls_moved_apart(compare):
 
     code, text, _ = compare(requests(300), requests(200))
     assert (code, "SLOWER" in text) == (0, False)
+
+
+def test_a_stage_that_only_waits_longer_for_a_worker_is_not_slower(compare):
+    def joining(spot_ms):
+        return Timeline(401, ("perp", 0, 400), ("spot", 0, spot_ms), ("join", spot_ms, 400))
+
+    code, text, rows = compare(joining(300), joining(150))
+    assert rows["join"]["ratio"] == pytest.approx(2.5)
+    assert (code, "not counted as slower: join" in text) == (0, True)
+
+
+def test_a_sequential_stage_is_slower_even_if_another_pays_for_it(compare):
+    def sequence(spot_ms):
+        return Timeline(401, ("spot", 0, spot_ms), ("perp", spot_ms, 400))
+
+    assert compare(sequence(300), sequence(150))[0] == 1
 
 
 def test_a_profile_of_release_1_0_is_compared_only_by_the_stages_whose_times_it_has(tmp_path, compare):
