@@ -42,6 +42,7 @@ from core.session.exit_problems import read_exit_problems
 from core.session.left_stops import read_left_open, read_left_stops
 from core.session.process.consoles import print_error, remarks
 from core.session.process.disk_trouble import FullDisk
+from core.session.process.gpu import CPU_INSTEAD
 from core.session.process.output_file import write_json
 from core.session.settings import Settings
 from core.session.store import Session, SessionError, machine
@@ -210,6 +211,18 @@ class StrategyFailures:
         return [plain(f"{name} failed, and gives no signals while it does: {faults[name]}") for name in new]
 
 
+class GpuNotices:
+    """Reports each reason for which nodes with the setting `gpu` use the CPU, once."""
+
+    def __init__(self) -> None:
+        self._reported: set[str] = set()
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        new = {event.text for event in snapshot.events if event.text.startswith(CPU_INSTEAD)} - self._reported
+        self._reported |= new
+        return [plain(text) for text in sorted(new)]
+
+
 class ProcessErrors:
     """Reports the errors in the session's event log, such as a node that died. Each is reported once."""
 
@@ -334,6 +347,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         checks = CheckNotices()
         stops = StopNotices()
         failures = StrategyFailures()
+        gpu = GpuNotices()
         errors = ProcessErrors(swarm.session, int(began_s * 1e9))
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
@@ -347,7 +361,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
                 progress.console.print(text, style="yellow")
             for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
                 progress.console.print(text, style="yellow", markup=False)
-            for text in (*failures.lines(snapshot), *errors.lines(snapshot)):
+            for text in (*failures.lines(snapshot), *errors.lines(snapshot), *gpu.lines(snapshot)):
                 progress.console.print(text, style="yellow", markup=False)
             for each in instruments_out(snapshot):
                 if each.is_notable and (text := plain(f"{each.symbol} is {each.state}: {each.reason}")) not in reported:

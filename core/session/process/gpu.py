@@ -14,6 +14,8 @@ from net.extras import install_command
 DRIVER_MIN: Final = 580
 """The first release of NVIDIA's driver that runs CUDA 13, which the extra `gpu` installs."""
 _NO_CARD: Final = f"no NVIDIA GPU was found: check that `nvidia-smi` shows a card, with driver {DRIVER_MIN} or later"
+CPU_INSTEAD: Final = "patterns are matched on the CPU, because "
+"""Start of the event in which a node gives its reason for not using the GPU."""
 
 
 class GpuError(RuntimeError):

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.records import Severity
-from core.session.process.gpu import GpuError, gpu_errors, open_gpu
+from core.session.process.gpu import CPU_INSTEAD, GpuError, gpu_errors, open_gpu
 from core.timing.thread_sampling import sampled
 from kernels.dtw_topk import PackedLibrary, library_topk
 from kernels.nearest import Found
@@ -71,7 +71,7 @@ class GpuSearch:
 
     def _use_cpu(self, severity: Severity, reason: str) -> None:
         self._device = None
-        self._event(severity, f"patterns are matched on the CPU, because {reason}")
+        self._event(severity, CPU_INSTEAD + reason)
 
 
 def _is_faster(device: DeviceLibrary, library: PackedLibrary, *, k: int, windows: int) -> bool:

@@ -10,8 +10,9 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from core.commands.launch.run import GpuNotices
 from core.market.load import load_market
-from core.model.records import Severity
+from core.model.records import EventRow, Severity
 from core.model.toggles import DtwKernel
 from core.session.process.gpu import GpuError
 from core.session.settings import Settings
@@ -112,6 +113,14 @@ def test_a_gpu_that_cannot_be_opened_leaves_the_work_to_the_cpu(monkeypatch):
     node = Node()
     np.testing.assert_array_equal(node.forecast(), Node(gpu=False).forecast())
     assert node.events == [(Severity.WARNING, "patterns are matched on the CPU, because there is no card")]
+
+
+def test_a_run_without_the_monitor_prints_the_reason_once():
+    events = [EventRow(0, severity, "node", text) for severity, text in Node(instruments=20).events]
+    snapshot = SimpleNamespace(events=[*events, *events, EventRow(0, Severity.WARNING, "node", "another event")])
+    notices = GpuNotices()
+    assert notices.lines(snapshot) == [events[0].text]
+    assert notices.lines(snapshot) == []
 
 
 def test_the_cpu_finishes_the_cycle_in_which_the_gpu_is_lost(gpu):
