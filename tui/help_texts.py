@@ -101,7 +101,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("^p", "all commands", "search all commands, including colour themes", ""),
         Key("^z", "suspend",
             "suspend the monitor and return to the shell; `fg` resumes it. The swarm keeps trading. Refused during an"
-            " experiment, a profile or the tour, which need the monitor to restore the toggles", "suspend"),
+            " experiment, a profile or a tuning, which need the monitor to restore the toggles", "suspend"),
         Key("q", "quit", "quit the monitor; asks whether trading should continue", "leave"),
     ),
     "Act": (
@@ -114,12 +114,10 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " control", "resume"),
         Key("F y", "close positions",
             "close all positions and then only reduce, like `tradetui flatten`; confirm with y", "flatten"),
-        Key("T", "guided tour",
-            "run the swarm through b, s, m, the other optimisations, a narrow link and the loss of its leader in 80 s,"
-            " like `tradetui tour`. Between the measured steps it shows a vote (3) and the signals (7)."
-            " Escape stops the tour, and the toggles are restored either way. It asks first on a"
-            " session that this command did not create, and refuses a swarm on other hosts or at an outside venue. It"
-            " ends on the table of results (2)", "tour"),
+        Key("T", "tune",
+            "find the best setting in at most three minutes, like `tradetui tune`, and end on the conclusion (2). Raft"
+            " is tried, but the swarm keeps its consensus. Any key ends the tuning with what it has. It is refused on"
+            " other hosts and at an outside venue", "tour"),
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",
             "experiment"),
         Key("A", "settle last key",

@@ -45,7 +45,7 @@ BINDINGS: Final = (
     ),
     Binding("a", "experiment", "interleaved experiment", show=False, id="experiment"),
     Binding("A", "settle", "settle the last key", show=False, id="settle"),
-    Binding("T", "guided_tour", "guided tour", show=False, id="tour"),
+    Binding("T", "tune", "find the best setting", show=False, id="tour"),
     Binding("U", "unfold", "unfold the stages", show=False, id="unfold"),
     Binding("C", "control", "take or release control", show=False, id="control"),
     Binding("D", "denied", "orders not sent", show=False, id="denied"),
@@ -75,6 +75,8 @@ BINDINGS: Final = (
     Binding("escape", "close_messages", "close messages", show=False, priority=True),
 )
 """Bindings active on every screen. Each `id` is the action's name in the setting `keys`."""
+NEVER_SWALLOWED: Final = ("twice('halted')", "leave")
+"""The actions that a key still has when it ends a tuning."""
 
 _FIRST_ACTIONS: Final = (  # noqa: SIM905
     "control copy_row details earlier experiment fewer_steps filter first_row freeze halt help hide_small "
@@ -229,9 +231,7 @@ def explained(groups: Mapping[str, Sequence[Key]], keymap: Mapping[str, str]) ->
     return {title: tuple(map(own, keys)) for title, keys in groups.items()}
 
 
-SWARM_ACTIONS: Final = frozenset(
-    ("guided_tour", "twice", "trading", "control", "denied", "settings", "fault", "condition")
-)
+SWARM_ACTIONS: Final = frozenset(("tune", "twice", "trading", "control", "denied", "settings", "fault", "condition"))
 """The actions that need nodes, orders or a swarm's settings."""
 _FOLDING_SCREENS: Final = ("compare", "profile", "cycle")
 """The screens that U unfolds, besides a swarm's first screen."""

@@ -25,7 +25,6 @@ from tui.widgets.program.switches import SwitchesPanel
 from tui.widgets.seek_bar import SeekBar
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import TogglesPanel
-from tui.widgets.tour_line import TourPanel
 
 PREPARE_S = 0.1
 """Pause in which the panels of a hidden screen receive their size and pending key presses are handled."""
@@ -95,8 +94,6 @@ class PanelScreen(Screen[None]):
     def compose(self) -> ComposeResult:
         yield StatusLine()
         yield Banner()
-        if self.MODE in ("swarm", "signals"):
-            yield TourPanel()
         with Container(id="body"):
             yield from self.panels()
         yield StartupPanel(id="startup")
@@ -127,11 +124,6 @@ class PanelScreen(Screen[None]):
     @property
     def has_cursor(self) -> bool:
         return isinstance(self.focused, TablePanel) and self.focused.table.cursor is not None
-
-    @property
-    def uses_escape(self) -> bool:
-        """Whether this screen needs the escape key, to clear a selection, undo a zoom or close the filter input."""
-        return self.has_cursor or self.has_class("-zoom") or isinstance(self.focused, FilterLine)
 
     def action_go(self, steps: int) -> None:
         """Move the focus by `steps` panels. If a panel is zoomed, the zoom follows the focus."""

@@ -752,7 +752,7 @@ def test_resizing_through_every_layout_leaves_whole_lines():
             text = await settle(app, pilot)
             if columns >= 79 and rows >= 20:
                 assert "Slowest: consensus" in text
-                assert "a guided tour" in text
+                assert "finds the best setting" in text
                 assert "patterns (DTW)" in text
 
     drive(SIZES[0], body)

@@ -68,6 +68,6 @@ def test_a_monitor_says_why_it_cannot_be_suspended(monkeypatch):
         assert app.note == "cannot suspend while a key is waiting for a response"
         client.export_gate = asyncio.Event()
         await pilot.press("e", "ctrl+z")
-        assert app.note == "cannot suspend during an experiment, a profile or the tour"
+        assert app.note == "cannot suspend during an experiment, a profile or a tuning"
 
     drive(SIZES[1], body)

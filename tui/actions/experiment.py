@@ -20,11 +20,11 @@ from core.observe.report.results.row_text import context_text
 from tui.actions.pending_keys import PendingKeys
 from tui.actions.profile import ProfileControl
 from tui.actions.toggles import ToggleControl
+from tui.actions.tuning import TuningControl
 from tui.dialogs.experiment import ExperimentDialog, SwarmExperimentDialog, WorseFillsDialog
 from tui.dialogs.new_code import after_warning, before_running, before_switching_to
 from tui.dialogs.venue import ask_first, consensus_risk
 from tui.experiments import Experiments, Started, plan_words, project
-from tui.guided_tour import GuidedTour
 from tui.monitor_base import MonitorBase, said_of
 from tui.screens import CompareScreen
 from tui.widgets.toggles import preset_of
@@ -41,20 +41,20 @@ class ExperimentControl:
         pending: PendingKeys,
         toggles: ToggleControl,
         profiles: ProfileControl,
-        tour: GuidedTour,
+        tuning: TuningControl,
     ) -> None:
         self._app = app
         self._experiments = experiments
         self._pending = pending
         self._toggles = toggles
         self._profiles = profiles
-        self._tour = tour
+        self._tuning = tuning
         self.work: Worker[None] | None = None
 
     def start_or_stop(self, key: str = "") -> None:
         """Stop the running experiment or, if none is running, open the dialog that starts one. The dialog preselects
         the toggle `key`, or by default the toggle that was changed last."""
-        if self._tour.blocks_keys():
+        if self._tuning.blocks_keys():
             return
         if self._experiments.running is not None:
             ask_first(self._app, "Stop the experiment, and restore the toggles from before it?", self._end_experiment)
@@ -101,7 +101,7 @@ class ExperimentControl:
 
     def settle(self) -> None:
         """Start an experiment on the selected row of the results, or else on the last toggle change."""
-        if self._tour.blocks_keys():
+        if self._tuning.blocks_keys():
             return
         results = self._app.live.key_results
         row = self._app.front.selected_row if isinstance(self._app.front, CompareScreen) else None
@@ -199,7 +199,7 @@ class ExperimentControl:
     def accept(self) -> None:
         """Switch to the setting that an experiment found to be significantly faster. This ends a running experiment
         early; if none is running, the last experiment's result is used."""
-        if self._tour.blocks_keys():
+        if self._tuning.blocks_keys():
             return
         running, last = self._experiments.running, self._app.live.experiment
         if running is None and last is not None and (faster := last.offers(self._app.live.snapshot.toggles)):

@@ -9,11 +9,11 @@ from core.model.records import Fault
 from core.observe.analysis.captions import CaptionKind
 from core.observe.client.order_checks import order_checks
 from tui.actions.profile import ProfileControl
+from tui.actions.tuning import TuningControl
 from tui.dialogs.condition import ConditionDialog
 from tui.dialogs.fault import KILL, FaultDialog, Ordered
 from tui.dialogs.venue import ask_first
 from tui.experiments import Experiments
-from tui.guided_tour import GuidedTour
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
 
@@ -22,15 +22,15 @@ class FaultControl:
     """Injects faults and conditions, unless that would spoil a measurement."""
 
     def __init__(
-        self, app: MonitorBase, *, experiments: Experiments, profiles: ProfileControl, tour: GuidedTour
+        self, app: MonitorBase, *, experiments: Experiments, profiles: ProfileControl, tuning: TuningControl
     ) -> None:
         self._app = app
         self._experiments = experiments
         self._profiles = profiles
-        self._tour = tour
+        self._tuning = tuning
 
     def choose_fault(self) -> None:
-        if self._tour.blocks_keys():
+        if self._tuning.blocks_keys():
             return
         snapshot = self._app.live.snapshot
         if self._app.source.read_only or not snapshot.nodes:
@@ -101,8 +101,8 @@ class FaultControl:
 
     def _running_measurement(self) -> str:
         """Describe the measurement that a new condition would spoil; empty if there is none."""
-        if self._tour.is_running:
-            return "the tour is running; escape stops it"
+        if self._tuning.is_running:
+            return "a tuning is running; any key ends it"
         if self._experiments.running is not None:
             return "an experiment is running; a stops it"
         if self._app.live.is_experiment_elsewhere:

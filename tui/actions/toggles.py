@@ -10,11 +10,11 @@ from core.model.records import InControl
 from core.model.toggles import SWITCH_OF_KEY, DtwKernel, Toggles, pressed
 from tui.actions.pending_keys import PendingKeys
 from tui.actions.profile import ProfileControl
+from tui.actions.tuning import TuningControl
 from tui.actions.undo import REPORT_POLLS, UndoStack
 from tui.dialogs.new_code import PlainPythonDialog, after_warning, before_switching_to, warning_before
 from tui.dialogs.venue import ask_first, is_confirmed, must_ask, switch_question
 from tui.experiments import Experiments
-from tui.guided_tour import GuidedTour
 from tui.keys import UNDO
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
@@ -35,19 +35,19 @@ class ToggleControl:
         pending: PendingKeys,
         experiments: Experiments,
         profiles: ProfileControl,
-        tour: GuidedTour,
+        tuning: TuningControl,
     ) -> None:
         self._app = app
         self._pending = pending
         self._experiments = experiments
         self._profiles = profiles
-        self._tour = tour
+        self._tuning = tuning
         self.undo_stack = UndoStack(app.source, app.clock_ns, REPORTED_S)
         self._was_in_control = False
         """Whether this monitor was in control at the last tick."""
 
     def press(self, key: str) -> None:
-        if self._tour.blocks_keys():
+        if self._tuning.blocks_keys():
             return
         self._app.builder.note_own_change()
         if len(self._pending.keys) >= KEYS_WAITING:
@@ -108,7 +108,7 @@ class ToggleControl:
 
     def switch_to(self, toggles: Toggles) -> None:
         """Set all toggles at once, as for a row of the results or an entry of the palette."""
-        if self._tour.blocks_keys():
+        if self._tuning.blocks_keys():
             return
         self._app.builder.note_own_change()
         snapshot = self._app.source.snapshot()

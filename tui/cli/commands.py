@@ -28,6 +28,7 @@ _ADDERS: Final = {
     "backtest": "core.commands.research.backtest.add_backtest_command",
     "bench": "core.lab.bench_commands.add_bench_command",
     "experiment": "core.commands.research.experiment.add_experiment_command",
+    "tune": "core.commands.research.tune.add_tune_command",
     "serve": "tui.cli.serve.add_serve_command",
     "replay": "tui.cli.replay.add_replay_command",
     "export": "core.commands.results.export.add_export_command",
@@ -118,7 +119,7 @@ def _add_monitor_commands(commands: Commands) -> None:
     tour = add_command(
         commands,
         "tour",
-        "tour the optimisations in 80 s, on a new swarm or on the one given by --session",
+        "watch `tune` in the monitor, on a new swarm or on the one given by --session",
         example="tradetui tour",
     )
     add_monitor_arguments(tour, "a new session")

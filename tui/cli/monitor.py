@@ -45,8 +45,6 @@ class _Opening:
     read_only: bool = False
     owns_swarm: bool = False
     """Whether this command started the swarm."""
-    is_new: bool = False
-    """Whether this command created the session."""
     is_tour: bool = False
     config: Path | None = None
     """The file that the settings screen writes; tradetui.toml by default."""
@@ -365,15 +363,14 @@ def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session
         return started.session, _Opening(keymap, owns_swarm=True)
     events, _ = started.session.read_events()
     warnings = tuple(each.text for each in events if each.source == "takeover" and each.severity == Severity.WARNING)
-    return started.session, _Opening(keymap, owns_swarm=True, is_new=True, takeover_warnings=warnings)
+    return started.session, _Opening(keymap, owns_swarm=True, takeover_warnings=warnings)
 
 
 def _check_tour(arguments: argparse.Namespace, settings: Settings) -> None:
-    if arguments.command == "tour" and settings.venue_address:
-        raise ConfigError(
-            "the tour switches optimisations and kills the leader, so it does not run on a swarm that trades at an "
-            "outside venue; run `tradetui tour` without a session and without the setting venue_address"
-        )
+    from core.commands.research.tune import refuse_outside_venue
+
+    if arguments.command == "tour":
+        refuse_outside_venue(settings)
 
 
 def way_back(session: Session) -> str:
@@ -483,8 +480,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
         mode=first_mode(client.snapshot().settings),
     )
-    app.guided_tour.is_wanted = opening.is_tour
-    app.guided_tour.is_new_session = opening.is_new
+    app.tuning.is_wanted = opening.is_tour
     if opening.takeover_warnings:
         text = "\n\n".join(opening.takeover_warnings)
         app.notify(text, title="at the start (kept in the events)", severity="warning", timeout=10, markup=False)

@@ -16,7 +16,7 @@ PAGE = (
     ("Middle", "the time of each stage, the optimisations, and what the last key did"),
     ("Bottom", "settings and faults that affect the figures"),
     ("", ""),
-    ("T", "a guided tour of the optimisations"),
+    ("T", "find the best setting, in at most three minutes"),
     ("b s m …", "switch one optimisation while the swarm trades"),
     ("9 0", "all optimisations on, all off"),
     ("a", "run an experiment: measure whether a toggle helps"),

@@ -42,10 +42,6 @@ class CycleScreen(PanelScreen):
         self._keys.is_zoomed = self.selection.zoomed is not None
         super().draw(live, shown, mode, at_once)
 
-    @property
-    def uses_escape(self) -> bool:
-        return self.selection.is_selected or super().uses_escape
-
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Leave the arrow keys and escape to the history while no cycle is selected."""
         if action in ("sideways", "release"):

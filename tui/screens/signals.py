@@ -84,10 +84,6 @@ class SignalsScreen(PanelScreen):
             return symbols[0]
         return symbols[(symbols.index(selected) + steps) % len(symbols)]
 
-    @property
-    def uses_escape(self) -> bool:
-        return not self.selection.is_following or super().uses_escape
-
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         if action == "follow":
             return not self.selection.is_following

@@ -10,7 +10,7 @@ USAGE: Final = "tradetui [options] [COMMAND ...]"
 DESCRIPTION = "A terminal monitor for a swarm of trading nodes that agree on every order."
 COMMON: Final = {
     "monitor": "watch the running swarm, or start one (the default)",
-    "tour": "see in 80 s what each optimisation does",
+    "tune": "find the fastest setting, in at most three minutes",
     "run": "trade without the monitor",
     "stop": "stop the running swarm",
     "kill": "send no further order; positions stay open",
@@ -33,7 +33,7 @@ GROUPS: Final = {
         *("parameters", "sessions", "serve", "replay", "export"),
     ),
     "in an emergency": ("kill", "reduce", "flatten", "resume", "resolve", "limits"),
-    "prove and compare": ("profile", "backtest", "experiment", "report", "compare", "verify", "pnl"),
+    "prove and compare": ("tune", "profile", "backtest", "experiment", "report", "compare", "verify", "pnl"),
     "run on several hosts": ("init", "invite", "join", "admit", "revoke", "move", "members"),
     "set up": ("new", "doctor", "service", "permit", "exchange", "completion", "help"),
     _RESEARCH: ("sweep", "risk", "mine", "sim", "bench", "watch", "otlp"),

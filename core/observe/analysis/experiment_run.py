@@ -12,7 +12,8 @@ from typing import Protocol
 from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles
-from core.observe.analysis.interleaved import BLOCK_CYCLES, InterleavedExperiment
+from core.observe.analysis.interleaved import BLOCK_CYCLES
+from core.observe.analysis.overload import OtherLoad
 from core.observe.analysis.rhythm import BLOCK_CYCLES_MAX, SETTLE_BLOCK_CYCLES_MIN, trading_period
 from core.observe.analysis.statistics import newer_than
 
@@ -106,12 +107,32 @@ class Swarm(ToggledSwarm, Protocol):
     def cycles(self) -> Sequence[CycleRecord]: ...
 
 
-async def run_experiment(
-    swarm: Swarm, experiment: InterleavedExperiment, tell: Callable[[str], None], poll_s: float = POLL_S
-) -> None:
-    """Run `experiment` to its end, then restore the original toggles, unless the user accepted the faster setting.
+class Experiment(Protocol):
+    """A measurement that switches the toggles: an `InterleavedExperiment`, or a `Tuner`, which runs several."""
 
-    The toggles are restored even if the task is cancelled repeatedly. A failure is stored in `experiment.failure`.
+    finished: bool
+
+    @property
+    def wanted(self) -> Toggles: ...
+
+    @property
+    def toggles_after(self) -> Toggles: ...
+
+    def observe(self, record: CycleRecord) -> None: ...
+
+    def observe_load(self, load: OtherLoad) -> None: ...
+
+    def answered(self, answer: str) -> None: ...
+
+    def give_up(self, reason: str) -> None: ...
+
+
+async def run_experiment(
+    swarm: Swarm, experiment: Experiment, tell: Callable[[str], None], poll_s: float = POLL_S
+) -> None:
+    """Run `experiment` to its end, and then set the toggles to its `toggles_after`.
+
+    The toggles are set even if the task is cancelled repeatedly. A failure is stored in `experiment.failure`.
     `tell` is called with an error message if the toggles cannot be restored.
     """
     asked: Toggles | None = None

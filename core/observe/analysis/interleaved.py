@@ -18,7 +18,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import lru_cache
-from math import ceil
+from math import ceil, inf
 from statistics import geometric_mean
 
 import numpy as np
@@ -54,6 +54,10 @@ UNCOMPILED_CYCLES_MAX = 5_000
 P99_LOOKS = (12, 24, 48, 96, 192)
 P99_CONFIDENCE = 0.99
 """Confidence of the p99 comparison made at each of `P99_LOOKS` replicates. Five checks at 99 % give 95 % overall."""
+CARRY_OVER_FACTOR = 3.0
+"""The key `c` moves a wait into the next cycle. That is negligible only if the next cycle is this much longer."""
+SURE_SHARE = 0.5
+"""A cycle can be relied on to take this share of the previous cycle's time."""
 STRAY_CYCLES_MAX = 400
 """Limit on consecutive cycles that run with other toggles than the requested ones. Beyond it, the experiment fails."""
 
@@ -89,6 +93,10 @@ class Plan:
     """Compare the means of all cycles instead of the blocks' medians, so that rare heavy cycles count."""
     stray_cycles_max: int | None = None
     """Overrides `STRAY_CYCLES_MAX` if set."""
+    block_s: float = 0.0
+    """A block grows by `block_cycles` until it lasts this long, so a fast setting runs more cycles than a slow one."""
+    long_cycle_s: float = inf
+    """Cycles of this length are too expensive to waste: they need no warm-up, and a switch is requested early."""
 
     def __post_init__(self) -> None:
         if (
@@ -222,6 +230,12 @@ class InterleavedExperiment:
         self._block = _Block(self._visits[0])
         self._done: list[_Block] = []
         self._last_cycle = -1
+        self._last_wall_ms = inf
+        self._is_block_ending = False
+        """True if the cycle that is running will complete the block."""
+        self._cycles = 0
+        self._reported = self._final
+        """The estimator of `result`."""
         self._stray = 0
         self._answer = ""
         self._leader: int | None = None
@@ -251,6 +265,8 @@ class InterleavedExperiment:
     @property
     def wanted(self) -> Toggles:
         """The settings that the swarm should run under now."""
+        if self._is_block_ending:
+            return self.design.cells[self._visits[len(self._done) + 1]]
         return self.design.cells[self._block.cell]
 
     @property
@@ -285,7 +301,7 @@ class InterleavedExperiment:
         Its intervals are valid only if read once: at the end, or at a time chosen independently of the results.
         """
         if self._contrasts and (self._result is None or self._result.contrasts is not self._contrasts):
-            self._result = self._analyse(self._contrasts, self._final)
+            self._result = self._analyse(self._contrasts, self._reported)
         return self._result
 
     @property
@@ -315,6 +331,15 @@ class InterleavedExperiment:
         self.finished, self.accepted = True, self.certain
         return True
 
+    def end(self, *, is_planned: bool) -> None:
+        """End with a result, after at least one replicate.
+
+        `is_planned` says that this moment was chosen without regard to the results, which allows narrower intervals.
+        """
+        self._reported = self._final if is_planned and self.replicates >= ANALYSED_MIN else self._interim
+        self._contrasts = self._judged(self._reported)
+        self.finished = True
+
     @property
     def toggles_after(self) -> Toggles:
         """The toggles to set after the experiment: the accepted setting, otherwise the original one."""
@@ -325,6 +350,9 @@ class InterleavedExperiment:
         if self.finished or record.cycle <= self._last_cycle:
             return
         self._last_cycle = record.cycle
+        self._is_block_ending = False
+        may_inherit_wait = "c" in self.design.keys and record.wall_ms < CARRY_OVER_FACTOR * self._last_wall_ms
+        self._last_wall_ms = record.wall_ms
         if record.condition != self.condition:
             if self.replicates:
                 self.give_up(f"the condition changed from “{self.condition}” to “{record.condition}”")
@@ -344,7 +372,7 @@ class InterleavedExperiment:
                 )
             return
         self._uncompiled = 0
-        if record.toggles != self.wanted:
+        if record.toggles != self.design.cells[self._block.cell]:
             self._strayed(record)
             return
         self._stray = 0
@@ -355,13 +383,28 @@ class InterleavedExperiment:
             self._start_replicate_again()
             return
         self._leader = record.leader
-        if block.warm_up < self.plan.warm_up_cycles:
+        is_long = record.wall_ms >= 1e3 * self.plan.long_cycle_s
+        is_warm = block.warm_up >= self.plan.warm_up_cycles or bool(block.records)
+        if not is_warm and (may_inherit_wait or not is_long):
             block.warm_up += 1
             self.discarded += 1
             return
         block.records.append(record)
-        if len(block.records) == self.plan.block_cycles:
+        if self._completes(len(block.records), _duration_s(block.records)):
             self._finish_block()
+        self._is_block_ending = is_long and self._is_completed_by_next_cycle(record)
+
+    def _completes(self, cycles: int, duration_s: float) -> bool:
+        return cycles % self.plan.block_cycles == 0 and duration_s >= self.plan.block_s
+
+    def _is_completed_by_next_cycle(self, record: CycleRecord) -> bool:
+        """Return whether the cycle after `record` has begun under the same setting, and will complete the block."""
+        follows_at_once = record.late_ms is None and record.bars_ms is None and not self.started_again
+        is_last_block = len(self._done) + 1 == len(self._visits)
+        if not follows_at_once or is_last_block or record.toggles != self.design.cells[self._block.cell]:
+            return False
+        records = self._block.records
+        return self._completes(len(records) + 1, _duration_s(records) + SURE_SHARE * record.wall_ms / 1e3)
 
     def observe_load(self, load: OtherLoad) -> None:
         """Store the load that other programs have caused since the experiment began."""
@@ -412,14 +455,16 @@ class InterleavedExperiment:
         self._fills.add(blocks)
         if self.plan.by_means and self._times.tree.is_swarm:
             self._medians.add(blocks)
-        if cells == 2:
+        self._cycles += sum(len(records) for _, records in blocks)
+        has_p99 = cells == 2 and not self.plan.block_s  # It needs equally many cycles in each block.
+        if has_p99:
             times = [
                 [r.wall_ms for block in self._done if block.cell == cell for r in block.records] for cell in (0, 1)
             ]
             self._cycle_ms.append(np.array(times))
         self._done.clear()
         self._visits = self.design.visits(self._random)
-        if cells == 2 and self.replicates in P99_LOOKS:
+        if has_p99 and self.replicates in P99_LOOKS:
             self._p99 = p99_ratio(np.array(self._cycle_ms), self._seed, confidence=P99_CONFIDENCE)
         if self.replicates >= min(self._next_look, self.plan.replicates_max):
             self._next_look = ceil(self.replicates * LOOKS_APART)
@@ -446,7 +491,7 @@ class InterleavedExperiment:
             spans=self._times.spans(estimator),
             cell_ms=self._times.cell_ms(),
             replicates=self.replicates,
-            cycles=self.replicates * len(self._visits) * self.plan.block_cycles,
+            cycles=self._cycles,
             p99_ms=self._p99[0],
             p99_ratio=self._p99[1],
             processor=self._times.processor.result([each.ratio for each in contrasts], estimator),
@@ -467,6 +512,12 @@ class InterleavedExperiment:
     def _is_tight(self, ratio: PairedRatio) -> bool:
         effect = abs(float(np.log(ratio.ratio)))
         return ratio.half_width <= max(self.plan.half_width_max, HALF_WIDTH_OF_EFFECT * effect)
+
+
+def _duration_s(records: list[CycleRecord]) -> float:
+    if not records:
+        return 0.0
+    return max(0, records[-1].started_ns - records[0].started_ns) / 1e9 + records[-1].wall_ms / 1e3
 
 
 class _TimeLog:

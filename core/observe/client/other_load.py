@@ -16,8 +16,7 @@ from typing import Final, NamedTuple
 import psutil
 
 from core.model.cores import usable_cores
-from core.observe.analysis.experiment_run import ToggledSwarm
-from core.observe.analysis.interleaved import InterleavedExperiment
+from core.observe.analysis.experiment_run import Experiment, ToggledSwarm
 from core.observe.analysis.overload import OtherLoad
 from core.session.store import Session
 
@@ -102,7 +101,7 @@ class OwnLoadCheck:
 
 
 @contextlib.contextmanager
-def measuring_other_load(source: ToggledSwarm, experiment: InterleavedExperiment) -> Iterator[None]:
+def measuring_other_load(source: ToggledSwarm, experiment: Experiment) -> Iterator[None]:
     """Report other programs' load to `experiment` while the block runs. Needs a running event loop."""
     task = asyncio.create_task(_report(_own_pids(source), experiment))
     try:
@@ -122,7 +121,7 @@ def _own_pids(source: ToggledSwarm) -> list[int]:
     return [snapshot.program.pid, status.supervisor_pid]
 
 
-async def _report(pids: Sequence[int], experiment: InterleavedExperiment) -> None:
+async def _report(pids: Sequence[int], experiment: Experiment) -> None:
     if not pids or (first := read_cpu(pids)) is None:
         return
     while True:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from core.market.pace import parse_pace
 from core.model.node_status import InstrumentStatus, MarketStatus, WaitingExit
 from core.model.phase import RunState
 from core.model.records import SwarmSnapshot
@@ -53,6 +54,12 @@ def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
     if market is not None and market.is_overdue != _is_overdue(snapshot):
         return replace(market, is_overdue=not market.is_overdue)
     return market
+
+
+def step_interval_s(snapshot: SwarmSnapshot) -> float:
+    """Return the time between two steps of a live or paced market; 0 if cycles follow each other at once."""
+    market = market_of(snapshot)
+    return market.step_ms / 1e3 if market else parse_pace(str(snapshot.settings.get("pace", "max"))).seconds_per_step
 
 
 def _is_overdue(snapshot: SwarmSnapshot) -> bool:

@@ -28,8 +28,6 @@ from PIL import Image
 from textual.pilot import Pilot
 
 from core.model.traced_cycles import slowest
-from core.observe.analysis.tour import STEPS
-from core.observe.client.alerts import Topic
 from core.observe.ledger.bot_results import LedgerReader
 from core.session.store import Session
 from tests.support.pages import SCREENSHOTS, used_screenshots
@@ -46,14 +44,12 @@ from tui.screens import KEY_OF_SCREEN
 
 SIZE = (120, 40)
 EXAMPLE = Path(__file__).parents[3] / "docs/examples/moving_averages.py"
-FRAME_S, SPEED, CARD_S = 1.0, 2, 8
+FRAME_S, SPEED, CARD_S = 2.0, 4, 8
 REQUEST_S = 3.0
 """Time for a screen to receive the data that it requests when it opens."""
 GIF_BYTES_MAX = 3_000_000
 AFTER_KEYS = "b,s,consensus=raft"
 """The toggles after the tutorial's keys b, s and m."""
-LOST_LEADER = (Topic.AWAY, "no leader")
-"""The kinds of alert that the tour causes on purpose."""
 RESULT_TIMEOUT_S = 300.0
 CYCLE_IS_FASTER = re.compile(r"whole cycle [^│\n]*× faster")
 """The row of the panel “Last key” when the result is plain."""
@@ -133,16 +129,13 @@ async def monitored(name: str, **flags: object) -> AsyncIterator[tuple[MonitorAp
 async def take_tour(album: Album) -> None:
     """Take one frame per `FRAME_S` of a whole tour; the last one shows its result."""
     async with monitored("tour") as (app, pilot):
-        app.guided_tour.is_new_session = True
         await pilot.press("T")
-        while app.guided_tour.is_running:
+        while app.tuning.is_running:
             await asyncio.sleep(FRAME_S)
-            line = app.guided_tour.line
-            may_lack_leader = line is None or STEPS[line.number - 1].kills_leader
-            album.take("tour", app, LOST_LEADER if may_lack_leader else ())
+            album.take("tour", app)
         await asyncio.sleep(FRAME_S)
         assert app.current_mode == "compare", "the tour ended early"
-        album.take("tour", app, LOST_LEADER)
+        album.take("tour", app)
 
 
 async def show_frozen_gateway(app: MonitorApp, folder: Path) -> None:

@@ -123,7 +123,7 @@ def test_a_repeated_command_resumes_its_own_bot_beside_another_swarm_and_then_on
         shown.started.clear()
         shown.command(*words, *more)
         assert shown.started == [bot.directory]
-        assert (shown.monitor["owns_swarm"], shown.monitor["is_new"], shown.monitor["notice"]) == (True, False, "")
+        assert (shown.monitor["owns_swarm"], shown.monitor["notice"]) == (True, "")
     assert bot.settings().cycles == 0
 
     session_that_runs(bot.directory, monkeypatch)

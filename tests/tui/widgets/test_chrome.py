@@ -123,7 +123,7 @@ def test_the_top_line_names_the_zone_and_every_screen(width):
 
 
 @pytest.mark.parametrize(("address", "is_offered"), [("", True), ("ws://127.0.0.1:9000", False)])
-def test_the_tour_is_not_offered_at_an_outside_venue(address, is_offered):
+def test_tuning_is_not_offered_at_an_outside_venue(address, is_offered):
     snapshot = replace(FakeSession(cycles=3).snapshot(), settings={"venue_address": address})
     (row,) = KeyBar().rows(ViewBuilder().update(snapshot, snapshot.taken_ns), 120, 1)
-    assert any("tour" in part.text for part in row) == is_offered
+    assert any("tune" in part.text for part in row) == is_offered

@@ -48,6 +48,7 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
         "tradetui",
         "tradetui monitor",
         "tradetui tour",
+        "tradetui tune",
         "tradetui run",
         "tradetui init",
         "tradetui backtest",

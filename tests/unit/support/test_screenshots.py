@@ -7,10 +7,11 @@ from functools import reduce
 import pytest
 
 from core.model.toggles import BASELINE, parse_toggles, pressed
+from core.observe.client.alerts import Topic
 from tests.support.pages import used_screenshots
 from tests.support.tui import screenshots
 from tests.support.tui.pilot import monitor, settle
-from tests.support.tui.screenshots import AFTER_KEYS, LOST_LEADER, SIZE, Album, file_name, take_all, used_names
+from tests.support.tui.screenshots import AFTER_KEYS, SIZE, Album, file_name, take_all, used_names
 
 
 def test_every_picture_of_the_manual_can_be_retaken():
@@ -30,7 +31,7 @@ def test_a_picture_with_an_unintended_alert_is_not_written(tmp_path, monkeypatch
             album.take("calm", app)
             client.session.unreachable = {3}
             await settle(app, pilot)
-            album.take("intended", app, LOST_LEADER)
+            album.take("intended", app, (Topic.AWAY,))
             album.take("spoiled", app)
 
     async def unwanted(album: Album) -> None:

@@ -11,7 +11,6 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from core.market.pace import parse_pace
 from core.model.node_status import Duty, FitState
 from core.model.orders.ends import Cause, cause_of, may_follow_rule_change, state_word, was_overtaken_by_stop
 from core.model.phase import RunState
@@ -34,7 +33,7 @@ from core.observe.client.alerts import (
 from core.observe.client.fits import FitAlert, awaited_fit, fit_alerts, node_fits
 from core.observe.client.margin import Standing, margin_of
 from core.observe.client.positions.outcomes import Setback
-from core.observe.client.swarm_facts import has_started, market_of, voters
+from core.observe.client.swarm_facts import has_started, market_of, step_interval_s, voters
 from core.observe.client.trading_verdict import REFUSED, Observed, TradingStatus, trading_verdict
 from core.observe.recorder.notify.instruments import InstrumentWatch
 from net.identity import RosterEntry
@@ -183,7 +182,7 @@ class AlertWatch:
         """Drop the refused orders whose cause was seen recently, so that one cause cannot exhaust the alert limit."""
         if not fresh:
             return []
-        since = self._looks - REPEAT_LOOKS - 10 * _step_s(snapshot)
+        since = self._looks - REPEAT_LOOKS - 10 * step_interval_s(snapshot)
         known = {cause: look for cause, look in list(self._causes.items())[-ORDERS_KNOWN:] if look > since}
         causes = [(order.instrument, re.sub(r"\d[\d,.]*", "", order.reason)) for order in fresh]
         self._causes = known | dict.fromkeys(causes, self._looks)
@@ -220,7 +219,7 @@ class AlertWatch:
         market = market_of(snapshot)
         is_all_out = market is not None and market.is_all_out
         is_paused = bool(_PAUSES & found.keys()) or duty is Duty.DONE or is_all_out
-        step_s = _step_s(snapshot) if duty is Duty.LEADING else 0.0
+        step_s = step_interval_s(snapshot) if duty is Duty.LEADING else 0.0
         has_advanced = self._cycles is not None and snapshot.cycles_total > self._cycles
         self._cycles = snapshot.cycles_total if snapshot.nodes else None
         awaits_fit = awaited_fit(snapshot) is not None
@@ -350,11 +349,6 @@ class MemberWatch:
 
 def _looks_needed(kind: str) -> int:
     return 1 if kind in AT_ONCE or kind.startswith(Setback.STOP_FIRED) else STANDS_LOOKS
-
-
-def _step_s(snapshot: SwarmSnapshot) -> float:
-    market = market_of(snapshot)
-    return market.step_ms / 1e3 if market else parse_pace(str(snapshot.settings.get("pace", "max"))).seconds_per_step
 
 
 def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str, Alert]:

@@ -1,0 +1,1 @@
+"""The search for the fastest setting, which `tradetui tune` and the monitor's key T share."""
