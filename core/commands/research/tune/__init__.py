@@ -39,10 +39,11 @@ def refuse_outside_venue(settings: Settings) -> None:
 def _tune(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.research.tune.running import tune_swarm, write_results
     from core.commands.swarm.starting import start_new_swarm
+    from core.observe.analysis.experiment_run import STOPPED_BY_HAND
 
     settings = settings_of(arguments)
     refuse_outside_venue(settings)
     started = start_new_swarm(settings, arguments.session, remarks(console), owned=True, live=False)
     tuner = asyncio.run(tune_swarm(started, remarks(console)))
     write_results(started.session, tuner, html_file=arguments.html, json_file=arguments.json, console=console)
-    return 1 if tuner.failure else 0
+    return 0 if tuner.failure in ("", STOPPED_BY_HAND) else 1

@@ -15,6 +15,7 @@ from core.model.toggles import (
     from_dict,
     parse_toggles,
     pressed,
+    toggles_text,
 )
 from core.session.settings import load_settings
 
@@ -78,3 +79,8 @@ def test_names_mean_the_same_as_keys_and_are_stored_as_keys(text: str, keys: str
 def test_a_mistake_gets_a_hint(text: str, hint: str) -> None:
     with pytest.raises(ValueError, match=hint):
         parse_toggles(text)
+
+
+@pytest.mark.parametrize("text", ["baseline", "b,s,m=raft,o", "s=msgpack-columns,m=auto,d=topk,t"])
+def test_the_text_of_a_setting_can_be_copied_to_the_command_line(text):
+    assert toggles_text(parse_toggles(text)) == text

@@ -122,7 +122,7 @@ def test_every_setting_is_explained_under_a_heading(tradetui):
     assert "Other" not in grouped_settings(), "give the new setting a heading in core/commands/usage/setting_groups.py"
 
 
-@pytest.mark.parametrize("command", ["run --cycles 1", "tour", "experiment b"])
+@pytest.mark.parametrize("command", ["run --cycles 1", "tour", "tune", "experiment b"])
 def test_settings_are_left_out_of_the_help_but_accepted(command, whole, tradetui):
     _, out, _ = tradetui("help", command.split()[0])
     assert len(out.splitlines()) <= 40
