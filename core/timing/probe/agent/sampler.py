@@ -91,6 +91,7 @@ class Sampler:
         self._costs_ns: deque[int] = deque([0] * 5, maxlen=5)
         """The processor time of the latest samples. Their median ignores the first sight of a function."""
         self._has_sampled = False
+        self._is_start_up = True
 
     def release(self) -> None:
         """Drop all references to the program's functions and globals."""
@@ -139,6 +140,11 @@ class Sampler:
         `is_forced` says that this thread had to interrupt a computation.
         """
         recorder, outside = self._recorder, self.outside
+        if self._is_start_up and recorder.begun:
+            # Sent with the first cycle's samples, those of the start-up would make the loop's caller a stage.
+            self._is_start_up = False
+            self.stacks = {}
+            self.count = self.ns = 0
         points, now = recorder.points, now_ns()
         elapsed_ns = points.claim_ns(now)
         self._has_sampled = bool(elapsed_ns or points.taken)
