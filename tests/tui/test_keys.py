@@ -74,6 +74,10 @@ def test_keys_of_ones_own_act_and_stand_on_the_screen():
             assert "U or `tradetui resume`" in await settle(app, pilot)
             await pilot.press("question_mark")
             await pilot.pause()
+            for _ in range(5):  # The keys follow the help on the screen.
+                if "B    batching" not in screen_text(app):
+                    app.screen.action_scroll(15)
+                    await pilot.pause()
             assert "B    batching" in screen_text(app)
             await pilot.press("escape", "k")
             assert isinstance(app.screen, FaultDialog)

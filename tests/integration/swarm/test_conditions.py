@@ -131,4 +131,4 @@ def test_orders_in_flight_end_under_their_own_condition_and_the_recording_keeps_
     evidence = read_evidence(swarm.session)
     assert {each.condition for each in evidence.cycles} == {slow}
     assert evidence.caption_history.told(evidence.cycles)[:1] == slow.captions
-    assert [condition for condition, _ in evidence.by_other_condition] == [Condition.NONE]
+    assert {each.condition for each in evidence.end.cycles} == {slow, Condition.NONE}
