@@ -234,7 +234,8 @@ class Tuner:
                 trial = self._trials.send(None)
         except StopIteration:
             self.phase = Phase.MEASURING
-            answers = [each for each in self._search.best.values() if each != self.first]
+            # The setting in which the swarm ends comes last, because screens show the last experiment.
+            answers = [each for each in reversed(self._search.best.values()) if each != self.first]
             self._start([Trial(before=self.first, after=each, purpose=Purpose.TOTAL) for each in answers])
         else:
             self._start([trial])
