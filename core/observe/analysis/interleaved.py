@@ -230,7 +230,7 @@ class InterleavedExperiment:
         self._block = _Block(self._visits[0])
         self._done: list[_Block] = []
         self._last_cycle = -1
-        self._last_wall_ms = inf
+        self._last_wall_ms = 0.0
         self._is_block_ending = False
         """True if the cycle that is running will complete the block."""
         self._cycles = 0

@@ -122,8 +122,8 @@ def write_results(
     with contextlib.suppress(TooFewCyclesError):  # The answers then say why the tuning ended.
         evidence = read_evidence(session)
     conclusion = () if evidence is None else conclusion_text(evidence.conclusion, evidence.end.loop).sentences
-    for line in ("", *conclusion, "", *answers):
-        console.print(line, markup=False, soft_wrap=True)
+    for sentences in filter(None, (conclusion, answers)):
+        console.print("", *sentences, sep="\n", markup=False, soft_wrap=True)
     if json_file is not None:
         values = {"session": session.directory.name, "machine": machine(), "settings": session.settings().model_dump()}
         experiments = [to_dict(state) for state in tuner.experiments]

@@ -20,6 +20,9 @@ from core.observe.analysis.bootstrap import PairedRatio
 
 GAIN_MIN: Final = 1.03
 """The smallest measured gain for which a key matters."""
+PROMISING_GAIN_MIN: Final = 1.07
+"""An estimate of this size deserves more measuring if it is not significant."""
+MARGINAL_GAIN_MAX: Final = 1.15
 RETRY_GAIN_MIN: Final = 1.15
 """A key that did not pay is tried again from another setting, if at least this gain is predicted there."""
 
@@ -29,7 +32,7 @@ class Purpose(Enum):
     GROUP = auto()
     """Tries several keys together."""
     NECESSITY = auto()
-    """Finds out whether a group that paid needs one of its keys."""
+    """Finds out whether a key of a group, or one with a marginal gain, is needed."""
     CONSENSUS = auto()
     TOTAL = auto()
     """Measures the first setting against an answer."""
@@ -53,6 +56,15 @@ class Outcome:
     @property
     def pays(self) -> bool:
         return self.gain.low > 1.0 and self.gain.ratio >= GAIN_MIN and not self.loses_orders
+
+    @property
+    def is_marginal(self) -> bool:
+        """Whether luck could explain a small gain. Among many trials, one will be lucky."""
+        return self.gain.low < GAIN_MIN and self.gain.ratio < MARGINAL_GAIN_MAX
+
+    @property
+    def is_promising(self) -> bool:
+        return not self.pays and self.gain.ratio >= PROMISING_GAIN_MIN and not self.loses_orders
 
     @property
     def harms(self) -> bool:
@@ -92,9 +104,11 @@ class Search:
         self._switches = switches
         self._predictor = predictor
         self.best: dict[Consensus, Toggles] = {first.consensus: first}
-        """The best setting so far in the first setting's mode, in Byzantine mode, and in Raft if that paid."""
+        """The best setting so far in the first setting's mode, in Byzantine mode, and in Raft if that may pay."""
         self._tried_from: dict[str, Toggles] = {}
         self._harmful: set[str] = set()
+        self._marginal: list[str] = []
+        """The keys that were kept for a marginal gain, and have not been checked again."""
 
     def trials(self) -> Trials:
         home = self._first.consensus
@@ -104,7 +118,9 @@ class Search:
         for mode in other_modes:
             after = replace(before, consensus=mode)
             outcome = yield Trial(before=before, after=after, purpose=Purpose.CONSENSUS)
-            if mode is Consensus.BFT or (outcome is not None and outcome.pays):
+            # The final measurement compares the modes again, so it can decide a doubtful case.
+            may_pay = outcome is not None and (outcome.pays or outcome.is_promising)
+            if mode is Consensus.BFT or may_pay:
                 self.best[mode] = after
         for mode in other_modes:
             if mode in self.best:
@@ -119,6 +135,8 @@ class Search:
             for pair in combinations(self._switches, 2):
                 if set(pair) <= set(self._unused(mode)):
                     yield from self._try_together(mode, pair, trials_reserved)
+        while self._marginal:
+            yield from self._check_need(mode, self._marginal.pop(), 1.0, trials_reserved)
 
     def _try_each_key(self, mode: Consensus, trials_reserved: int) -> Trials:
         while True:
@@ -144,6 +162,8 @@ class Search:
                 self._harmful.add(key)
             elif outcome.pays:
                 self.best[mode] = after
+                if outcome.is_marginal:
+                    self._marginal.append(key)
 
     def _is_due(self, key: str, toggles: Toggles, predicted_gain: float) -> bool:
         if key in changed_keys(self._first, toggles):
@@ -176,17 +196,21 @@ class Search:
             return
         self.best[mode] = reduce(switched, keys, before)
         for key in sorted(keys, key=lambda each: gains.get(each, 1.0)):
-            without = switched(self.best[mode], key)
-            if without == before:
-                return
-            outcome = yield Trial(
-                before=without,
-                after=self.best[mode],
-                purpose=Purpose.NECESSITY,
-                predicted_gain=gains.get(key, 1.0),
-                trials_reserved=trials_reserved,
-            )
-            # Small gains add up, so the estimate decides here, although it may not be significant.
-            if outcome is not None and outcome.gain.ratio < GAIN_MIN:
-                self.best[mode] = without
-                self._tried_from[key] = without
+            is_last_of_group = switched(self.best[mode], key) == before
+            if not is_last_of_group or outcome.is_marginal:
+                yield from self._check_need(mode, key, gains.get(key, 1.0), trials_reserved)
+
+    def _check_need(self, mode: Consensus, key: str, predicted_gain: float, trials_reserved: int) -> Trials:
+        """Take `key` back if the setting is as fast without it."""
+        without = switched(self.best[mode], key)
+        outcome = yield Trial(
+            before=without,
+            after=self.best[mode],
+            purpose=Purpose.NECESSITY,
+            predicted_gain=predicted_gain,
+            trials_reserved=trials_reserved,
+        )
+        # Small gains add up, so the estimate decides here, although it may not be significant.
+        if outcome is not None and outcome.gain.ratio < GAIN_MIN:
+            self.best[mode] = without
+            self._tried_from[key] = without

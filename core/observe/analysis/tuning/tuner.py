@@ -84,6 +84,8 @@ class Tuner:
         self._running: list[InterleavedExperiment] = []
         self._since_ns = 0
         """When the running experiments, or the undisturbed cycles, began."""
+        self._due_s = 0.0
+        """The planned duration of the running experiments."""
         self._undisturbed = 0
         self._totals: dict[Toggles, ExperimentState] = {}
         own_keys = [switch.key for switch in self.switches]
@@ -164,7 +166,7 @@ class Tuner:
         if not self._running or self.trial is None:
             return None
         state = self._state(self._running[0], ended_ns=0)
-        share = self.schedule.since_s(self._since_ns) / _usual_s(self.trial)
+        share = self.schedule.since_s(self._since_ns) / self._due_s
         expected = ceil(state.replicates / share) if share else 0
         return replace(state, replicates_expected=max(expected, state.replicates + 1, ANALYSED_MIN))
 
@@ -252,6 +254,7 @@ class Tuner:
             self.phase = Phase.SETTLING
             return
         self.trial = trials[0]
+        self._due_s = TOTAL_S if self.phase is Phase.MEASURING else TRIAL_S
         plan = self.schedule.plan(self.trial)
         seed = self._seed + len(self.experiments)  # With one seed, the final experiments want `first` together.
         self._running = [InterleavedExperiment(pair_design(each.before, each.after), plan, seed) for each in trials]
@@ -285,7 +288,10 @@ class Tuner:
                 self._end_experiments()
                 self._start_next(None)
             return
-        is_due = replicates >= ANALYSED_MIN and elapsed_s >= _usual_s(self.trial)
+        is_due = replicates >= ANALYSED_MIN and elapsed_s >= self._due_s
+        if is_due and self._deserves_second_look(experiment):
+            self._due_s = elapsed_s + TRIAL_S
+            is_due = False
         is_planned = is_due or is_out_of_time or experiment.finished
         if not is_planned and not all(self._is_decided(each, elapsed_s) for each in self._running):
             return
@@ -297,6 +303,11 @@ class Tuner:
         else:
             assert experiment.result is not None
             self._start_next(self.outcome_of(experiment.result))
+
+    def _deserves_second_look(self, experiment: InterleavedExperiment) -> bool:
+        """Return whether a trial is extended. That happens only once, since each look can take noise for a gain."""
+        is_first_look = self.phase is Phase.SEARCHING and self._due_s == TRIAL_S
+        return is_first_look and experiment.result is not None and self.outcome_of(experiment.result).is_promising
 
     def _is_decided(self, experiment: InterleavedExperiment, elapsed_s: float) -> bool:
         assert experiment.watched is not None
@@ -319,10 +330,6 @@ class Tuner:
 
     def _state(self, experiment: InterleavedExperiment, ended_ns: int) -> ExperimentState:
         return state_of(experiment, Projection(nan, ""), self._captions, self._since_ns, ended_ns, self.switches)
-
-
-def _usual_s(trial: Trial) -> float:
-    return TOTAL_S if trial.purpose is Purpose.TOTAL else TRIAL_S
 
 
 def _built_in_keys(snapshot: SwarmSnapshot) -> list[str]:
