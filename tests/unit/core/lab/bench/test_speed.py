@@ -174,8 +174,8 @@ def test_leader_changes_are_counted_from_who_led_the_cycles(monkeypatch: pytest.
 def test_a_block_without_orders_is_extended_to_the_next_order(
     bars_with_orders: tuple[int, ...], count: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(measure, "_arrivals_ns", lambda venue: [bar * BAR_NS + 5_000_000 for bar in bars_with_orders])
-    assert asyncio.run(measure._time_bars(Mock(), 10, 4)) == [5.0] * count
+    monkeypatch.setattr(measure, "_arrivals_ns", lambda: [bar * BAR_NS + 5_000_000 for bar in bars_with_orders])
+    assert asyncio.run(measure._time_bars(10, 4)) == [5.0] * count
 
 
 def test_an_environment_without_tradetui_gets_a_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
