@@ -92,6 +92,8 @@ class Measured:
 
     settings: dict[Toggles, Figures] = field(default_factory=dict)
     """The end of each setting's latest run outside experiments."""
+    began_ns: dict[Toggles, int] = field(default_factory=dict)
+    """When each of `settings` first ran long enough to be measured."""
     comparisons: dict[frozenset[Toggles], Comparison] = field(default_factory=dict)
     in_experiments: dict[Toggles, Figures] = field(default_factory=dict)
     experiments_ns: deque[int] = field(default_factory=lambda: deque(maxlen=SETTINGS_MAX))
@@ -349,11 +351,13 @@ class ResultLog:
         if run.comparison is not None:  # a reference that ran only briefly needs a row too
             measured.settings.setdefault(run.comparison.pair[0], run.comparison.gain.before)
         measured.settings[run.toggles] = Figures.of(run.last_cycles, self._crowded)
+        measured.began_ns.setdefault(run.toggles, run.warm_up[0].started_ns)
         if run.toggles in measured.brief:
             measured.brief.remove(run.toggles)
         while len(measured.settings) > SETTINGS_MAX:
             oldest = next(iter(measured.settings))
             del measured.settings[oldest]
+            measured.began_ns.pop(oldest, None)
             measured.comparisons = {sides: each for sides, each in measured.comparisons.items() if oldest not in sides}
             self.has_dropped = True
 

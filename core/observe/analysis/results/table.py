@@ -232,6 +232,7 @@ class _Draft:
         self._context = context
         self._measured = measured
         self._order = list(measured.settings)
+        self._began_ns = dict(measured.began_ns)
         self._last = measured.latest or measured.first
         self._measuring: set[Toggles] = set()
         self._references: set[Toggles] = set()
@@ -288,8 +289,14 @@ class _Draft:
         opposite = self.gains.get((pair[1], pair[0]))
         return self.gains.get(pair) if opposite is None else opposite.turned()
 
+    def _insert(self, pair: Pair, started_ns: int) -> None:
+        """Give the new settings of a comparison their rows, before those of settings that first ran later."""
+        later = (at for at, each in enumerate(self._order) if self._began_ns.get(each, 0) > started_ns)
+        at = next((at for at in later if self._order[at] not in pair), len(self._order))
+        self._order[at:at] = [toggles for toggles in pair if toggles not in self._order]
+
     def _put(self, pair: Pair, gain: Gain) -> None:
-        self._order += [toggles for toggles in pair if toggles not in self._order]
+        self._insert(pair, gain.started_ns)
         if self._order.index(pair[0]) < self._order.index(pair[1]):
             self.gains[pair] = gain
         else:
@@ -304,12 +311,13 @@ class _Draft:
             self._put(pair, gain)
             return
         if on not in self._order:
-            self._order += [toggles for toggles in pair if toggles not in self._order]
+            self._insert(pair, gain.started_ns)
         elif off not in self._order:
             self._order.insert(self._order.index(on), off)
             self._references.add(off)
         elif self._order.index(on) < self._order.index(off):
             self._references.add(off)
+        self._began_ns[on] = min(self._began_ns.get(on, 0), gain.started_ns)
         self.gains.pop((on, off), None)
         self.gains[pair] = gain
 

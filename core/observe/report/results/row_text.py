@@ -168,7 +168,8 @@ class ResultWords:
         for row in rows:
             if harm := harm_of(row):
                 yield f"“{self.label(row)}”: {harm}."
-        for toggles, shortest_ms, longest_ms in self.table.load_changes():
+        if changes := list(self.table.load_changes()):
+            toggles, shortest_ms, longest_ms = max(changes, key=lambda change: change[2] / change[1])
             times = f"between {duration(shortest_ms)} and {duration(longest_ms)}"
             yield f"The load changed: “{self.short_name(toggles)}” took {times}."
         if brief := self._quoted(row for row in rows if row.is_brief):

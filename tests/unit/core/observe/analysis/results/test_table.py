@@ -114,6 +114,12 @@ def test_a_factorial_experiment_adds_a_row_per_key_and_none_for_its_blocks():
     assert [times_text(row) for row in rows[1:]] == ["100 → 80.0 ms", "89.4 → 89.4 ms"]
 
 
+def test_the_rows_of_experiments_come_before_a_setting_that_ran_after_them():
+    sitting = Sitting(count=2).trial("baseline", "b", (100.0, 20.0)).trial("b", "b,c", (20.0, 10.0))
+    sitting.trial("b,c", "b,c,s", (10.0, 10.0)).trial("baseline", "b,c", (100.0, 10.0)).run("b,c", 10.0)
+    assert ["".join(row.keys) for row in sitting.table().rows] == ["", "b", "c", "bc", "s"]
+
+
 def test_a_brief_first_setting_keeps_its_row_so_that_the_first_key_can_be_settled():
     sitting = Sitting(count=4).run("b", 10.0).run("b,c", 2.0)
     words = sitting.words()
