@@ -9,7 +9,7 @@ from __future__ import annotations
 import difflib
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -19,16 +19,18 @@ from numpy.typing import NDArray
 from core.timing.causes.evidence import Interval, Reading
 from core.timing.probe.agent.candidates import CANDIDATES_SENT
 from core.timing.probe.agent.hangs.lookout import CYCLES_MAX, PLACES_MAX
+from core.timing.probe.agent.lanes import LINK_FIELDS, Link
 from core.timing.probe.agent.link import VERSION
 from core.timing.probe.agent.outside import ROWS_SENT, Activity
 from core.timing.probe.agent.recording import NODES_MAX, SPANS_MAX, SWITCHES_MAX
 from core.timing.probe.agent.sampler import FRAMES_MAX
-from core.timing.probe.agent.spans import Role, State
+from core.timing.probe.agent.spans import MAY_YIELD, Role, State
 from core.timing.probe.agent.waits import Wait
 
 MESSAGE_BYTES_MAX = 256 << 20
 NEAR_MATCHES = 5
-_CYCLE_FIELDS = 10
+_CYCLE_FIELDS = 12
+_NO_ROWS = np.zeros((0, 5), np.int64)
 _TIME_NS_MAX = 1 << 62
 
 Count = Annotated[int, msgspec.Meta(ge=0, le=_TIME_NS_MAX)]
@@ -93,6 +95,12 @@ class Cycle:
     """int64[n, 5]: span, parent span (-1 is the cycle), depth from 1, start and end in ns from the cycle's start."""
     folded: NDArray[np.int64]
     """int64[m, 5]: span, parent span, depth, count and total ns of the calls that are not in `intervals`."""
+    lane: int = 0
+    """The lane in which the cycle itself runs; see `core.timing.probe.agent.lanes`."""
+    call_lanes: NDArray[np.int64] = field(default_factory=lambda: np.zeros(0, np.int64))
+    """int64[n]: the lane of each of `intervals`, plus its flags."""
+    links: NDArray[np.int64] = field(default_factory=lambda: _NO_ROWS)
+    """int64[k, 5]: kind, lane, time in ns from the cycle's start, subject and size."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -443,12 +451,17 @@ class Decoder:
     def _cycles(self, numbers: NDArray[np.int64], clock_ns: int) -> Iterator[Cycle]:
         at = 0
         while at < len(numbers):
-            number, span, start, end, switches, cpu_ns, run_queue_ns, failed, n, m = numbers[
+            number, span, start, end, switches, cpu_ns, run_queue_ns, failed, n, m, lane, k = numbers[
                 at : at + _CYCLE_FIELDS
             ].tolist()
-            if min(n, m, start, end - start, switches, number - 1) < 0 or not 0 <= start + clock_ns < _TIME_NS_MAX:
+            if min(n, m, k, start, end - start, switches, number - 1) < 0 or not 0 <= start + clock_ns < _TIME_NS_MAX:
                 raise ValueError("a cycle has a negative field")
             at += _CYCLE_FIELDS
+            links = numbers[at : at + LINK_FIELDS * k].reshape(k, LINK_FIELDS).copy()
+            links[:, 2] = np.minimum(np.maximum(links[:, 2], start), end) - start
+            at += links.size
+            if k and not 0 <= links[:, 0].min() <= links[:, 0].max() < len(Link):
+                raise ValueError("unknown kind of link")
             rows = numbers[at : at + 3 * (n + m)].reshape(n + m, 3)
             at += rows.size
             calls, folded = rows[:n], rows[n:]
@@ -456,8 +469,11 @@ class Decoder:
             nodes, wall_ns = calls[:, 0], end - start
             if n and nodes.min() < 1:
                 is_call = nodes >= 1
+                links[:, 2] = _without_pauses(links[:, 2], times[~is_call], wall_ns)[0]
                 times, wall_ns = _without_pauses(times[is_call], times[~is_call], wall_ns)
                 nodes = nodes[is_call]
+            if not (nodes % MAY_YIELD).all():
+                raise ValueError("a call has no node")
             if (n and (times[:, 1] < times[:, 0]).any()) or (m and (folded.min() < 0 or folded[:, 0].min() < 1)):
                 raise ValueError("a call has a negative duration")
             yield Cycle(
@@ -469,17 +485,16 @@ class Decoder:
                 None if cpu_ns < 0 else cpu_ns,
                 None if run_queue_ns < 0 else min(run_queue_ns, wall_ns),
                 bool(failed),
-                np.concatenate((self._nodes[nodes], times), axis=1),
+                np.concatenate((self._nodes[nodes % MAY_YIELD], times), axis=1),
                 np.concatenate((self._nodes[folded[:, 0]], folded[:, 1:]), axis=1) if m else _NO_ROWS,
+                lane,
+                nodes - nodes % MAY_YIELD,
+                links,
             )
 
 
-_NO_ROWS = np.zeros((0, 5), np.int64)
-
-
 def _without_pauses(times: NDArray[np.int64], pauses: NDArray[np.int64], wall_ns: int) -> tuple[NDArray[np.int64], int]:
-    """Return `times` and `wall_ns` with the `pauses` cut out. Both arrays have one row of start and end per
-    interval."""
+    """Return `times` and `wall_ns` with the `pauses` cut out. Each pause is a row of start and end."""
     shifted, paused_ns, covered = times.copy(), 0, 0
     for start, end in sorted(pauses.tolist()):
         start, covered = max(start, covered), max(end, covered, start)

@@ -9,8 +9,9 @@ first line runs. While nobody listens, all code is restored and the probe retrie
 Python 3.12, with code from `rewriting`. `sampler`, `scouts`, `outside`,
 `overdue` and `link` run in the probe's own thread, which `probe` starts. For `--pid`, `core/timing/probe/entry.py`
 loads `attached` instead. Without a named cycle, `candidates` and `loops` find what could be one, and `chosen` times it.
-`carriers` follows work to other threads and processes. `lifetime` ends the probe's threads and fork handlers. `watch`,
-`waits` and `stacks` gather the evidence for slow cycles, here and in the swarm's processes.
+`carriers` follows work to other threads and processes, and `lanes` records who waits for whom. `lifetime` ends the
+probe's threads and fork handlers. `watch`, `waits` and `stacks` gather the evidence for slow cycles, here and in the
+swarm's processes.
 
 Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`
 and names such as `signal`, `token` and `queue`. `_thread` keeps the probe out of `threading.enumerate()`.
@@ -25,7 +26,7 @@ closes all descriptors just when the probe connects, disconnects or first examin
 `_ctypes`, or if the program's new descriptor is a `timerfd`.
 
 The probe makes these changes to the program:
-- Always: a thread that `threading` does not list, a socket, files in `/proc`, a context variable, an entry in
+- Always: a thread that `threading` does not list, a socket, files in `/proc`, two context variables, an entry in
   `gc.callbacks`, fork and exit handlers, and imported modules, including `_ctypes` on Linux (to measure and report).
 - On Linux, if cycles only compute: a timer descriptor (to let the probe's thread sleep while cycles are on time).
 - From Python 3.12 on: a `sys.monitoring` tool with id 4 (or 3), which sees the hooked functions, and every exception
@@ -37,6 +38,8 @@ The probe makes these changes to the program:
   cloudpickle fail on the other code).
 - Always: `Thread.start`, `Future.add_done_callback` and the executors' `submit` run through a wrapper, as does the work
   that a cycle gives them; gevent gets a spawn callback (to follow a cycle's work).
+- Always: the standard queues, semaphores, conditions and joins that `lanes` lists run through a wrapper (to see who
+  waits for whom).
 - Not with `--pid`: the job methods of `multiprocessing.Pool`, the start of a process by `subprocess` or
   `multiprocessing`, `os.execv` and `os.execve` run through a wrapper (to time jobs, and to find the bot in a child).
 - Not with `--pid`: `os._exit` runs through a wrapper (to send the last cycles).

@@ -7,19 +7,21 @@ import re
 from _thread import get_ident as thread_id
 from contextvars import Context, copy_context
 from functools import partial
+from itertools import repeat
 from time import thread_time_ns
 from types import MethodType
 
 from .children.deferred import CHILD_VARIABLE
 from .hooking.files import hide_frames
 from .hooks import FOLDER
+from .lanes import Link, link
 from .lookup import layers_of, name_of
 from .recording import Recorder
-from .spans import OUTSIDE, Call, Role, State, get_call, set_call
+from .spans import OUTSIDE, Call, Role, State, get_call, now_ns, set_call
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from typing import Any
 
     Function = Callable[..., Any]
@@ -37,15 +39,27 @@ else:
 """
 
 
-def _carried(function: Function, inside: Call, recorder: Recorder) -> Function:
-    """Wrap `function` so that, in any thread, its spans are recorded under the current node of the call tree."""
-    call = Call(inside, inside.cycle, recorder.position(inside), None, 0)
+def _carried(function: Function, inside: Call, recorder: Recorder, lanes: Iterator[int], pool_id: int = 0) -> Function:
+    """Wrap `function` so that, in any thread, its spans are recorded under the current node of the call tree.
+
+    Each call runs in the next of `lanes`, or in none if that is 0. With `pool_id`, it has waited for a worker from now.
+    """
+    cycle = inside.cycle
+    node = recorder.position(inside)
+    creator = recorder.lanes.current(inside)
+    handed_over_ns = now_ns()
 
     def carried(*args: Any, **kwargs: Any) -> Any:
         previous, cpu_start_ns = get_call(), thread_time_ns()
+        call = Call(inside, cycle, node, None, 0)
+        call.lane = lane = next(lanes)
         set_call(call)
         recorder.workers[thread_id()] = call
-        start_ns = recorder.watch.begin_job() if call.cycle.is_open else 0
+        start_ns = recorder.watch.begin_job() if cycle.is_open else 0
+        link(cycle, Link.THREAD, lane, creator, size=len(node.path), time_ns=handed_over_ns)
+        if pool_id:
+            link(cycle, Link.WAITS, lane, pool_id, time_ns=handed_over_ns)
+            link(cycle, Link.TOOK, lane, pool_id)
         try:
             return function(*args, **kwargs)
         except BaseException:
@@ -54,9 +68,13 @@ def _carried(function: Function, inside: Call, recorder: Recorder) -> Function:
         finally:
             recorder.workers.pop(thread_id(), None)
             set_call(previous)
-            if call.cycle.is_open:
-                call.cycle.cpu_ns += thread_time_ns() - cpu_start_ns
-                recorder.watch.end_job(start_ns, call.cycle.number)
+            if cycle.is_open:
+                cpu_ns = thread_time_ns() - cpu_start_ns
+                cycle.cpu_ns += cpu_ns
+                recorder.watch.end_job(start_ns, cycle.number)
+                if pool_id:
+                    link(cycle, Link.FREED, lane, pool_id)
+                link(cycle, Link.ENDED, lane, size=cpu_ns)
 
     return carried
 
@@ -67,9 +85,13 @@ def _carrying_submit(submit: Function, recorder: Recorder) -> Function:
         # A pool of interpreters pickles the function.
         if not call.cycle.is_open or type(pool).__name__ == "InterpreterPoolExecutor":
             return submit(pool, function, *args, **kwargs)
+        lane = next(recorder.lanes.numbers)
+        carried = _carried(function, call, recorder, repeat(lane), id(pool))
         set_call(OUTSIDE)  # A thread that the pool starts now belongs to no cycle.
         try:
-            return submit(pool, _carried(function, call, recorder), *args, **kwargs)
+            future = submit(pool, carried, *args, **kwargs)
+            link(call.cycle, Link.HANDLE, lane, id(future))
+            return future
         finally:
             set_call(call)
 
@@ -80,7 +102,9 @@ def _carry_run(thread: Any, call: Call, recorder: Recorder) -> Callable[[], None
     """Make the next `thread.run()` work for `call`. Return a function that restores the thread."""
     members = vars(thread)
     previous = members.get("run")  # Error reporters such as Sentry put their own wrapper there.
-    carried = _carried(thread.run, call, recorder)
+    lane = next(recorder.lanes.numbers)
+    link(call.cycle, Link.HANDLE, lane, id(thread))
+    carried = _carried(thread.run, call, recorder, repeat(lane))
 
     def restore() -> None:
         # Comparing with `run` itself would form a reference cycle, which keeps the thread's attributes alive.
@@ -124,7 +148,7 @@ def _carrying_callback(add: Function, recorder: Recorder) -> Function:
         call, thread = get_call(), thread_id()
         if not call.cycle.is_open:
             return add(future, function)
-        carried = _carried(function, call, recorder)
+        carried = _carried(function, call, recorder, repeat(0))
 
         def callback(done: Any) -> None:
             try:
@@ -138,7 +162,7 @@ def _carrying_callback(add: Function, recorder: Recorder) -> Function:
     return carrying
 
 
-def _begin_job(function: Any, recorder: Recorder) -> Function | None:
+def _begin_job(function: Any, pool: Any, recorder: Recorder) -> Function | None:
     """Begin to time a job that the cycle gives to a worker process. Return the function to call with its result."""
     if not get_call().cycle.is_open or not recorder.timing:
         return None
@@ -152,12 +176,24 @@ def _begin_job(function: Any, recorder: Recorder) -> Function | None:
             span.file, span.line = layers[-1].__code__.co_filename, layers[-1].__code__.co_firstlineno
         span.role, span.state = Role.JOB, State.TIMED
     call = None if span is None else copy_context().run(recorder.enter, span)
-    return None if call is None else lambda *_: recorder.leave(call)
+    if call is None:
+        return None
+    call.lane = recorder.lanes.start(Link.THREAD, get_call(), len(call.node.path) - 1)
+    pool_id = id(pool)
+    workers = getattr(pool, "_max_workers", None) or getattr(pool, "_processes", 0)
+    link(call.cycle, Link.TOOK, call.lane, pool_id, size=workers if type(workers) is int else 0)
+    call.start = now_ns()
+
+    def end(*_: object) -> None:
+        recorder.leave(call)
+        link(call.cycle, Link.FREED, call.lane, pool_id)
+
+    return end
 
 
 def _timing_submit(submit: Function, recorder: Recorder) -> Function:
     def timing(pool: Any, function: Any, /, *args: Any, **kwargs: Any) -> Any:
-        call, end = get_call(), _begin_job(function, recorder)
+        call, end = get_call(), _begin_job(function, pool, recorder)
         set_call(OUTSIDE)  # The thread that manages the pool belongs to no cycle.
         try:
             future = submit(pool, function, *args, **kwargs)
@@ -173,8 +209,8 @@ def _timing_submit(submit: Function, recorder: Recorder) -> Function:
 def _timing_pool(send: Function, recorder: Recorder) -> Function:
     def timing(pool: Any, function: Any, *args: Any) -> Any:
         if type(pool).__name__ == "ThreadPool" and get_call().cycle.is_open:
-            return send(pool, _carried(function, get_call(), recorder), *args)
-        end = _begin_job(function, recorder)
+            return send(pool, _carried(function, get_call(), recorder, recorder.lanes.numbers, id(pool)), *args)
+        end = _begin_job(function, pool, recorder)
         result = send(pool, function, *args)
         if end:  # A job is in the pool's cache until it is done, and the newest one is last.
             cache, ends = pool._cache, vars(pool._cache).setdefault(_JOB_ENDS, {})
@@ -234,7 +270,10 @@ def carry_greenlets(gevent: Any, recorder: Recorder) -> Function:
         inside = get_call()
         if inside.cycle.is_open and greenlet.gr_context is None:  # A greenlet otherwise begins with an empty context.
             context = Context()
-            context.run(set_call, Call(inside, inside.cycle, recorder.position(inside), None, 0))
+            call = Call(inside, inside.cycle, recorder.position(inside), None, 0)
+            call.lane = recorder.lanes.start(Link.TASK, inside, len(call.node.path))
+            context.run(set_call, call)
+            context.run(recorder.lanes.adopt, call.lane)
             greenlet.gr_context = context
 
     gevent.Greenlet.add_spawn_callback(on_start)

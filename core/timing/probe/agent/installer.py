@@ -14,6 +14,7 @@ from .carriers import CARRIERS, carry_greenlets
 from .hooking.files import OWN_FILES, hide_frames
 from .hooking.monitoring import MONITOR
 from .hooks import Hook, original_of
+from .lanes import WAIT_WRAPPERS
 from .lookup import ABSENT, STDLIB, is_installed, layers_of, module_names, name_of, refusal_of, vars_of
 from .recording import Recorder
 from .spans import Role, Span, State, now_ns
@@ -54,7 +55,8 @@ class Installer:
         self._pinned: dict[Span, Callable[[Hook, Recorder], StageBlock]] = {}
         self._hooked_modules: set[str] = set()
         tried = [old for old, _ in config["tries"]]
-        roles = ((Role.CYCLE, config["cycles"]), (Role.NAMED, config["spans"] + tried), (Role.INTERNAL, CARRIERS))
+        internal = [*CARRIERS, *WAIT_WRAPPERS]
+        roles = ((Role.CYCLE, config["cycles"]), (Role.NAMED, config["spans"] + tried), (Role.INTERNAL, internal))
         for role, names in roles:
             for name in names:
                 recorder.span(name, role)

@@ -10,7 +10,8 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     cycles    total, skipped, skipped_ns, skipped_max_ns, dropped, clock_ns (Unix time minus the probe's clock),
               probe_thread (the native id of the probe's thread).
               The array has for each cycle: number, span, start, end, switches, cpu_ns, run_queue_ns (-1: unknown),
-              failed, n, m; then n times (node, start, end), where node -1 is a pause that `--try` caused; then
+              failed, n, m, lane, k; then k links (see `lanes`); then n times (call, start, end), where a call is a
+              node with a lane and flags (see `spans.LANE_UNIT`), or -1 for a pause that `--try` caused; then
               m times (node, count, ns) for the calls beyond INTERVALS_MAX
     progress  open: [span, ns so far]; background: [span, count, ns]
     samples   frames: [name, file, line, origin, timeable, shared] for each new frame; ns; count;
@@ -38,6 +39,7 @@ import sys
 from _struct import pack
 
 from . import marks
+from .lanes import LINK_FIELDS
 from .recording import Recorder
 from .sampler import Sampler
 from .spans import OUTSIDE, Cycle, Role, Span, now_ns, time_ns
@@ -49,7 +51,7 @@ if TYPE_CHECKING:
     from collections import deque
     from typing import Any
 
-VERSION = 1
+VERSION = 2
 UNSENT_BYTES_MAX = 16 << 20
 RUN_INTERVAL_NS = 500_000_000
 _SPAN_FIELDS = ("name", "role", "state", "file", "line", "reason", "never_imported", "known", "first_cycle", "base")
@@ -220,8 +222,11 @@ class Reporter:
         numbers: list[int] = []
         for cycle in cycles:
             intervals, folded = cycle.intervals[:], list(cycle.folded.items())
+            links = cycle.links[:]
             numbers += (cycle.number, cycle.span.index, cycle.start, cycle.end, cycle.switches, cycle.cpu_ns)
             numbers += (cycle.run_queue_ns, cycle.failed, len(intervals) // 3, len(folded))
+            numbers += (cycle.lane, len(links) // LINK_FIELDS)
+            numbers += links
             numbers += intervals
             for node, (count, ns) in folded:
                 numbers += (node.index, count, ns)

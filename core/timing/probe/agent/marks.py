@@ -12,7 +12,7 @@ from .hooking.files import hide_frames
 from .hooks import ASYNC_GENERATOR, COROUTINE, GENERATORS
 from .lookup import layers_of, refusal_of
 from .recording import SPANS_MAX, SWITCHES_MAX, Recorder
-from .spans import NO_SPAN, OUTSIDE, Call, Role, Span, State, get_call, now_ns, set_call
+from .spans import FAILED, NO_SPAN, OUTSIDE, Call, Role, Span, State, get_call, now_ns, set_call
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -49,7 +49,9 @@ class Mark:
 
     def _enter_again(self) -> None:
         previous = get_call()
-        set_call(Call(previous, previous.cycle, recorder.position(previous), self._span, thread_id()))
+        call = Call(previous, previous.cycle, recorder.position(previous), self._span, thread_id())
+        call.lane = recorder.lanes.current(previous)
+        set_call(call)
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
         call = get_call()
@@ -61,9 +63,9 @@ class Mark:
                 cycle = call.cycle
                 if cycle.calls < cycle.room:
                     cycle.calls += 1
-                    cycle.intervals += (node.index, call.starts.pop(), end)
+                    cycle.intervals += (node.index + call.lane, call.starts.pop(), end)
                 else:
-                    recorder.add_up(cycle, node, call.starts.pop(), end)
+                    recorder.add_up(call, node, call.starts.pop(), end)
                 if cycle.is_detailed:
                     recorder.read_between_stages(cycle)
                 return
@@ -72,7 +74,7 @@ class Mark:
                 return
             if call.span is self._span:
                 if call.start:
-                    recorder.leave(call)
+                    recorder.leave(call, 0 if kind is None else FAILED)
                     if call.cycle.is_detailed:
                         recorder.read_between_stages(call.cycle)
                 elif previous.cycle is call.cycle:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from _thread import get_ident as thread_id
 from collections import deque
 from time import thread_time_ns
@@ -10,8 +9,9 @@ from time import thread_time_ns
 from .hooking.atomic import CALL, as_subscript, atomic
 from .hooking.monitoring import MONITOR
 from .hooks import Hook
+from .lanes import LINK_FIELDS, LINKS_MAX, Lanes, Link, current_task
 from .points import Chain, Points
-from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, now_ns, set_call
+from .spans import MAY_YIELD, OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, now_ns, set_call
 from .waits import Places
 from .watch import NOTABLE_NS, OFF_CORE_MIN_NS, ROWS_KEPT, Watch
 
@@ -42,6 +42,7 @@ SPANS_MAX = 400
 NODES_MAX = 5_000
 SWITCHES_MAX = 4
 _SET_CALL = as_subscript(set_call)
+_CALLED = Link.CALLED
 
 
 class WatchedCycles:
@@ -71,6 +72,8 @@ class RunClock:
         """The time until `opened_ns` in which at least one cycle was open, less `Recorder.skipped_ns`."""
         self.period_ns = self.period_first = 0
         """The time and the cycle at which the current rest and burst began."""
+        self.burst = FIRST_CYCLES
+        """Number of cycles that are still to be timed before the next rest."""
 
 
 class Recorder:
@@ -97,6 +100,7 @@ class Recorder:
         self.finished: deque[Cycle] = deque()
         self.workers: dict[int, Call] = {}
         """By thread, the call for which a pool's or a new thread is working."""
+        self.lanes = Lanes(self.open, self.workers)
         self.notices: dict[str, bool] = {}
         """Texts for the user, and whether each has been sent."""
         self.switch_names: list[str] = []
@@ -113,7 +117,6 @@ class Recorder:
         self.resting_thread = 0
         """The thread that is running a skipped cycle, or 0."""
         self.resting_switches = 0
-        self._burst = FIRST_CYCLES
         self.watch = Watch(Places(lambda frame: (-1, "")), keeps_files=False)
         self.watched = WatchedCycles()
         self.clock = RunClock()
@@ -185,6 +188,7 @@ class Recorder:
         if node is None:
             return None
         call = Call(previous, previous.cycle, node, span, thread)
+        call.lane = self.lanes.current(previous)
         call.start = now_ns()
         _SET_CALL[call]
         call.cycle.running |= {call}
@@ -198,7 +202,7 @@ class Recorder:
             self.watch.thread().read()
 
     @atomic
-    def leave(self, call: Call) -> None:
+    def leave(self, call: Call, flags: int = 0) -> None:
         end = CALL[now_ns]
         # The garbage collector may close a coroutine in an unrelated context, which must not be changed.
         if _encloses(call, CALL[get_call]):
@@ -210,17 +214,18 @@ class Recorder:
             call.node.span.longest_ns = end - call.start
         if cycle.calls < cycle.room:
             cycle.calls += 1
-            cycle.intervals += (call.node.index, call.start, end)
+            cycle.intervals += (call.node.index + call.lane + MAY_YIELD + flags, call.start, end)
         else:
-            self.add_up(cycle, call.node, call.start, end)
+            self.add_up(call, call.node, call.start, end)
 
     @atomic
-    def add_up(self, cycle: Cycle, node: Node, start: int, end: int) -> None:
+    def add_up(self, inside: Call, node: Node, start: int, end: int) -> None:
         """Add a call's duration to running totals, without storing its start and end.
 
         This is used if the cycle's list of intervals is full, or if the call ended outside a cycle.
         """
         span = node.span
+        cycle = inside.cycle
         if cycle.is_open and cycle.is_timed:
             if node not in cycle.folded:
                 cycle.folded[node] = [0, 0]
@@ -231,6 +236,10 @@ class Recorder:
             began_inside = start < cycle.end  # If so, the cycle has already counted the first part.
             span.background_count += not began_inside
             span.background_ns += end - (cycle.end if began_inside else start)
+            for current in self.open:
+                if current.room and not current.links[LINKS_MAX * LINK_FIELDS :]:
+                    current.links += (_CALLED, inside.lane, end, span.index, end - start)
+                break
 
     def limit_open_calls(self) -> None:
         """Forget the oldest of too many open calls. `sys.monitoring` may report no end for an abandoned coroutine."""
@@ -264,7 +273,7 @@ class Recorder:
         """Return whether this thread or task is running a cycle. A task that a cycle only started may begin its own."""
         cycle = get_call().cycle
         if cycle.is_open and cycle.thread == thread_id():
-            return cycle.task is None or cycle.task is _task()
+            return cycle.task is None or cycle.task is current_task()
         return self.resting_thread == thread_id()
 
     def switch_mask(self) -> int:
@@ -285,8 +294,9 @@ class Recorder:
         self.begun += 1
         span.calls += 1
         cycle.number, cycle.switches, cycle.thread, cycle.is_open = self.begun, self.switches, thread_id(), True
-        cycle.task = _task() if is_async else None
+        cycle.task = current_task() if is_async else None
         call = Call(get_call(), cycle, ROOT, span, cycle.thread)
+        call.lane = cycle.lane = self.lanes.current(OUTSIDE)
         cycle.running.add(call)
         try:
             set_call(call)
@@ -373,14 +383,14 @@ class Recorder:
             watched.rows.append(row)
         for running in list(cycle.running):
             for node, start in running.unfinished():
-                cycle.intervals += (node.index, start, end)
+                cycle.intervals += (node.index + running.lane + MAY_YIELD, start, end)
         self.timed += 1
         if len(self.finished) < QUEUE_CYCLES_MAX:
             self.finished.append(cycle)
         else:
             self.dropped += 1
-        self._burst -= 1
-        if self._burst <= 0:
+        self.clock.burst -= 1
+        if self.clock.burst <= 0:
             self._plan_rest(end, cycle.calls)
         if self.rest > 0 and not any(each.is_timed for each in list(self.open)):
             self.set_timing(False)
@@ -394,7 +404,9 @@ class Recorder:
 
     def start_over(self) -> None:
         """Count the run so far as start-up, and time the next cycles without a rest, because the cycle has changed."""
-        clock, self.rest, self._burst = self.clock, 0, FIRST_CYCLES
+        self.rest = 0
+        clock = self.clock
+        clock.burst = FIRST_CYCLES
         clock.first_cycle_ns, clock.covered_ns, clock.period_ns, clock.period_first = 0, -self.skipped_ns, 0, self.begun
 
     def follows_children(self) -> bool:
@@ -419,10 +431,10 @@ class Recorder:
         # The pause between bursts is a number of cycles, not a time. A timed pause would most often end during a slow
         # cycle, so the bursts would miss exactly the slow cycles.
         per_s = (self.begun - self.clock.period_first) * 1e9 / max(now - self.clock.period_ns, 1)
-        self._burst = BURST_CYCLES
+        self.clock.burst = BURST_CYCLES
         if per_s > TIMED_PER_S and calls * BURST_CYCLES > BURST_CALLS:
-            self._burst = max(BURST_CALLS // calls, BURST_CYCLES_MIN)
-        self.rest = int((BURST_CYCLES * per_s / TIMED_PER_S - self._burst) * self.points.jitter())
+            self.clock.burst = max(BURST_CALLS // calls, BURST_CYCLES_MIN)
+        self.rest = int((BURST_CYCLES * per_s / TIMED_PER_S - self.clock.burst) * self.points.jitter())
         self.clock.period_first = self.begun
         self.clock.period_ns = now
 
@@ -449,11 +461,3 @@ def _open_calls() -> Iterator[Call]:
     while call.previous is not None:
         yield call
         call = call.previous
-
-
-def _task() -> Any:
-    asyncio = sys.modules.get("asyncio")
-    try:
-        return asyncio and asyncio.current_task()
-    except (RuntimeError, AttributeError):
-        return None

@@ -17,6 +17,12 @@ if TYPE_CHECKING:
 now_ns = partial(time.perf_counter_ns)
 time_ns = partial(time.time_ns)
 
+MAY_YIELD = 1 << 14
+FAILED = 1 << 15
+LANE_UNIT = 1 << 16
+"""One integer describes a recorded call: the sum of its node's index, the two flags above, and its lane, which is a
+multiple of this."""
+
 
 class Role(str, Enum):
     """Why a span is timed."""
@@ -93,7 +99,7 @@ class Call:
     node and push their start time onto `starts`.
     """
 
-    __slots__ = ("cycle", "node", "previous", "span", "start", "starts", "thread", "top")
+    __slots__ = ("cycle", "lane", "node", "previous", "span", "start", "starts", "thread", "top")
 
     def __init__(self, previous: Call | None, cycle: Cycle, node: Node, span: Span | None, thread: int) -> None:
         self.previous = previous
@@ -102,6 +108,7 @@ class Call:
         self.top = node
         self.span = span
         self.thread = thread
+        self.lane = 0
         self.start = 0  # It stays 0 if the call records no interval.
         self.starts: list[int] = []
 
@@ -122,6 +129,7 @@ class Cycle:
     number = 0
     switches = 0
     thread = 0
+    lane = 0
     start = 0
     end = 0
     cpu_start_ns = -1
@@ -150,6 +158,7 @@ class Cycle:
         self.span = span
         self.running: set[Call] = set()
         self.intervals: list[int] = []
+        self.links: list[int] = []
         self.calls = 0
         self.room = 0
         self.is_detailed = False

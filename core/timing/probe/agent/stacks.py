@@ -28,6 +28,7 @@ Frame = namedtuple("Frame", "f_code f_globals f_lineno id")
 """A copy of a frame, without its variables."""
 
 _CALL = methodcaller("__call__")
+_WAIT_WRAPPERS = ("noting_wait", "noting_async_wait")
 _FIELDS = attrgetter(*Frame._fields[:3])
 _NEW_FRAME = partial(tuple.__new__, Frame)
 
@@ -72,7 +73,18 @@ def thread_ids() -> list[int]:
 
 def stack_of(thread: int) -> list[Frame]:
     """Return a thread's stack, innermost frame first."""
-    return _without_collections(_copier(_upwards(map(methodcaller("get", thread), _tops()))))
+    return _unwrapped(_without_collections(_copier(_upwards(map(methodcaller("get", thread), _tops())))))
+
+
+def _unwrapped(frames: list[Frame]) -> list[Frame]:
+    """Remove the wrappers of `lanes`, each with the stub that called it, from a stack with its innermost frame first.
+
+    Waits are recognised by their innermost frames, which the wrappers would push apart.
+    """
+    wrappers = [at for at, frame in enumerate(frames) if frame.f_code.co_name in _WAIT_WRAPPERS]
+    for at in reversed(wrappers):
+        del frames[at : at + 2]
+    return frames
 
 
 def code_reader(thread: int) -> Callable[[], CodeType | None]:
@@ -124,4 +136,5 @@ def awaited_by(coroutine: Any) -> dict[Any, str]:
 def awaiting_frames(coroutine: Any) -> list[Frame]:
     """Return the stack of a suspended coroutine, outermost frame first."""
     owners = awaited_by(coroutine)
-    return _without_collections(_copier(filter(None, map(getattr, owners, owners.values(), repeat(None)))))
+    frames = _without_collections(_copier(filter(None, map(getattr, owners, owners.values(), repeat(None)))))
+    return _unwrapped(frames[::-1])[::-1]

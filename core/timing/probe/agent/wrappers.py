@@ -15,9 +15,10 @@ from time import thread_time_ns
 from .carriers import CARRIERS
 from .hooking.atomic import CALL, Entered, as_property, as_subscript, atomic
 from .hooks import COROUTINE, VARARGS, Hook
+from .lanes import WAIT_WRAPPERS
 from .points import NEVER_NS, SKIPPED
 from .recording import Recorder
-from .spans import Call, Cycle, Node, Role, get_call, now_ns
+from .spans import FAILED, Call, Cycle, Node, Role, get_call, now_ns
 from .watch import NOTABLE_NS
 
 TYPE_CHECKING = False
@@ -36,6 +37,8 @@ _TIMES_NS = starmap(now_ns.func, repeat(()))
 def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
     """Return the function that runs in place of the hooked one, chosen by the span's role and its `--try` options."""
     span, is_async = hook.span, hook.code.co_flags & COROUTINE
+    if span.role is Role.INTERNAL and span.name in WAIT_WRAPPERS:
+        return WAIT_WRAPPERS[span.name](hook.clone, recorder.lanes)
     if span.role is Role.INTERNAL:
         return CARRIERS[span.name](hook.clone, recorder)
     cycle, stage = (_async_cycle, _async_stage) if is_async else (_cycle, _stage)
@@ -84,7 +87,7 @@ class StageBlock:
             return entered
         call = recorder.enter(self._span)
         if call is not None:
-            return _EXIT[recorder, recorder.leave, call]
+            return _CALL_EXIT[recorder, call]
         if not self._is_plain:
             return untimed_exit(recorder)
         _begin_recursion(self._hook, recorder)
@@ -163,6 +166,19 @@ class Exit(Entered, tuple):  # type: ignore[type-arg]
             recorder.points.take(2)
 
 
+class _CallExit(Exit):
+    """Ends a call that has a `Call` of its own: the recorder and the call."""
+
+    __slots__ = ()
+
+    @atomic
+    def finish(self, has_failed: bool) -> None:
+        recorder, call = self
+        recorder.leave(call, FAILED if has_failed else 0)
+        if CALL[now_ns] >= recorder.points.due_ns:
+            recorder.points.take(2)
+
+
 class _PlainExit(Entered):
     """Ends a call that has no `Call` of its own. It has no constructor, which would slow every timed call."""
 
@@ -186,9 +202,9 @@ class _PlainExit(Entered):
             node.span.longest_ns = end - start
         if cycle.calls < cycle.room:
             cycle.calls += 1
-            cycle.intervals += (node.index, start, end)
+            cycle.intervals += (node.index + inside.lane, start, end)
         else:
-            recorder.add_up(cycle, node, start, end)
+            recorder.add_up(inside, node, start, end)
         if end >= recorder.points.due_ns:
             recorder.points.take(2)
 
@@ -216,7 +232,7 @@ class _SkippedExit(Exit):
         _end_skipped(self[0], self[1])
 
 
-_EXIT: Mapping[tuple[Any, ...], Exit] = as_subscript(Exit)
+_CALL_EXIT: Mapping[tuple[Any, ...], Exit] = as_subscript(_CallExit)
 _CYCLE_EXIT: Mapping[tuple[Any, ...], Exit] = as_subscript(_CycleExit)
 _SKIPPED_EXIT: Mapping[tuple[Any, ...], Exit] = as_subscript(_SkippedExit)
 

@@ -11,6 +11,7 @@ import numpy as np
 import pytest
 
 from core.observe.program.messages import Cycles, Decoder, ProbeError
+from core.timing.probe.agent.link import VERSION
 
 
 def frame(head: dict[str, Any], numbers: list[int] | None = None) -> bytes:
@@ -19,10 +20,10 @@ def frame(head: dict[str, Any], numbers: list[int] | None = None) -> bytes:
 
 
 TOTALS = {"type": "cycles", "total": 1, "skipped": 0, "skipped_ns": 0, "skipped_max_ns": 0, "dropped": 0, "clock_ns": 5}
-HELLO = {"type": "hello", "version": 1, "pid": 7, "argv": ["bot.py"], "python": "3.9.0"}
+HELLO = {"type": "hello", "version": VERSION, "pid": 7, "argv": ["bot.py"], "python": "3.9.0"}
 SPANS = [{"type": "span", "id": i, "name": f"m:f{i}", "role": "named", "state": "timed", "known": []} for i in range(3)]
 START = b"".join(map(frame, [HELLO, *SPANS, {"type": "nodes", "nodes": [[0, 1], [1, 2]]}]))
-CYCLE = [1, 0, 1_000, 2_000, 0, 900, -1, 0, 3, 1, -1, 1_200, 1_500, 2, 1_500, 1_600, 1, 1_100, 1_700, 2, 4, 40]
+CYCLE = [1, 0, 1_000, 2_000, 0, 900, -1, 0, 3, 1, 0, 0, -1, 1_200, 1_500, 2, 1_500, 1_600, 1, 1_100, 1_700, 2, 4, 40]
 
 
 def test_a_cycle_is_decoded_from_any_pieces_with_its_pause_cut_out() -> None:
@@ -39,12 +40,12 @@ def test_a_cycle_is_decoded_from_any_pieces_with_its_pause_cut_out() -> None:
     "data",
     [
         b"GET / HTTP/1.1\r\n",
-        frame(HELLO | {"version": 2}),
+        frame(HELLO | {"version": VERSION + 1}),
         frame({"type": "nodes", "nodes": [[9, 1]]}),
         frame({"type": "progress", "open": [[9, 1]], "background": []}),
         frame({"type": "samples", "frames": [], "stacks": [[True, [0], 1, 1, 1]], "count": 1, "ns": 1}),
         frame(TOTALS, CYCLE[:-1]),
-        frame(TOTALS, [1, 0, 2_000, 1_000, 0, 0, 0, 0, 0, 0]),
+        frame(TOTALS, [1, 0, 2_000, 1_000, 0, 0, 0, 0, 0, 0, 0, 0]),
     ],
     ids=["other protocol", "version", "node", "span", "frame", "cut off", "ends before it starts"],
 )

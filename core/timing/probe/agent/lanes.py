@@ -1,0 +1,199 @@
+"""Records who waits for whom in a cycle, so that the collector can replay the cycle with a stage shortened.
+
+A *lane* is a task, a thread, a greenlet or a pool's job: code that runs in sequence. Every timed call names its lane,
+and a cycle's *links* say where lanes begin, end and wait. `core.observe.program.replay` reads them.
+"""
+
+from __future__ import annotations
+
+import sys
+from _thread import get_ident as thread_id
+from contextvars import ContextVar
+from enum import IntEnum
+from functools import partial
+from itertools import count
+
+from .hooks import COROUTINE
+from .spans import LANE_UNIT, Call, Cycle, get_call, now_ns
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    Function = Callable[..., Any]
+
+LINK_FIELDS = 5
+"""A link is its kind, its lane, its time, a subject and a size."""
+LINKS_MAX = 5_000
+"""Most links per cycle. A cycle that reaches this number is not replayed."""
+
+
+class Link(IntEnum):
+    """What a lane did. Unless stated otherwise, the subject is the id of the queue, lock, pool, thread or future."""
+
+    TASK = 0
+    """The lane began on an event loop. The subject is the lane that started it, and the size the depth of calls."""
+    THREAD = 1
+    """Like `TASK`, for a lane in another thread or process."""
+    HANDLE = 2
+    """The subject is the thread or future through which others wait for this lane."""
+    ENDED = 3
+    """The size is the lane's CPU time in ns."""
+    WAITS = 4
+    """The lane began a call that may block. One of the next six kinds ends that call."""
+    GAVE_UP = 5
+    WOKEN = 6
+    JOINED = 7
+    PUT = 8
+    """The size is the queue's capacity, or 0 without a limit."""
+    GOT = 9
+    TOOK = 10
+    """The lane got a lock, or a place in a semaphore or pool. The size is the number of places, or 0 if unknown."""
+    FREED = 11
+    CALLED = 12
+    """A lane outside the cycle ended a timed call. The subject is the span, and the size the duration in ns."""
+
+
+_LANE: ContextVar[tuple[int, int]] = ContextVar("tradetui_lane", default=(0, 0))
+"""The id of a task or thread, and its lane. A new task inherits the value of the task that created it."""
+
+
+def _running_loop() -> Any:
+    # asyncio may be only partly imported.
+    get_loop = getattr(sys.modules.get("asyncio"), "_get_running_loop", None)
+    return get_loop and get_loop()
+
+
+def current_task() -> Any:
+    try:
+        return _running_loop() and sys.modules["asyncio"].current_task()
+    except (RuntimeError, AttributeError):
+        return None
+
+
+def link(cycle: Cycle, kind: Link, lane: int, subject: int = 0, *, size: int = 0, time_ns: int = 0) -> None:
+    if lane and cycle.room and len(cycle.links) < LINKS_MAX * LINK_FIELDS:
+        cycle.links += (kind, lane, time_ns or now_ns(), subject, size)
+
+
+class Lanes:
+    def __init__(self, open_cycles: set[Cycle], workers: dict[int, Call]) -> None:
+        self._open = open_cycles
+        self._workers = workers
+        self.numbers = count(LANE_UNIT, LANE_UNIT)
+
+    def current(self, call: Call) -> int:
+        """Return the lane of the running code. `call` is the enclosing call."""
+        task = current_task()
+        job = self._workers.get(thread_id())
+        if task is None and job is not None and job.lane:
+            return job.lane
+        runner = thread_id() if task is None else id(task)
+        owner, lane = _LANE.get()
+        if owner != runner:
+            creator = lane if job is None or call is not job else job.lane
+            lane = next(self.numbers)
+            _LANE.set((runner, lane))
+            if task is not None:
+                link(call.cycle, Link.TASK, lane, creator, size=len(call.top.path))
+        return lane
+
+    def start(self, kind: Link, inside: Call, depth: int) -> int:
+        """Return a new lane that the running code starts."""
+        creator = self.current(inside)
+        lane = next(self.numbers)
+        link(inside.cycle, kind, lane, creator, size=depth)
+        return lane
+
+    def adopt(self, lane: int) -> None:
+        """Make `lane` that of the current context, which belongs to a greenlet of this thread."""
+        _LANE.set((thread_id(), lane))
+
+    def note(self, kind: Link, subject: object, size: int = 0) -> None:
+        """Link the running code to its cycle. Code outside a cycle may feed the open one, so it is linked to that."""
+        call = get_call()
+        cycle = call.cycle if call.cycle.is_open else next(iter(self._open.copy()), call.cycle)
+        if not cycle.room:
+            return
+        lane = self.current(call)
+        is_callback = lane != cycle.lane and _running_loop() and current_task() is None
+        if not is_callback:  # A callback only passes on what a task or the network has done.
+            link(cycle, kind, lane, id(subject), size=size)
+
+
+def _capacity(queue: Any) -> int:
+    size = getattr(queue, "maxsize", 0)
+    return size if type(size) is int and 0 < size < LANE_UNIT else 0
+
+
+def _waiting(kind: Link, wait: Function, lanes: Lanes) -> Function:
+    """Wrap a function that may block, and that returns False or raises if it gives up.
+
+    `stacks` knows the wrappers by their names.
+    """
+
+    def finish(subject: Any, has_succeeded: bool) -> None:
+        lanes.note(kind if has_succeeded else Link.GAVE_UP, subject, _capacity(subject) if kind is Link.PUT else 0)
+
+    def noting_wait(*args: Any, **kwargs: Any) -> Any:
+        subject = args[0] if args else None
+        has_succeeded = False
+        lanes.note(Link.WAITS, subject)
+        try:
+            result = wait(*args, **kwargs)
+            has_succeeded = result is not False or kind in (Link.GOT, Link.JOINED)
+            return result
+        finally:
+            finish(subject, has_succeeded)
+
+    async def noting_async_wait(*args: Any, **kwargs: Any) -> Any:
+        subject = args[0] if args else None
+        has_succeeded = False
+        lanes.note(Link.WAITS, subject)
+        try:
+            result = await wait(*args, **kwargs)
+            has_succeeded = True
+            return result
+        finally:
+            finish(subject, has_succeeded)
+
+    return noting_async_wait if wait.__code__.co_flags & COROUTINE else noting_wait
+
+
+def _freeing(release: Function, lanes: Lanes) -> Function:
+    def freeing(subject: Any, *args: Any, **kwargs: Any) -> Any:
+        lanes.note(Link.FREED, subject)
+        return release(subject, *args, **kwargs)
+
+    return freeing
+
+
+_WAITS = {
+    Link.WOKEN: (
+        "threading:Condition.wait",
+        "asyncio.locks:Event.wait",
+        "queue:Queue.join",
+        "asyncio.queues:Queue.join",
+    ),
+    Link.JOINED: (
+        "threading:Thread.join",
+        "concurrent.futures._base:Future.result",
+        "asyncio.tasks:gather",
+        "asyncio.taskgroups:TaskGroup.__aexit__",
+    ),
+    Link.PUT: ("queue:Queue.put", "asyncio.queues:Queue.put", "asyncio.queues:Queue.put_nowait"),
+    Link.GOT: ("queue:Queue.get", "asyncio.queues:Queue.get", "asyncio.queues:Queue.get_nowait"),
+    Link.TOOK: ("threading:Semaphore.acquire", "asyncio.locks:Semaphore.acquire", "asyncio.locks:Lock.acquire"),
+}
+_RELEASES = (
+    "threading:Semaphore.release",
+    "threading:BoundedSemaphore.release",
+    "asyncio.locks:Semaphore.release",
+    "asyncio.locks:Lock.release",
+)
+WAIT_WRAPPERS: dict[str, Callable[[Function, Lanes], Function]] = {
+    **{name: partial(_waiting, kind) for kind, names in _WAITS.items() for name in names},
+    **dict.fromkeys(_RELEASES, _freeing),
+}
+"""The wrappers for the library functions in which one lane waits for another."""
