@@ -16,10 +16,10 @@ from core.observe.analysis.designs import Design, pair_design, toggle_design
 from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
 from core.observe.analysis.interleaved import InterleavedExperiment, Plan
-from core.observe.analysis.link_bytes import slowest_link
 from core.observe.analysis.rhythm import plan_for, settling_plan, shortest_s, swarm_plan
 from core.observe.analysis.statistics import under
-from core.observe.analysis.what_if import Projection, batch_of, limit_without, what_if
+from core.observe.analysis.tries import limit_without
+from core.observe.analysis.what_if import Projection, what_if
 from tui.view import View
 
 KEPT = 50
@@ -47,7 +47,7 @@ class Started:
 
 
 def project(view: View, keys: tuple[str, ...]) -> Projection:
-    """Return an upper bound on the speed-up from the toggles in `keys`, by Amdahl's law on the current span times."""
+    """Return an upper bound on the speed-up from the toggles in `keys`, from the latest cycles."""
     if (program := view.snapshot.program) is not None:
         old = {
             each.key: each.old
@@ -55,13 +55,9 @@ def project(view: View, keys: tuple[str, ...]) -> Projection:
             if each.key in keys and not view.snapshot.toggles.is_on(each.key)
         }
         return limit_without(view.table, [old.get(key, "") for key in keys])
-    settings = view.snapshot.settings
     toggles = view.snapshot.toggles
-    batch_max, in_flight = _whole(settings.get("batch_max"), 20), _whole(settings.get("orders_in_flight"), 8)
-    batch = batch_of(batch_max, view.snapshot.cycles)
     cycles = under(view.snapshot.cycles, toggles, view.table.cycles)
-    link = slowest_link(settings.get("link"))
-    return what_if(view.table, toggles, toggle_design(toggles, keys).keys, batch, in_flight, cycles=cycles, link=link)
+    return what_if(cycles, view.snapshot.settings, toggle_design(toggles, keys).keys)
 
 
 def is_projected(design: Design, current: Toggles, keys: tuple[str, ...]) -> bool:
@@ -76,10 +72,6 @@ def plan_words(view: View, keys: tuple[str, ...]) -> str:
     least_s = shortest_s(plan, len(toggle_design(view.snapshot.toggles, keys).cells), cycles)
     blocks = f"blocks of {plan.block_cycles:,} cycle{'s' * (plan.block_cycles != 1)}"
     return f"{blocks}, alternating, for at least {age(max(1.0, least_s))}\nthe program acts on both settings' results"
-
-
-def _whole(value: object, default: int) -> int:
-    return value if isinstance(value, int) else default
 
 
 class Experiments:

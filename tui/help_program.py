@@ -39,8 +39,8 @@ SCREENS: Final[dict[str, Rows]] = {
     "profile": (
         ("Ranking", "This table ranks the stages by their own share of the total time; U shows their times with "
          "nested stages instead. “Runs in” is the share of cycles in which the stage ran. “If halved” is the "
-         "speed-up of the loop if the stage's own time were halved (Amdahl's law). That law does not hold for a "
-         "stage that runs concurrently with others, so such a stage is marked “overlaps” instead."),
+         "speed-up of the loop if the stage's own time were halved. It comes from a replay of the cycles, so a stage "
+         "that runs beside a longer one gains nothing. “≤” marks an upper bound: the record cannot decide."),
         ("Whole run", "These rows add up to the time since Python started. Samples divide the time between cycles "
          "among the functions that ran then. A task or thread that ran during a cycle is listed with that time as "
          "“parallel”, and as a thin line."),
@@ -70,7 +70,7 @@ GLOSSARY: Final[Rows] = (
     *(
         row
         for row in help_texts.GLOSSARY
-        if row[0] in ("Amdahl's law", "interval", "own time", "p50, p95, p99", "replicate", "untimed")
+        if row[0] in ("interval", "own time", "p50, p95, p99", "replicate", "untimed")
     ),
 )
 

@@ -279,7 +279,7 @@ SCREENS: Final[dict[str, Rows]] = {
          "changes in the machine's speed affect both alike. The result is the ratio of mean cycle times, always from "
          "off (A) to on (B). The experiment stops when its 95 % interval is narrow enough, or "
          "ends as “unclear”. The bars show the cycle time under each setting. U unfolds the statistics: "
-         "“what-if” is the upper bound that Amdahl's law gives before the run, ● is the estimate, ├─┤ its interval "
+         "“what-if” is the upper bound that was predicted before the run, ● is the estimate, ├─┤ its interval "
          "and ┊ no change."),
         ("Choosing values", "The toggles s, m and d have more than two values. The dialog proposes the baseline value "
          "against the current one, or against the next one if they are the same. ← changes the first value and → the "
@@ -297,9 +297,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "and interactions. With many toggles only a fraction of the combinations runs, so some "
          "interactions cannot be told apart: they are joined by “=” and share one estimate."),
         ("Stages that changed", "A stage is listed if its change is too large for chance, given the number of spans, "
-         "and matters to the cycle. U unfolds a table of all spans, in which only such changes are coloured. “Alone” "
-         "is the speed-up of the whole cycle if only that span's own time had changed (Amdahl's law). If not all spans "
-         "fit, those that changed least are hidden and the title counts them; sort or filter the table to reach them."),
+         "and matters to the cycle. U unfolds a table of all spans, in which only such changes are coloured. If not "
+         "all spans fit, those that changed least are hidden and the title counts them; sort or filter the table to "
+         "reach them."),
     ),
     "swarm": (
         ("Who votes", "The first line counts the nodes that vote, the nodes that trading needs, and how many more can "
@@ -381,8 +381,9 @@ SCREENS: Final[dict[str, Rows]] = {
     "profile": (
         ("Ranking", "This table ranks the parts of the cycle by own time, which excludes nested parts; “rest of "
          "orders” is the time of that stage outside its parts. “If halved” and “if removed” give the speed-up of the "
-         "whole cycle if the part took half its time, or no time (Amdahl's law). “Try” has the key that the first "
-         "screen advises, and other useful keys after “then”. “Worth it” marks a large part of the cycle. A part "
+         "whole cycle if the part took half its time, or no time, and “fill if halved” that of the time to the fill. "
+         "They come from a replay of the cycles, and “≤” marks an upper bound. “Try” has the key that the first "
+         "screen advises, and other useful keys after “then”. “Worth it” marks a part with a large gain. A part "
          "“stalls” if it is usually quick, but causes most of the delay of slow cycles. No part gets a verdict while "
          "the first screen blames an overloaded machine."),
         ("Percentiles", "U replaces the ranking with every span's identifier and percentiles, which include nested "
@@ -470,7 +471,6 @@ DETAILS: Final[Rows] = (
 
 GLOSSARY: Final[Rows] = (
     ("0-RTT", "resuming a connection with data in the first packet, without waiting for a handshake"),
-    ("Amdahl's law", "speeding up one part helps the whole only as far as that part's share of the time allows"),
     ("basis point", "one hundredth of a per cent"),
     ("batch", "several proposals in one message and one round"),
     ("budget", "on a live market, the share of a step's duration that a cycle took"),

@@ -18,6 +18,7 @@ from core.model.toggles import Toggles, key_between
 from core.observe.analysis.adviser import AdviceTracker, Suggestion
 from core.observe.analysis.order_path import OrderPath, median_path
 from core.observe.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
+from core.observe.analysis.prediction.gains import LazyGains
 from core.observe.analysis.promptness import Fills, PaceSummary, summarise_pace
 from core.observe.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
 from core.observe.analysis.statistics import (
@@ -331,6 +332,7 @@ class SpanFigures:
         self.fills: Fills | None = None
         self.pace: PaceSummary | None = None
         self.advice: tuple[Suggestion, ...] | None = None
+        self.gains = LazyGains()
         self._adviser = AdviceTracker()
         self._key: tuple[int, tuple[Toggles, Condition], SpanTree] | None = None
         self._was_due = False
@@ -353,6 +355,7 @@ class SpanFigures:
         if program is not None:
             counted = counted_cycles(snapshot.cycles, snapshot.toggles, program.counted_from_cycle)
             self.table, self.heavy = span_table(counted, program.loop.spans), heavy_cycles(snapshot.cycles)
+            self.gains = LazyGains(counted, tree=program.loop.spans)
             return
         cycles: Sequence[CycleRecord] = snapshot.cycles
         if not is_experiment:  # an earlier run under the same toggles would contradict the effect of the last key
@@ -360,6 +363,7 @@ class SpanFigures:
             cycles = [*takewhile(lambda record: is_current(record, snapshot), latest)][::-1] or cycles
         chosen = under(in_condition(cycles, snapshot.condition), snapshot.toggles, RECENT_CYCLES)
         self.table, self.path = span_table(chosen), median_path(chosen)
+        self.gains = LazyGains(chosen, snapshot.settings)
         self.fills = Fills.of(chosen)
         self.pace = summarise_pace(chosen[-PACE_CYCLES:])
         self.advice = self._adviser.update(chosen, self.table, snapshot)

@@ -372,7 +372,7 @@ def result_notes(summary: Summary, tries: Sequence[TryResult]) -> list[str]:
 def print_findings(program: ProgramStatus, console: Console) -> None:
     """Print the results of `--try`, candidates for `--cycle`, and warnings."""
     from core.model.tries import NOT_A_SANDBOX
-    from core.observe.analysis.what_if import try_lines
+    from core.observe.analysis.tries import try_lines
     from core.observe.client.hangs.description import hang_text
     from core.observe.client.slowdowns import slowdown_sentence, unclear_growth_notes
 

@@ -202,12 +202,12 @@ def test_help_and_tour_mention_nothing_of_the_swarm():
     assert not OF_THE_SWARM.search(capture.get())
 
 
-def test_a_rare_stage_ranks_first_and_only_a_sequential_one_has_a_gain():
+def test_a_rare_stage_ranks_first_and_an_overlap_that_was_not_replayed_has_a_bound():
     view = view_of(FakeProgram().advance(120))
     lines = text_of(StageRankingPanel().rows(view, 116, 9)).split("\n")
     assert lines[0].startswith("Largest part: weighted_average, 66% of the cycle.")
     assert re.fullmatch(rf"{WMA} +66% +[\d.]+ ms +8% +1.49× start here", lines[2])
-    assert re.search(r"Exchange.fetch .* – overlaps$", lines[4])
+    assert re.search(r"Exchange.fetch .* ≤1.05× worth it$", lines[4])
     unfolded = text_of(StageRankingPanel().rows(replace(view, is_unfolded=True), 116, 9)).split("\n")
     assert re.fullmatch(rf"{WMA} +[\d.]+ ms +– +4\d\d ms +8%", unfolded[2])
 

@@ -28,6 +28,7 @@ from core.model.traced_cycles import slow_cycles_json
 from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.observe.analysis.captions import CaptionKind
 from core.observe.analysis.overload import processor_totals
+from core.observe.analysis.prediction.gains import span_gains
 from core.observe.analysis.promptness import FillSummary, summarise_fills, summarise_pace
 from core.observe.analysis.statistics import span_summary
 from core.observe.client.alerts import Topic, clock_warning, next_bar_s, worst_skew
@@ -451,6 +452,7 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
     cycles = measured.cycles
     wall_s = sum(record.wall_ms for record in cycles) / 1e3
     fills = summarise_fills(cycles)
+    gains = span_gains(cycles, settings.model_dump())
     return {
         "cycles": len(cycles),
         "wall_s": wall_s,
@@ -460,7 +462,7 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
         "toggles": parse_toggles(settings.toggles).as_dict(),
         "settings": {**settings.model_dump(), "captions": list(measured.snapshot.captions)},
         "machine": {**machine(), "span_timer_cost_ns": timer_cost_ns()},
-        "spans": span_summary(cycles),
+        "spans": {name: span | gains[name].as_json() for name, span in span_summary(cycles).items()},
         "untimed_ms": sum(record.untimed_ms for record in cycles),
         **processor_totals(cycles),
         "slow_cycles": slow_cycles_json(

@@ -1,14 +1,10 @@
 """Chooses the key to try next. Every screen and the report take their advice from `advise`, and check it against the
 table of results with `untried` or `unrefuted`.
 
-A small model is fitted to the present mean times, and estimates each key's effect. The estimates only rank the keys.
-`tests/unit/core/observe/analysis/test_adviser.py` checks that ranking against recordings of four nodes on two cores,
-each about 15 s long, at full speed and with the built-in strategy. The model was tuned on eight of them, including the
-lossy link.
-
-The model overrates `c` over slow links. Its estimate for `o` in Byzantine mode uses the formula for Raft, and has not
-been checked against a measured gain. It does not foresee that a leader may still gather the opinions first, as it does
-with a slow strategy.
+Each key's effect is estimated by a replay of the present cycles (`what_if.estimate`).
+`tests/unit/core/observe/analysis/test_adviser.py` checks the ranking against recordings of four nodes on two cores,
+each about 15 s long, at full speed and with the built-in strategy. The estimate's constants come from eight of them.
+It does not foresee that with `o` a leader may still gather the opinions first, as it does with a slow strategy.
 """
 
 from __future__ import annotations
@@ -21,13 +17,11 @@ from typing import Final
 from core.model.outside_venue import may_trade_outside
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, FIELD_OF_KEY, DtwKernel, Toggles, pressed
-from core.observe.analysis.cycle_model import KERNEL_SAVING, after_key, fit_model
 from core.observe.analysis.key_conditions import unmet_condition
-from core.observe.analysis.link_bytes import slowest_link
-from core.observe.analysis.promptness import fill_times_ms
+from core.observe.analysis.prediction.swarm import recorded_cycles
 from core.observe.analysis.results.table import ResultRow, ResultTable
 from core.observe.analysis.statistics import SpanTable
-from core.observe.analysis.what_if import batch_of, what_if
+from core.observe.analysis.what_if import KERNEL_SAVING, estimate
 
 PURPOSES: Final = {
     "b": "batch the votes",
@@ -47,8 +41,6 @@ LEAD_MIN: Final = 1.15
 """Factor by which a key must beat the key that was advised last to displace it."""
 MARGIN: Final = 0.03
 """Once there is advice, a key must cross a threshold by this much to join or to leave it."""
-ASSUMED_SETTINGS: Final = {"orders_in_flight": 8, "batch_max": 256}
-"""The values of the settings that a snapshot lacks."""
 REVIEW_NS: Final = 2_000_000_000
 """The advice for one setting is reviewed at this interval of the cycles' own clock."""
 CYCLES_MIN: Final = 10
@@ -129,41 +121,28 @@ def _has_paid(row: ResultRow) -> bool:
 def estimate_gains(
     cycles: Sequence[CycleRecord], table: SpanTable, snapshot: SwarmSnapshot
 ) -> dict[str, dict[Goal, float]]:
-    """Estimate the speed-ups of each key that switches an optimisation on and could save time in this swarm.
-
-    No estimate for the cycle exceeds the key's upper limit (`what_if`).
-    """
-    in_flight = _whole_setting(snapshot, "orders_in_flight")
-    batch = batch_of(_whole_setting(snapshot, "batch_max"), cycles)
-    link = slowest_link(snapshot.settings.get("link"))
-    is_lockstep = bool(snapshot.settings.get("strategy") or cycles[-1].own_spans) and cycles[-1].bars_ms is None
-    model = fit_model(cycles, orders_in_flight=in_flight, is_lockstep=is_lockstep, link=link)
-    if model.deciding_ms <= 0.0:
+    """Estimate the speed-ups of each key that switches an optimisation on and could save time in this swarm."""
+    if not table.wall_ms:
         return {}
-    cycle_ms = model.cycle_ms
-    fill_ms = model.fill_ms
-    fixed_ms = max(0.0, _measured_fill_ms(cycles) - fill_ms)  # such as the wait for a live bar, which no key shortens
+    recorded = recorded_cycles(cycles, snapshot.settings)
+    toggles = recorded.toggles
     # `unmet_condition` reads only the latest cycles, and a strategy may trade less often than that.
     trading = tuple(record for record in cycles if record.orders_sent) or tuple(cycles)
     gains = {}
     for key in PURPOSES:
-        if not is_off(model.toggles, key):
+        if not is_off(toggles, key):
             continue
-        if unmet_condition(key, replace(snapshot, toggles=pressed(model.toggles, key), cycles=trading)):
+        if unmet_condition(key, replace(snapshot, toggles=pressed(toggles, key), cycles=trading)):
             continue
         if key == "m" and may_trade_outside(snapshot):  # Raft would let one faulty node trade the account.
             continue
-        if key == "c" and is_lockstep:  # the wait would move to the next cycle, and come before its orders
+        if key == "c" and recorded.is_lockstep:  # the wait would move to the next cycle, and come before its orders
             continue
-        is_pruning = key == "d" and model.toggles.dtw_kernel is DtwKernel.BATCH
+        is_pruning = key == "d" and toggles.dtw_kernel is DtwKernel.BATCH
         if is_pruning and "pattern_count" not in snapshot.settings:  # pruning pays only with a large library
             continue
-        after = after_key(model, key, table)
-        limit = what_if(table, model.toggles, [key], batch, in_flight, cycles=cycles, link=link)
-        gains[key] = {
-            Goal.CYCLE: min(cycle_ms / after.cycle_ms, limit.ratio),
-            Goal.FILL: (fixed_ms + fill_ms) / (fixed_ms + after.fill_ms),
-        }
+        gain = estimate(recorded, key)
+        gains[key] = {Goal.CYCLE: gain.cycle, Goal.FILL: gain.fill or 1.0}
     return gains
 
 
@@ -172,11 +151,6 @@ def is_off(toggles: Toggles, key: str) -> bool:
     if key == "d":
         return toggles.dtw_kernel in KERNEL_SAVING
     return bool(getattr(toggles, FIELD_OF_KEY[key]) == getattr(BASELINE, FIELD_OF_KEY[key]))
-
-
-def _whole_setting(snapshot: SwarmSnapshot, name: str) -> int:
-    value = snapshot.settings.get(name)
-    return value if isinstance(value, int) else ASSUMED_SETTINGS[name]
 
 
 def _is_among(suggestion: Suggestion, others: Sequence[Suggestion]) -> bool:
@@ -190,14 +164,6 @@ def _goals(cycles: Sequence[CycleRecord]) -> tuple[Goal, ...]:
     if any(record.bars_ms is not None or record.late_ms is not None for record in cycles):
         return (Goal.FILL,)
     return (Goal.CYCLE, Goal.FILL)
-
-
-def _measured_fill_ms(cycles: Sequence[CycleRecord]) -> float:
-    """Return the mean time to the fill, or else to the acknowledgement, which old recordings hold; or else 0."""
-    times_ms = [time_ms for record in cycles for time_ms in fill_times_ms(record)]
-    if not times_ms:
-        times_ms = [record.acknowledged_ms for record in cycles if record.acknowledged_ms is not None]
-    return sum(times_ms) / max(1, len(times_ms))
 
 
 class AdviceTracker:

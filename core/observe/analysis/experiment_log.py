@@ -51,7 +51,7 @@ class ExperimentState:
     result: Result | None
     failure: str
     projection: Projection
-    """The gain predicted by Amdahl's law before the experiment's first cycle."""
+    """The upper limit of the gain, as predicted before the experiment's first cycle."""
     started_ns: int
     ended_ns: int
     """0 while the experiment runs."""

@@ -11,10 +11,9 @@ from core.model.conditions import Condition
 from core.model.cores import usable_cores
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import DtwKernel, Serialization
-from core.observe.analysis.link_bytes import slowest_link
 from core.observe.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.observe.analysis.stages import MATCHING, stage_times_ms
-from core.observe.analysis.statistics import span_table, under
+from core.observe.analysis.statistics import under
 from core.observe.analysis.what_if import what_if
 
 LOAD_CYCLES: Final = 30
@@ -103,9 +102,7 @@ def _small_encoding(snapshot: SwarmSnapshot) -> str:
     cycles = under(snapshot.cycles, with_maps, LOAD_CYCLES)
     if not cycles or snapshot.program is not None:
         return ""
-    link = slowest_link(snapshot.settings.get("link"))
-    table = span_table(cycles)
-    limit = what_if(table, with_maps, ["s"], batch_max=1, orders_in_flight=1, cycles=cycles, link=link).ratio
+    limit = what_if(cycles, snapshot.settings, ["s"]).ratio
     if not 1.0 < limit < MEASURABLE_LIMIT_MIN:  # Exactly 1 means that the spans were not timed.
         return ""
     return f"Encoding is cheap here: s can gain at most {ceil(100 * (limit - 1.0))} %; any more is noise."

@@ -71,6 +71,11 @@ class SpanTable:
     def untimed(self) -> SpanRow:
         return self.rows[-1]
 
+    def shares(self) -> dict[str, float]:
+        """Return each span's share of wall time, summing the exclusive times of the span and its nested spans."""
+        own = {row.name: row.exclusive_share for row in self.rows}
+        return {name: sum(own[each] for each in self.tree.family(name)) for name in self.tree.names}
+
     @property
     def idle(self) -> frozenset[str]:
         """The optional spans that did not run: back-pressure, and the built-in agents if a user's strategy trades."""

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any
 
+from core.model.loop import SpanTree
 from core.model.tries import TryResult
 from core.observe.analysis.designs import student_t_quantile
+from core.observe.analysis.statistics import SpanTable
+from core.observe.analysis.what_if import Projection
 
 GROUPS = 32
 TIMED_CALLS_MIN = 3
@@ -125,3 +128,32 @@ def _time_ns(value: object) -> float:
 
 def _count(counts: Counter[str], text: str) -> None:
     counts[text if text in counts or len(counts) < REASONS_MAX else "other reasons"] += 1
+
+
+def is_sequential(tree: SpanTree, name: str) -> bool:
+    """Return whether neither a span nor an enclosing span has run concurrently with another."""
+    return name not in tree or not any(tree[each].overlaps for each in (name, *tree.ancestors(name)))
+
+
+def try_lines(result: TryResult, tree: SpanTree) -> list[str]:
+    """Return the report lines of a `--try`. If the function overlaps other spans, its overall gain is only a bound."""
+    lines = result.lines()
+    if not is_sequential(tree, result.old) and result.share is not None and result.total_words():
+        bound = "; the change may be smaller, because it overlaps other stages: run an experiment to measure it"
+        lines[lines.index(result.total_words())] += bound
+    return lines
+
+
+def limit_without(table: SpanTable, names: Sequence[str]) -> Projection:
+    """Return a program's speed-up if the spans `names` took no time.
+
+    The ratio is NaN if any of them was not timed or runs concurrently with another span.
+    """
+    tree = table.tree
+    if not all(name in tree and name != tree.root and is_sequential(tree, name) for name in names):
+        return Projection(math.nan, "")
+    gone = {each for name in names for each in tree.family(name)}
+    share = sum(row.exclusive_share for row in table.rows if row.name in gone)
+    if not share:
+        return Projection(math.nan, "")
+    return Projection(1.0 / (1.0 - share) if share < 1.0 else math.inf, "if the old code took no time")

@@ -10,10 +10,11 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.loop import SPANS_MAX, Span, SpanTree, span_name
+from core.model.loop import SPANS_MAX, UNTIMED, Span, SpanTree, span_name
 from core.model.records import CycleRecord, program_cycle
 from core.model.toggles import SWITCH_OF_KEY, Toggles
 from core.observe.program import messages
+from core.observe.program.replay.savings import Savings, has_overlap
 from core.timing.cycle_trace import CycleTrace
 from core.timing.probe.agent.spans import Role
 from kernels.timeline import span_times
@@ -60,6 +61,7 @@ class CycleBuilder:
         self.tree = SpanTree((root,))
         self._last_number = 0
         self._background_ms = np.zeros(SPANS_MAX)
+        self._savings = Savings()
         self._callers: dict[int, set[int]] = {}
         """For each span, the spans that have called it directly since the set of timed functions last changed."""
 
@@ -135,7 +137,14 @@ class CycleBuilder:
             cpu_ms=None if cycle.cpu_ns is None else cycle.cpu_ns / 1e6,
             run_queue_ms=None if cycle.run_queue_ns is None else cycle.run_queue_ns / 1e6,
         )
+        if has_overlap(cycle):
+            record = replace(record, savings_ms=self._savings.of(cycle, record, self._names(spans)))
         return record, calls
+
+    def _names(self, spans: Mapping[int, messages.Span]) -> dict[int, str]:
+        """Return the row that has each span's own time, by the span's id."""
+        names = {number: span_name(span.name) for number, span in spans.items()}
+        return {number: UNTIMED if name == self.tree.root else name for number, name in names.items()}
 
     def _in_tree(
         self, cycle: messages.Cycle, spans: Mapping[int, messages.Span]

@@ -10,13 +10,14 @@ from __future__ import annotations
 import random
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.model.loop import SPANS_MAX, SpanTree
 from core.model.records import CycleRecord
+from core.observe.analysis.prediction.gains import program_gains, savings_ms
 from core.observe.analysis.statistics import percentiles
 
 SAMPLED_CYCLES_MAX: Final = 20_000
@@ -36,6 +37,7 @@ class _Period:
 
     first_cycle: int
     sums: NDArray[np.float64] = field(default_factory=lambda: np.zeros((4, SPANS_MAX)))
+    saved_ms: NDArray[np.float64] = field(default_factory=lambda: np.zeros((SPANS_MAX, 4)))
     untimed_ms: float = 0.0
 
 
@@ -45,7 +47,7 @@ class Summary:
 
     first_cycle: int
     untimed_ms: float
-    spans: dict[str, dict[str, float]]
+    spans: dict[str, dict[str, Any]]
     late_cycle: int = 0
     """The cycle in which the set of timed stages last changed, if the totals include earlier cycles too; else 0."""
     early_ms: float = 0.0
@@ -98,6 +100,7 @@ class Totals:
             record.exclusive_ms,
             record.background_ms,
         )
+        period.saved_ms[: len(record.count)] += savings_ms(record)
         period.untimed_ms += record.untimed_ms
         self._seen += 1
         if len(self._sample) < SAMPLED_CYCLES_MAX:
@@ -133,6 +136,8 @@ class Totals:
         for row, times in zip(table, sample, strict=True):
             row[: len(times)] = times
         p50, p95, p99 = percentiles(table).tolist()
+        saved_ms = np.sum([period.saved_ms for period in kept], axis=0)
+        gains = program_gains(tree, saved_ms, wall_ms=float(sums[_INCLUSIVE, 0]), inclusive_ms=table)
         spans = {
             tree.names[k]: {
                 "count": int(sums[_COUNT, k]),
@@ -143,6 +148,7 @@ class Totals:
                 "inclusive_ms": float(sums[_INCLUSIVE, k]),
                 "exclusive_ms": float(sums[_EXCLUSIVE, k]),
                 "background_ms": float(sums[_BACKGROUND, k]),
+                **gains[tree.names[k]].as_json(),
             }
             for k in tree.order
         }

@@ -30,7 +30,7 @@ SCALARS = (
 _PROGRAM_SCALARS: Final = ("cycle", "started_ns", "wall_ms", "untimed_ms")
 
 _PROGRAM_NULLABLE: Final = ("cpu_ms", "run_queue_ms")
-NULLABLE: Final = (*_PROGRAM_NULLABLE, *LIVE_TIMES, "late_ms")
+NULLABLE: Final = (*_PROGRAM_NULLABLE, *LIVE_TIMES, "late_ms", "opinions_ms")
 """Columns that are NULL for a cycle in which the value was not measured."""
 
 _ADDED_TEXTS: Final = ("order_times", "condition")
@@ -50,12 +50,12 @@ def _prefixes(tree: SpanTree) -> Sequence[str]:
 def column_names(tree: SpanTree) -> list[str]:
     """Return the columns of the table `cycles` for a loop with these spans."""
     first = (*SCALARS, "toggles", "own_spans") if tree.is_swarm else (*_PROGRAM_SCALARS, "toggles")
-    last = (*NULLABLE, *_ADDED_TEXTS) if tree.is_swarm else _PROGRAM_NULLABLE
+    last = (*NULLABLE, *_ADDED_TEXTS) if tree.is_swarm else (*_PROGRAM_NULLABLE, "savings")
     return [*first, *(f"{prefix}_{array}" for array in ARRAYS for prefix in _prefixes(tree)), *last]
 
 
 def column_type(column: str) -> str:
-    if column in ("toggles", "own_spans", *_ADDED_TEXTS):
+    if column in ("toggles", "own_spans", "savings", *_ADDED_TEXTS):
         return "VARCHAR"
     return "DOUBLE" if column.endswith("_ms") else "BIGINT"
 
@@ -74,6 +74,8 @@ def columns_of(cycles: Sequence[CycleRecord], tree: SpanTree) -> dict[str, Any]:
         times = ["" if each.order_times is None else msgspec.json.encode(each.order_times).decode() for each in cycles]
         table["order_times"] = np.array(times, object)
         table["condition"] = np.array([each.condition.value for each in cycles], object)
+    else:
+        table["savings"] = np.array([_savings_text(each) for each in cycles], object)
     for array in ARRAYS:
         values = span_columns(cycles, array, tree).astype(np.int64 if array == "count" else np.float64)
         for at, prefix in enumerate(_prefixes(tree)):
@@ -91,6 +93,7 @@ def cycles_of(columns: dict[str, Any], tree: SpanTree) -> list[CycleRecord]:
     own = _texts(columns, "own_spans")
     times = [msgspec.json.decode(text, type=OrderTimes) if text else None for text in _texts(columns, "order_times")]
     conditions = [Condition(text or Condition.NONE) for text in _texts(columns, "condition")]
+    savings = [np.array(json.loads(text), np.float64) if text else None for text in _texts(columns, "savings")]
     toggles = {text: from_dict(json.loads(text)) for text in set(texts)}
     arrays = {}
     for array in ARRAYS:
@@ -104,11 +107,16 @@ def cycles_of(columns: dict[str, Any], tree: SpanTree) -> list[CycleRecord]:
             own_spans=_own_spans(own[k]),
             order_times=times[k],
             condition=conditions[k],
+            savings_ms=savings[k],
             tree=tree,
             **{array: table[k] for array, table in arrays.items()},
         )
         for k, values in enumerate(zip(*scalars, strict=True))
     ]
+
+
+def _savings_text(record: CycleRecord) -> str:
+    return "" if record.savings_ms is None else msgspec.json.encode(record.savings_ms.round(4).tolist()).decode()
 
 
 def _texts(columns: dict[str, Any], name: str) -> list[str]:

@@ -1,14 +1,13 @@
 """For each toggle: the most that it could gain, what an experiment measured, why the two differ, and what it costs.
 
-The projection applies Amdahl's law to the profile's exclusive times. The measurement is the session's last interleaved
-experiment with the same toggles from the same settings and under the same injected condition, if there is one.
+The projection replays the profile's cycles. The measurement is the session's last interleaved experiment
+with the same toggles from the same settings and under the same injected condition, if there is one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import reduce
 from math import isfinite
 
 from core.model.node_status import own_switches
@@ -26,9 +25,8 @@ from core.model.toggles import (
 )
 from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState
-from core.observe.analysis.link_bytes import slowest_link
 from core.observe.analysis.stages import plain_name
-from core.observe.analysis.what_if import batch_of, remaining, shortened_spans, what_if
+from core.observe.analysis.what_if import shortened_spans, what_if
 from core.observe.report.evidence import Evidence
 from core.observe.report.experiment_words import fill_clause, fill_harm, fill_words
 from core.observe.report.profile import Profile
@@ -107,7 +105,7 @@ class Optimisation:
     change: str
     share: float
     projected: float | None
-    """The speed-up by Amdahl's law; None if it is unbounded, because no time would remain."""
+    """The upper limit of the speed-up; None if it is unbounded, because no time would remain."""
     assumption: str
     measured: Measured | None
     why_different: str
@@ -161,21 +159,11 @@ def _is_off(toggles: Toggles, name: str) -> bool:
 
 
 def _one(evidence: Evidence, profile: Profile, keys: tuple[str, ...], days: Mapping[str, float]) -> Optimisation:
-    settings, summary = evidence.settings, profile.summary
+    summary = profile.summary
     found = _experiment(evidence, keys)
-    batch = batch_of(settings.batch_max, evidence.cycles)
-    projection = what_if(
-        profile.table,
-        evidence.toggles,
-        keys,
-        batch,
-        settings.orders_in_flight,
-        cycles=evidence.cycles,
-        link=slowest_link(settings.link),
-    )
+    projection = what_if(evidence.cycles, evidence.settings.model_dump(), keys)
     names = [row.name for row in profile.table.rows]
-    after = reduce(pressed, keys, evidence.toggles)
-    acted = {span for key in keys for span in shortened_spans(key, after, names)}
+    acted = {span for key in keys for span in shortened_spans(key, names)}
     share = sum(row.exclusive_share for row in profile.table.rows if row.name in acted)
     measured = _measured(found) if found is not None else None
     ratio = measured.ratio if measured is not None else projection.ratio
@@ -192,7 +180,9 @@ def _one(evidence: Evidence, profile: Profile, keys: tuple[str, ...], days: Mapp
         projected=projection.ratio if isfinite(projection.ratio) else None,
         assumption=projection.assumption if len(keys) == 1 else "each as above, together",
         measured=measured,
-        why_different=_why(found, measured, keys, evidence) if found is not None and measured is not None else "",
+        why_different=_why(found, acted)
+        if found is not None and abs(projection.ratio / ratio - 1.0) > DIFFERENCE_MAX
+        else "",
         days=work,
         risk=risk,
         saved_ms=saved,
@@ -260,27 +250,15 @@ def _measured(state: ExperimentState) -> Measured:
     )
 
 
-def _why(state: ExperimentState, measured: Measured, keys: tuple[str, ...], evidence: Evidence) -> str:
-    """Explain why the measured speed-up differs from the projected one, by naming the spans that deviate most.
-
-    Return "" if the projected ratio is within `DIFFERENCE_MAX` of the measured one.
-    """
+def _why(state: ExperimentState, acted: set[str]) -> str:
+    """Explain why a gain missed its limit: name the spans of `acted` that kept most time, and others that grew."""
     assert state.result is not None
-    second = {span.name: span.second_own_ms for span in state.result.spans}
-    own = {span.name: span.first_own_ms for span in state.result.spans}
-    batch = batch_of(evidence.settings.batch_max, evidence.cycles)
-    left, _ = remaining(own, evidence.toggles, keys, batch, evidence.settings.orders_in_flight)
-    total, rest = sum(own.values()), sum(left.values())
-    if not rest or abs(total / rest / measured.ratio - 1.0) <= DIFFERENCE_MAX:
-        return ""
-    gap = {name: second[name] - left[name] for name in own}
-    worst = sorted(gap, key=lambda name: -abs(gap[name]))[:SAID_MAX]
-    threshold = 0.05 * sum(abs(value) for value in gap.values())
+    spans = state.result.spans
+    gaps_ms = {each.name: each.second_own_ms - (0.0 if each.name in acted else each.first_own_ms) for each in spans}
+    threshold_ms = 0.05 * sum(map(abs, gaps_ms.values()))
     said = []
-    for name in worst:
-        if abs(gap[name]) < threshold:
-            continue
-        expected = f"{left[name]:.2f} ms expected"
-        verb = "kept" if left[name] < second[name] <= own[name] else "went to"
-        said.append(f"{plain_name(name)} {verb} {second[name]:.2f} of {own[name]:.2f} ms ({expected})")
+    for span in sorted(spans, key=lambda span: -abs(gaps_ms[span.name]))[:SAID_MAX]:
+        if abs(gaps_ms[span.name]) >= threshold_ms:
+            verb = "kept" if span.name in acted and span.second_own_ms <= span.first_own_ms else "went to"
+            said.append(f"{plain_name(span.name)} {verb} {span.second_own_ms:.2f} of {span.first_own_ms:.2f} ms")
     return "; ".join(said)

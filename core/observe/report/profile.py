@@ -8,6 +8,7 @@ from enum import StrEnum
 
 import numpy as np
 
+from core.model.loop import SWARM_SPANS
 from core.model.records import CycleRecord, OrderState
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.model.toggles import Toggles
@@ -21,7 +22,6 @@ from core.observe.analysis.statistics import (
     round_latency_ms,
     span_table,
 )
-from core.observe.analysis.what_if import family
 from core.observe.report.evidence import Evidence
 
 SEED = 1
@@ -175,7 +175,7 @@ class Profile:
     def share(self, name: str) -> float:
         """Return the share of wall time that `name` and its nested spans take on the critical path."""
         own = {row.name: row.exclusive_share for row in self.table.rows}
-        return sum(own[each] for each in (family(name) if name in INDEX else (name,)))
+        return sum(own[each] for each in (SWARM_SPANS.family(name) if name in INDEX else (name,)))
 
 
 def make_profile(evidence: Evidence) -> Profile:
@@ -264,7 +264,7 @@ def ranking(cycles: Sequence[CycleRecord], table: SpanTable) -> tuple[RankedSpan
 
 def _steps(cycles: Sequence[CycleRecord]) -> tuple[Step, ...]:
     own = np.array([record.exclusive_ms for record in cycles])
-    columns = [own[:, [INDEX[each] for each in family(name)]].sum(axis=1) for name in STEPS]
+    columns = [own[:, [INDEX[each] for each in SWARM_SPANS.family(name)]].sum(axis=1) for name in STEPS]
     columns.append(np.array([record.untimed_ms for record in cycles]))
     parts = np.column_stack(columns)
     wall = sum(record.wall_ms for record in cycles)
@@ -289,7 +289,7 @@ def _quic(evidence: Evidence, table: SpanTable) -> QuicBreakdown:
         for link in node.links
         if link.connected and evidence.end.condition is evidence.condition
     }
-    own = {name: rows[name].exclusive_ms / n for name in family("quic_coordination")}
+    own = {name: rows[name].exclusive_ms / n for name in SWARM_SPANS.family("quic_coordination")}
     return QuicBreakdown(
         rounds=rounds / n,
         decisions_per_round=decisions / rounds if rounds else 0.0,

@@ -8,8 +8,8 @@ from typing import Any
 
 from core.model.records import CycleRecord
 from core.model.text.plain_text import duration
+from core.observe.analysis.prediction.swarm import BACKLOG_SHARE_MIN, BACKPRESSURE
 from core.observe.analysis.promptness import Fills, PaceSummary, summarise_fills, summarise_pace
-from core.observe.analysis.what_if import BACKLOG_SHARE_MIN, BACKPRESSURE
 from core.observe.report.evidence import Evidence
 from core.observe.report.profile import Profile
 

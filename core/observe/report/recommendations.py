@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from core.model.loop import Loop
+from core.model.loop import SWARM_SPANS, Loop
 from core.model.records import SwarmSnapshot
 from core.observe.analysis.adviser import Suggestion, advise, untried
 from core.observe.analysis.captions import CaptionKind
 from core.observe.analysis.conclusion import Conclusion
+from core.observe.analysis.prediction.gains import predict
+from core.observe.analysis.prediction.swarm import recorded_cycles
 from core.observe.analysis.results.change import Context
 from core.observe.analysis.results.table import ResultTable
 from core.observe.analysis.stages import MATCHING, plain_name
-from core.observe.analysis.what_if import amdahl
 from core.observe.report.evidence import Evidence
 from core.observe.report.optimisations import Optimisation
 from core.observe.report.profile import Profile
@@ -45,10 +46,12 @@ class GpuVerdict:
     limit: float
 
 
-def gpu_verdict(profile: Profile) -> GpuVerdict:
+def gpu_verdict(evidence: Evidence, profile: Profile) -> GpuVerdict:
     """Recommend a GPU only if consensus takes under 10 % of the cycle and the `GPU_CANDIDATES` take 10 % or more."""
     share = sum(profile.share(name) for name in GPU_CANDIDATES)
-    limit = amdahl(share, GPU_SPEEDUP)
+    recorded = recorded_cycles(evidence.cycles, evidence.settings.model_dump())
+    factors = {span: 1 / GPU_SPEEDUP for name in GPU_CANDIDATES for span in SWARM_SPANS.family(name)}
+    limit = predict(recorded, recorded, factors).cycle
     quic = profile.quic.share
     candidates = f"{plain_name(MATCHING.span)} and risk are {share:.1%}"
     reasons = []

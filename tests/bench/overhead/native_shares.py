@@ -17,14 +17,14 @@ from pathlib import Path, PurePath
 from typing import Final
 
 from core.lab.bench.rows import Row
+from core.model.loop import SWARM_SPANS
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
-from core.observe.analysis.what_if import family
 
 HZ: Final = 997
 """Sampling rate: a prime, so that it does not synchronise with periodic timers."""
 NUMBA: Final = "numba"
-NUMBA_SPANS: Final = (*family("pattern_matching_dtw"), "risk_var_calculation", "strategy_indicators")
+NUMBA_SPANS: Final = (*SWARM_SPANS.family("pattern_matching_dtw"), "risk_var_calculation", "strategy_indicators")
 """Spans that consist almost entirely of calls to compiled kernels."""
 _GROUPS: Final = (
     (NUMBA, re.compile(r"^perf-\d+\.map$|^\[JIT\]|^//anon")),

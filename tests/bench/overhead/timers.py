@@ -22,10 +22,10 @@ import numpy as np
 from core.lab.bench.harness import Rows, Run
 from core.lab.bench.rows import ROUNDS_MIN, Figure, Row, Samples
 from core.lab.bench.swarm import process_ids, trading_swarm
+from core.model.loop import SWARM_SPANS
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
 from core.observe.analysis.statistics import newer_than
-from core.observe.analysis.what_if import family
 from core.observe.client.client import SwarmClient
 from core.observe.client.profile.files import PROCESSES_FILE
 from core.observe.client.profile.gathering import SECONDS_MAX
@@ -136,7 +136,9 @@ def share_rows(cycles: Sequence[CycleRecord], folded: bytes) -> dict[str, Row]:
     """
     timed = [record for record in cycles if record.count[_TIMED]]
     own = {
-        span: math.fsum(float(record.exclusive_ms[INDEX[each]]) for record in timed for each in family(span))
+        span: math.fsum(
+            float(record.exclusive_ms[INDEX[each]]) for record in timed for each in SWARM_SPANS.family(span)
+        )
         for span in FUNCTIONS
     }
     sampled = dict.fromkeys(FUNCTIONS, 0)

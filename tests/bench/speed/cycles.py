@@ -30,9 +30,9 @@ from core.lab.bench.speed.stepped import (
 )
 from core.lab.bench.swarm import cpu_by_process
 from core.model.cores import usable_cores
+from core.model.loop import SWARM_SPANS
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
-from core.observe.analysis.what_if import family
 from core.session.settings import ConfigError, load_settings
 
 BLOCK_CYCLES_MIN: Final = 4
@@ -72,7 +72,7 @@ def _by_role(used_ms: dict[str, float], leader: int) -> dict[str, float]:
 def _stages(records: Sequence[CycleRecord]) -> dict[str, float]:
     """Return each stage's mean time on the critical path, in ms per cycle."""
     exclusive = np.mean([record.exclusive_ms for record in records], axis=0)
-    return {f"{stage}_ms": float(sum(exclusive[INDEX[each]] for each in family(stage))) for stage in STAGES}
+    return {f"{stage}_ms": float(sum(exclusive[INDEX[each]] for each in SWARM_SPANS.family(stage))) for stage in STAGES}
 
 
 @contextlib.contextmanager

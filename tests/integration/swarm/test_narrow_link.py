@@ -11,7 +11,6 @@ from core.model.conditions import Condition
 from core.model.spans import INDEX
 from core.model.state import record_timing
 from core.observe.analysis.adviser import Goal, estimate_gains
-from core.observe.analysis.link_bytes import slowest_link
 from core.observe.analysis.statistics import span_table, under
 from core.observe.analysis.what_if import what_if
 from tests.support.tiers import sized
@@ -43,7 +42,7 @@ def test_s_wins_by_as_much_as_was_predicted(tmp_path, toggles, link):
     before, snapshot, after = asyncio.run(trade())
     gain = fmean(each.wall_ms for each in before) / fmean(each.wall_ms for each in after)
     table = span_table(before)
-    limit = what_if(table, snapshot.toggles, ["s"], 20, 8, before, link=slowest_link(link))
+    limit = what_if(before, snapshot.settings, ["s"])
     assert gain > 1.2
     assert limit.ratio == pytest.approx(gain, rel=0.15)
     assert estimate_gains(before, table, snapshot)["s"][Goal.CYCLE] == pytest.approx(gain, rel=0.15)

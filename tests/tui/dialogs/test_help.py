@@ -35,14 +35,14 @@ def test_the_screen_that_is_shown_comes_first_and_words_are_found(size):
         await pilot.pause()
         assert "This screen: orders" in "".join(screen_text(app).split("\n")[:6])
         assert "Open positions" in screen_text(app)
-        await pilot.press("slash", *"amdahl")
+        await pilot.press("slash", *"quorum")
         await pilot.pause()
         text = screen_text(app)
-        assert "Amdahl" in text
+        assert "quorum" in text
         assert "This screen" not in text
         await pilot.press(*"xyz")
         await pilot.pause()
-        assert "No matches for “amdahlxyz”." in screen_text(app)
+        assert "No matches for “quorumxyz”." in screen_text(app)
         await pilot.press("escape")
         await pilot.pause()
         assert "This screen: orders" in "".join(screen_text(app).split("\n")[:6])

@@ -37,11 +37,11 @@ def test_the_sentence_offers_only_what_this_monitor_can_do():
     assert "press e" in text_of(headline(view_of(FakeSession(cycles=40, toggles=OPTIMISED)), Mode(), 80))
 
 
-def test_a_key_that_acts_on_another_stage_than_the_slowest_names_its_own():
+def test_a_key_that_acts_on_another_stage_than_the_slowest_comes_with_its_reason():
     view = replace(view_of(FakeSession(cycles=40)), advice=(Suggestion("p", Goal.CYCLE, 1.2),))
-    sentence = text_of(headline(view, Mode(), 80))
-    assert sentence.startswith("Slowest: consensus")
-    assert sentence.endswith("Next: press p to speed up orders.")
+    reason = "A key gains most in orders (1.2×)"
+    assert text_of(headline(view, Mode(), 80)) == f"{reason}. Next: press p to send orders at once."
+    assert text_of(headline(view, Mode(), 120)).endswith(f"of the cycle. {reason}: press p to send orders at once.")
 
 
 def test_an_overloaded_machine_is_named_below_the_slowest_stage():

@@ -76,6 +76,6 @@ def test_overload_does_not_hide_the_advice_about_a_slow_venue():
 def test_all_screens_advise_the_same_key(name, key):
     snapshot = snapshot_of(name)
     assert f"Next: press {key}" in shown(HeadlinePanel(), snapshot)
-    assert f"Next to try: {key}," in shown(ResultsPanel(), snapshot, 80, 20)
+    assert f"Next: press {key}" in shown(ResultsPanel(), snapshot, 80, 20)
     ranking = shown(RankingPanel(), snapshot, 80, 20)
     assert ranking.count("→") == ranking.count(f"{key} →") > 0

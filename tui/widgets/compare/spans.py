@@ -15,7 +15,6 @@ from core.observe.analysis.changed_spans import changed_spans, main_changes
 from core.observe.analysis.interleaved import Result, SpanResult
 from core.observe.analysis.ratios import ratio_text
 from core.observe.analysis.statistics import OWN_PARENT
-from core.observe.analysis.what_if import amdahl, is_sequential
 from core.observe.report.experiment_words import interval_line, reach_of
 from tui.figures import milliseconds, shortened
 from tui.view import View
@@ -30,7 +29,6 @@ from tui.widgets.table_panel import TablePanel
 
 _BAR_CELLS_MIN = 10
 _GAIN_CELLS = 28
-_ALONE_CELLS = 6
 VAGUE = 3.0
 """Log half-width above which a span's interval is hidden as uninformative: a factor of about 20 either way."""
 
@@ -120,14 +118,13 @@ class _SpanColumns:
         self._view = view
         self._tree = view.snapshot.loop.spans
         self._sides = sides
-        self._whole_ms = result.spans[0].first_ms
         self._changed = changed_spans(result, self._tree)
         if result.main.ratio.excludes_one:
             self._changed.add(self._tree.root)
         self._reach = reach_of(span.ratio for span in result.spans if span.ratio is not None)
         self._headings = [shortened(side.removeprefix("MessagePack "), 11).rstrip() for side in sides]
         self._time_cells = max(8 if self._tree.is_swarm else 9, *(len(each) + 1 for each in self._headings))
-        room = width - _GAIN_CELLS - _ALONE_CELLS - 2 * self._time_cells
+        room = width - _GAIN_CELLS - 2 * self._time_cells
         self._name_cells = min(36 if self._tree.is_swarm else 44, max(12, room))
         self._bar_cells = room - self._name_cells - 1
 
@@ -143,7 +140,6 @@ class _SpanColumns:
                 "ratio", partial(_figure, name="ratio"), "  gain (95 % interval)".ljust(_GAIN_CELLS), self._gain
             ),
             *(saved_only(name, partial(_figure, name=name)) for name in ("low", "high")),
-            drawn_only("alone".rjust(_ALONE_CELLS), self._alone),
             drawn_only(" " if self._bar_cells >= _BAR_CELLS_MIN else "", self._picture),
         ]
 
@@ -172,16 +168,6 @@ class _SpanColumns:
         ratio = shown.span.ratio
         text = "–" if ratio is None or ratio.half_width > VAGUE else ratio_text(ratio)
         return fit([Part(f"  {text}", self._style(shown.span))], _GAIN_CELLS)
-
-    def _alone(self, shown: ShownRatio) -> Row:
-        """Format the cycle's speed-up if only this span's exclusive time had changed (Amdahl's law)."""
-        span, depth = shown
-        if not is_sequential(self._tree, span.name):
-            return (Part("–".rjust(_ALONE_CELLS), "muted"),)
-        if depth == 0 or self._whole_ms <= 0.0 or not span.second_own_ms or not span.first_own_ms:
-            return (Part(" " * _ALONE_CELLS),)
-        gain = amdahl(min(1.0, span.first_own_ms / self._whole_ms), span.first_own_ms / span.second_own_ms)
-        return (Part(f"{gain:.2f}×".rjust(_ALONE_CELLS), "muted" if abs(gain - 1.0) < 0.01 else "plain"),)
 
     def _picture(self, shown: ShownRatio) -> Row:
         if shown.span.ratio is None:

@@ -13,12 +13,11 @@ from typing import Final
 from core.model.loop import UNTIMED, function_of
 from core.model.text.plain_text import duration
 from core.observe.analysis.statistics import SpanRow, SpanTable
-from core.observe.analysis.what_if import amdahl, is_sequential, shares
 from tui.figures import percent
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows
 from tui.widgets.panel import Part, Row
-from tui.widgets.profile.ranking import RankingPanel, answer_line, largest_part, verdict
+from tui.widgets.profile.ranking import RankingPanel, answer_line, best_part, verdict
 from tui.widgets.program.labels import label, name_cell, running_for
 from tui.widgets.spans import HIDDEN_SHARE, ShownSpan, SpansPanel, bar
 from tui.widgets.table import Item
@@ -34,7 +33,7 @@ def ranked_tree(table: SpanTable, rows: int) -> list[ShownSpan]:
     Half of the rows go to the stages with the most exclusive time, so that a long chain of callers cannot hide them.
     The rest go to those with the most inclusive time. Any other stage is folded into its nearest visible ancestor.
     """
-    tree, whole = table.tree, shares(table)
+    tree, whole = table.tree, table.shares()
     by_name = {row.name: row for row in table.rows}
     stages, room = table.rows[1:-1], max(0, rows - 2)
     hottest = sorted((row for row in stages if row.exclusive_share >= HIDDEN_SHARE), key=lambda row: -row.exclusive_ms)
@@ -102,7 +101,7 @@ class StagesPanel(SpansPanel):
         spans = [span for span in spans if _is_current(span.span, view)]
         timed = (span for span in spans[1:] if span.exclusive_ms > 0.0 and view.overload_share is None)
         largest = max(timed, key=lambda span: span.exclusive_ms, default=None)
-        whole, running, cycles = shares(table), running_for(view.snapshot), max(1, table.cycles)
+        whole, running, cycles = table.shares(), running_for(view.snapshot), max(1, table.cycles)
         waiting = self._waiting.shares(view.snapshot)
 
         def name_of(span: ShownSpan) -> list[Part]:
@@ -145,8 +144,7 @@ class StagesPanel(SpansPanel):
 
 
 class StageRankingPanel(RankingPanel):
-    """Ranks stages by exclusive time, with the gain from halving each stage if Amdahl's law applies to it. Unfolded, it
-    shows their inclusive times instead."""
+    """Ranks stages by exclusive time, with the gain from halving each. Unfolded, it shows their inclusive times."""
 
     def heading(self, view: View) -> str:
         if not view.table.cycles:
@@ -157,12 +155,13 @@ class StageRankingPanel(RankingPanel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         ranked = sorted(view.table.rows[1:], key=lambda row: -row.exclusive_ms)
         ranked = [row for row in ranked if _is_current(row, view)] or ranked
-        first = ranked[0]
+        best = best_part(ranked, view)
+        first = best or ranked[0]
         name = "code outside the timed stages" if first.name == UNTIMED else label(function_of(first.name), width - 36)
-        above = [answer_line(view, first, name, width)]
+        above = [answer_line(view, best, name, width)]
         if view.overload_share is not None:
             above.append(overload_line(view, width))
-        columns = _ranking_columns(view, width, largest_part(ranked))
+        columns = _ranking_columns(view, width, best)
         rows = table_rows(self.table, columns, ranked, height - 1, above)
         return [*rows, self._last_line(view, len(rows) - len(above) - 1, width)]
 
@@ -182,9 +181,8 @@ def _ranking_columns(view: View, width: int, largest: SpanRow | None) -> list[Dr
     def advice(row: SpanRow) -> Row:
         if largest is None:
             return ()
-        if not is_sequential(view.table.tree, row.name):
-            return Part(f"{'–':>11} ", "muted"), Part("overlaps", "warning")
-        return Part(f"{amdahl(row.exclusive_share, 2.0):>10.2f}× "), Part(*verdict(row, row is largest, 0.0))
+        gain = view.gains[row.name]
+        return Part(f"{gain.halved!s:>11} "), Part(*verdict(gain, is_best=row is largest))
 
     return [
         DrawnColumn("stage", lambda row: row.name, "stage".ljust(name_cells), name_of),

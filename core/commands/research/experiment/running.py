@@ -24,11 +24,10 @@ from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState, state_of, to_dict, with_captions
 from core.observe.analysis.experiment_run import run_experiment
 from core.observe.analysis.interleaved import REPLICATES_MIN, InterleavedExperiment, Plan
-from core.observe.analysis.link_bytes import slowest_link
 from core.observe.analysis.ratios import ratio_text
 from core.observe.analysis.rhythm import BLOCK_CYCLES_MAX, swarm_plan, trading_period
-from core.observe.analysis.statistics import span_table, under
-from core.observe.analysis.what_if import batch_of, what_if
+from core.observe.analysis.statistics import under
+from core.observe.analysis.what_if import what_if
 from core.observe.client.client import SwarmClient
 from core.observe.client.other_load import measuring_other_load
 from core.observe.report.experiment_words import (
@@ -179,13 +178,8 @@ def design_of(client: SwarmClient, keys: str) -> Design:
 async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, console: Console) -> ExperimentState:
     snapshot = client.snapshot()
     cycles = under(snapshot.cycles, snapshot.toggles, 200)
-    table = span_table(cycles)
     design = design_of(client, keys)
-    batch = batch_of(settings.batch_max, snapshot.cycles)
-    link = slowest_link(settings.link)
-    projection = what_if(
-        table, snapshot.toggles, design.keys, batch, settings.orders_in_flight, cycles=cycles, link=link
-    )
+    projection = what_if(cycles, settings.model_dump(), design.keys)
     experiment = InterleavedExperiment(design, plan, seed=snapshot.cycles_total)
     started_ns, captions = time.time_ns(), snapshot.captions
     switches = own_switches(snapshot.nodes)

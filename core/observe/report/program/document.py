@@ -16,7 +16,7 @@ from core.observe.analysis.conclusion import conclude
 from core.observe.analysis.experiment_log import ExperimentState
 from core.observe.analysis.slow_cycles import sentence
 from core.observe.analysis.statistics import cycle_parts
-from core.observe.analysis.what_if import try_lines
+from core.observe.analysis.tries import try_lines
 from core.observe.client.hangs.description import hang_notes, hang_sentence, hang_summary
 from core.observe.client.slowdowns import slowdown_sentence, unclear_growth_notes
 from core.observe.report.evidence import CYCLES_MIN
@@ -104,12 +104,10 @@ def _findings(report: ProgramReport) -> tuple[str, list[str]]:
     if report.heavy is not None:
         items.append(f"One cycle in {report.heavy.period:,} is heavy; those take {report.heavy.share:.0%} of the time.")
     overload = overload_of(report.run.end)
-    if top.name != UNTIMED and (overload is None or not overload.is_prevailing):
-        gain = report.gain_if_halved(top)
-        overlaps = "The largest stage overlaps others, so its share does not show what speeding it up would gain."
-        items.append(
-            overlaps if gain is None else f"Halving the largest stage would make the loop {gain:.2f}× as fast."
-        )
+    best = max(report.ranking, key=lambda stage: report.gains[stage.name].share)
+    if best.name != UNTIMED and (overload is None or not overload.is_prevailing):
+        name = "the largest stage" if best is top else short_names(report.table.tree)[best.name]
+        items.append(f"Halving {name} would make the loop {report.gains[best.name].halved.in_words()} as fast.")
     items += [
         f"Tried {each.new}: {each.error or f'{each.speed_words()}; {each.equality_words()}'}."
         for each in report.run.program.tries
@@ -162,15 +160,14 @@ def _stages(report: ProgramReport) -> Section:
             f"{100 * stage.low:.1f}–{stage.high:.1%}" if report.has_intervals else "",
             duration(stage.exclusive_ms),
             duration(stage.inclusive_ms),
-            "–" if (gain := report.gain_if_halved(stage)) is None else f"{gain:.2f}×",
+            str(report.gains[stage.name].halved),
         )
         for stage in report.ranking
         if ran[stage.name]
     )
     note = (
         "Own times exclude nested stages, and add up to the cycle; running times include them. ÷2 is the loop's "
-        "speed-up if the stage's own time were halved (Amdahl's law). It is left out for a stage that runs "
-        "concurrently with others, because the law does not hold there."
+        "speed-up if the stage's own time were halved, from a replay of the cycles; ≤ marks an upper bound."
     )
     if not report.has_intervals:
         note += f" Confidence intervals need {CYCLES_MIN} cycles."

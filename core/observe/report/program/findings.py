@@ -15,10 +15,10 @@ from core.model.toggles import BASELINE, Toggles
 from core.observe.analysis import experiment_log
 from core.observe.analysis.direction import from_off_to_on
 from core.observe.analysis.experiment_log import ExperimentState
+from core.observe.analysis.prediction.gains import Gains, span_gains
 from core.observe.analysis.results.table import Results, build_results
 from core.observe.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles, slowest_cycles
 from core.observe.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
-from core.observe.analysis.what_if import amdahl, is_sequential
 from core.observe.client.slowdowns import slowdowns_json, unclear_growth_notes
 from core.observe.recorder.recording import SessionRecording
 from core.observe.recorder.results import read_results
@@ -69,6 +69,7 @@ class ProgramReport:
     table: SpanTable
     ranking: tuple[RankedSpan, ...]
     """The stages and `untimed`, ranked by their exclusive share of the total time."""
+    gains: Gains
     heavy: HeavyCycles | None
     slowest: tuple[CycleRecord, ...]
     experiments: tuple[ExperimentState, ...]
@@ -78,10 +79,6 @@ class ProgramReport:
     @property
     def has_intervals(self) -> bool:
         return len(self.cycles) >= CYCLES_MIN
-
-    def gain_if_halved(self, stage: RankedSpan) -> float | None:
-        """Return the loop's speed-up if the stage's own time were halved; None if the stage overlaps others."""
-        return amdahl(stage.exclusive_share, 2.0) if is_sequential(self.table.tree, stage.name) else None
 
 
 def make_program_report(session: Session, toggles: Toggles | None = None) -> ProgramReport:
@@ -115,6 +112,7 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
         ranking=tuple(
             each for each in ranking(cycles, table)[:-1] if each.name in ran or not run.program.former_cycles
         ),
+        gains=span_gains(cycles, {}, loop.spans),
         heavy=heavy_cycles(cycles),
         slowest=slowest_cycles((each for each in run.end.cycles if each.toggles == toggles), SLOWEST_SHOWN),
         experiments=experiments,
@@ -167,7 +165,8 @@ def to_dict(report: ProgramReport) -> dict[str, Any]:
 
 
 def _stage(report: ProgramReport, stage: RankedSpan) -> dict[str, Any]:
-    values = asdict(stage) | {"gain_if_halved": report.gain_if_halved(stage)}
+    halved = report.gains[stage.name].halved
+    values = asdict(stage) | {"gain_if_halved": halved.cycle, "gain_if_halved_is_bound": halved.is_bound}
     if not report.has_intervals:
         values |= {"low": None, "high": None}
     return values | asdict(report.table.tree[stage.name]) if stage.name in report.table.tree else values

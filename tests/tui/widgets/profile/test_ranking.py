@@ -9,6 +9,7 @@ import pytest
 
 from core.model.toggles import BASELINE, OPTIMISED, pressed
 from core.observe.analysis.percentiles import Percentiles
+from core.observe.analysis.prediction.gains import Prediction, SpanGain
 from core.observe.analysis.statistics import SpanRow
 from tests.support.tui.fixtures import FakeSession
 from tui.figures import percent
@@ -31,7 +32,8 @@ CYCLE = Percentiles(100.0, 150.0, 400.0, 900.0, 900.0)
 )
 def test_only_the_span_that_makes_cycles_slow_stalls(share, p99_ms, own, word):
     row = SpanRow("span", 1, 1, 5.0, 5.0, p99_ms, 100.0, 100.0 * own, 0.0, share, share)
-    assert verdict(row, False, _tail(row, Percentiles(5.0, 6.0, p99_ms, 800.0, 800.0), CYCLE))[0] == word
+    tail = _tail(row, Percentiles(5.0, 6.0, p99_ms, 800.0, 800.0), CYCLE)
+    assert verdict(SpanGain(Prediction(1 / (1 - share / 2))), is_best=False, tail=tail)[0] == word
 
 
 def test_only_a_toggle_that_is_off_is_suggested():
@@ -52,7 +54,10 @@ def lines_of(panel, view) -> list[str]:
 
 @pytest.mark.parametrize(
     ("is_unfolded", "cycles", "header"),
-    [(False, "200", "part own ms share if halved if removed verdict try"), (True, "230", "span p50 p90 p99 p99.9 max")],
+    [
+        (False, "200", "part own ms share if halved if removed fill if halved verdict try"),
+        (True, "230", "span p50 p90 p99 p99.9 max"),
+    ],
 )
 def test_a_table_has_one_kind_of_time_and_one_count_of_cycles(view, is_unfolded, cycles, header):
     view = replace(view, is_unfolded=is_unfolded)

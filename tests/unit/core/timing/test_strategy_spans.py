@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from core.model.loop import SWARM_SPANS
 from core.model.messages import cycle_from_dict, cycle_to_dict, pack, unpack
 from core.model.records import CycleRecord, OwnSpan
 from core.model.spans import INDEX, NAMES
@@ -18,7 +19,7 @@ from core.observe.analysis.designs import pair_design
 from core.observe.analysis.interleaved import InterleavedExperiment, Plan
 from core.observe.analysis.percentiles import SpanHistograms
 from core.observe.analysis.statistics import exclusive_times, own_span_names, span_summary, span_table
-from core.observe.analysis.what_if import family, what_if
+from core.observe.analysis.what_if import what_if
 from core.observe.recorder.recording import Moment, SessionRecording
 from core.observe.report.comparison import ROWS, ProfileSeries, compare_series, load_series, save_series, swarm_times
 from core.timing.cycle_trace import CycleTrace, SwarmTrace, chrome_trace
@@ -73,15 +74,15 @@ def test_tables_have_it_and_still_sum_to_wall_time(cycles: tuple[CycleRecord, ..
     for record in cycles:
         histograms.add(record)
     assert histograms.merged(cycles[-1].toggles)[1]["mine"].p50_ms == pytest.approx(4.0, rel=0.01)
-    projection = what_if(table, BASELINE, ["t"], 20, 8)
-    assert projection.assumption == "mine gone, mine/part gone, no wait for the peers that also run it"
+    projection = what_if(cycles, {}, ["t"])
+    assert projection.assumption == "mine gone, mine/part gone, no wait for opinions"
     saved = 4.0 * len(cycles) + rows["quic_coordination"].exclusive_ms
     assert projection.ratio == pytest.approx(table.wall_ms / (table.wall_ms - saved))
 
 
 def test_built_in_spans_that_do_not_run_are_hidden_only_beside_a_strategy(cycles: tuple[CycleRecord, ...]) -> None:
-    unused = {*family("pattern_matching_dtw"), *family("news_sentiment_analysis")}
-    runs = np.array([name not in {*unused, *family("order_execution")} for name in NAMES])
+    unused = {*SWARM_SPANS.family("pattern_matching_dtw"), *SWARM_SPANS.family("news_sentiment_analysis")}
+    runs = np.array([name not in {*unused, *SWARM_SPANS.family("order_execution")} for name in NAMES])
     arrays = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
     quiet = [replace(each, **{name: getattr(each, name) * runs for name in arrays}) for each in cycles]
     table = span_table(quiet)

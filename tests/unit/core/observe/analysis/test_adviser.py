@@ -11,7 +11,7 @@ from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, OPTIMISED, pressed
 from core.observe.analysis.adviser import AdviceTracker, Goal, advise, estimate_gains
 from core.observe.analysis.statistics import span_table
-from core.observe.analysis.what_if import batch_of, what_if
+from core.observe.analysis.what_if import what_if
 from tests.support.recorded.key_gains import combinations, measured_gain, snapshot_of
 from tests.support.tui.fixtures import FakeSession
 
@@ -42,7 +42,7 @@ def test_no_estimate_exceeds_its_upper_limit(name):
     cycles = snapshot.cycles
     table = span_table(cycles)
     for key, gains in estimate_gains(cycles, table, snapshot).items():
-        assert gains[Goal.CYCLE] <= what_if(table, snapshot.toggles, [key], batch_of(256, cycles), 8, cycles).ratio
+        assert gains[Goal.CYCLE] <= what_if(cycles, snapshot.settings, [key]).ratio
 
 
 @pytest.mark.parametrize("name", combinations())

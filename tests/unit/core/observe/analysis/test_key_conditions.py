@@ -93,6 +93,7 @@ def with_encoding_share(snapshot, share):
     for record in snapshot.cycles:
         exclusive_ms = record.exclusive_ms.copy()
         exclusive_ms[span] = share * record.wall_ms
+        exclusive_ms[INDEX["quic_consensus"]] -= exclusive_ms.sum() - record.exclusive_ms.sum()
         cycles.append(replace(record, exclusive_ms=exclusive_ms, condition=snapshot.condition))
     return replace(snapshot, cycles=tuple(cycles))
 

@@ -13,7 +13,7 @@ from core.observe.analysis.designs import toggle_design
 from core.observe.analysis.interleaved import InterleavedExperiment, Plan
 from core.observe.analysis.rhythm import counted_cycles, cycles_per_s, heavy_cycles, plan_for, shortest_s
 from core.observe.analysis.statistics import span_table
-from core.observe.analysis.what_if import is_sequential, limit_without
+from core.observe.analysis.tries import is_sequential, limit_without
 from tests.support.program import ANALYZE, FETCH, REFRESH, WMA, FakeProgram, steady
 
 CANDLE_GAIN = (12 * 10 + 480) / (12 * 10 + 160)

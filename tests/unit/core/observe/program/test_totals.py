@@ -6,6 +6,7 @@ import pytest
 from core.model.loop import Span, SpanTree
 from core.model.records import program_cycle
 from core.model.toggles import Toggles
+from core.observe.analysis.prediction.gains import span_gains
 from core.observe.analysis.statistics import span_summary
 from core.observe.program import totals
 from core.observe.program.totals import Totals
@@ -30,7 +31,9 @@ def test_the_figures_equal_those_of_a_swarms_run():
     records, sums = [record(cycle, cycle % 7) for cycle in range(1, 50)], Totals()
     for each in records:
         sums.add(each)
-    assert sums.summary(TREE, ()).spans == span_summary(records)
+    gains = span_gains(records, {})
+    for name, span in span_summary(records).items():
+        assert sums.summary(TREE, ()).spans[name] == pytest.approx(span | gains[name].as_json())
 
 
 def test_cycles_before_a_stage_was_found_do_not_lower_its_share():

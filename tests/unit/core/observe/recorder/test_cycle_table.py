@@ -37,7 +37,7 @@ def test_a_program_whose_tree_grows_is_replayed_and_exported_as_it_ran(tmp_path)
     assert f"'{HOSTILE}" in [row[0] for row in csv.reader((tmp_path / "spans.csv").read_text().splitlines())]
     assert [path.stem for path in written] == ["cycles", "spans", "states", "events", "traced_cycles"]
     columns = duckdb.read_parquet(str(written[0])).columns
-    others = {"cycle", "started_ns", "wall_ms", "untimed_ms", "toggles", "cpu_ms", "run_queue_ms"}
+    others = {"cycle", "started_ns", "wall_ms", "untimed_ms", "toggles", "cpu_ms", "run_queue_ms", "savings"}
     assert {name for name in columns if not name.startswith("span_")} == others
 
     recording = SessionRecording(file)

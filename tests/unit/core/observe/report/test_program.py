@@ -44,7 +44,7 @@ def test_the_report_ranks_a_rare_stage_first_and_keeps_names_as_text(tmp_path, c
     first, by_name = found["ranking"][0], {stage["name"]: stage for stage in found["ranking"]}
     assert (first["name"], first["p50_ms"], first["line"]) == (WMA, 0.0, 12)
     assert first["low"] < first["exclusive_share"] < first["high"]
-    assert by_name[FETCH]["gain_if_halved"] is None
+    assert by_name[FETCH]["gain_if_halved_is_bound"]
     assert [(each["cycle"] % 12, next(iter(each["own_ms"]))) for each in found["slowest_cycles"]] == [(0, WMA)] * 5
 
 

@@ -1,0 +1,1 @@
+"""Replays the cycles of a profiled program in which work overlaps."""
