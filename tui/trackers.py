@@ -15,7 +15,7 @@ from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX
 from core.model.toggles import Toggles, key_between
-from core.observe.analysis.adviser import AdviceTracker, Suggestion
+from core.observe.analysis.adviser import REVIEW_NS, AdviceTracker, Suggestion
 from core.observe.analysis.order_path import OrderPath, median_path
 from core.observe.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
 from core.observe.analysis.prediction.gains import LazyGains
@@ -363,7 +363,8 @@ class SpanFigures:
             cycles = [*takewhile(lambda record: is_current(record, snapshot), latest)][::-1] or cycles
         chosen = under(in_condition(cycles, snapshot.condition), snapshot.toggles, RECENT_CYCLES)
         self.table, self.path = span_table(chosen), median_path(chosen)
-        self.gains = LazyGains(chosen, snapshot.settings)
+        if not self._are_gains_recent(chosen):
+            self.gains = LazyGains(chosen, snapshot.settings)
         self.fills = Fills.of(chosen)
         self.pace = summarise_pace(chosen[-PACE_CYCLES:])
         self.advice = self._adviser.update(chosen, self.table, snapshot)
@@ -372,6 +373,13 @@ class SpanFigures:
         longest = max(row.p99_ms for row in self.table.rows[1:])
         if chosen and (longest > self.scale_ms or longest < self.scale_ms * 0.55):
             self.scale_ms = bar_scale(longest)
+
+    def _are_gains_recent(self, chosen: Sequence[CycleRecord]) -> bool:
+        """Return whether the gains cover nearly the cycles `chosen`. A replay costs too much for every refresh."""
+        replayed = self.gains.cycles
+        if not chosen or len(replayed) != len(chosen) or replayed[-1].toggles != chosen[-1].toggles:
+            return False
+        return abs(chosen[-1].started_ns - replayed[-1].started_ns) < REVIEW_NS
 
 
 class Distributions:

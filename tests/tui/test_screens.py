@@ -472,6 +472,16 @@ def test_the_history_of_a_long_sitting_is_bounded_and_reaches_its_start():
     assert len(history.at(0).snapshot.cycles) == 1
 
 
+def test_a_past_view_has_its_predicted_gains_for_as_long_as_its_cycles_are_kept():
+    session, history = FakeSession(seed=1, cycles=5), ViewHistory()
+    view = ViewBuilder().update(session.snapshot(), session.now_ns)
+    shown = view.gains["quic_consensus"]
+    history.add(view)
+    assert history.at(0).gains["quic_consensus"] == shown
+    history.add(replace(view, snapshot=replace(view.snapshot, cycles=view.snapshot.cycles[-2:])))
+    assert str(history.at(0).gains["quic_consensus"].halved) == "–"
+
+
 def test_results_of_experiments_are_not_packed_anew_each_second():
     session, history = FakeSession(seed=1, cycles=5), ViewHistory()
     first = ExperimentState((), "first", False, 0, 0, 1.0, 0, 0, None, "stopped by hand", Projection(1.0, ""), 1, 2, ())

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from math import inf, isfinite, sqrt
+from math import inf, isinf, isnan, nan, sqrt
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -31,13 +31,16 @@ class Prediction:
     """A predicted speed-up: the recorded mean time divided by the replayed one."""
 
     cycle: float = 1.0
+    """NaN if it is unknown."""
     fill: float | None = None
     """The speed-up of the time to the fill; None without orders."""
     is_bound: bool = False
     """Whether the record cannot decide, so that the gain may be smaller."""
 
     def __str__(self) -> str:
-        if not isfinite(self.cycle):
+        if isnan(self.cycle):
+            return "–"
+        if isinf(self.cycle):
             return "∞"
         return f"{'≤' if self.is_bound else ''}{self.cycle:.2f}×"
 
@@ -90,7 +93,8 @@ class LazyGains:
     tree: SpanTree | None = None
 
     def __getitem__(self, span: str) -> SpanGain:
-        return self._gains[span]
+        """Return the span's gains, which are unknown without cycles."""
+        return self._gains[span] if self.cycles else SpanGain(Prediction(nan), Prediction(nan))
 
     @cached_property
     def _gains(self) -> Gains:

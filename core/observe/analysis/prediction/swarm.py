@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from math import ceil
 from statistics import fmean, median
 from typing import Final, NamedTuple
@@ -54,7 +55,7 @@ class Times(NamedTuple):
     """The mean time to an order's fill; without orders, to the decision."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class SwarmCycles:
     """Recorded cycles of one setting, or a prediction of those of another."""
 
@@ -93,13 +94,17 @@ class SwarmCycles:
 
     def times(self, factors: Mapping[str, float]) -> Times:
         """Replay the cycles, with the work of each span in `factors` multiplied by its factor."""
-        ends_ms = [replay(self._flow(orders), factors)[-2:] for orders in self.order_counts]
+        ends_ms = [replay(flow, factors)[-2:] for flow in self._flows]
         cycles = list(self.order_counts.values())
         orders = [orders * count for orders, count in self.order_counts.items()]
         return Times(
             cycle_ms=fmean([end_ms for _, end_ms in ends_ms], cycles),
             fill_ms=self.fixed_fill_ms + fmean([fill_ms for fill_ms, _ in ends_ms], orders if any(orders) else cycles),
         )
+
+    @cached_property
+    def _flows(self) -> list[Flow]:
+        return [self._flow(orders) for orders in self.order_counts]
 
     def _flow(self, orders: int) -> Flow:
         """Return the flow of a cycle with so many orders. It ends with the mean fill, and then the cycle's end."""
