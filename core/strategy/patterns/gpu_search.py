@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kernels.gpu.dtw import DeviceLibrary
 
 PAIRS_MIN: Final = 100_000
-"""Fewest instruments times patterns for which a node opens the GPU. Below, the CPU is about as fast as a launch."""
+"""Fewest instruments times patterns for which a node opens the GPU. Opening it takes seconds, so it needs real work."""
 TRIAL_WINDOWS: Final = 8
 TRIALS: Final = 3
 
@@ -36,7 +36,9 @@ class GpuSearch:
         self._device: DeviceLibrary | None = None
         pairs = windows * len(library.patterns)
         if pairs < PAIRS_MIN:
-            self._use_cpu(Severity.INFO, f"the GPU pays from {PAIRS_MIN:,} instruments times patterns, not {pairs:,}")
+            self._use_cpu(
+                Severity.INFO, f"the GPU is used from {PAIRS_MIN:,} instruments times patterns, not {pairs:,}"
+            )
             return
         try:
             name = open_gpu()

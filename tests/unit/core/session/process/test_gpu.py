@@ -44,7 +44,7 @@ def test_the_doctor_fails_without_a_card_only_if_gpu_is_set(no_driver):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("draws_min", "reason"), [(1, "no NVIDIA GPU"), (4_000_000, "pays only from --paths 100000")])
+@pytest.mark.parametrize(("draws_min", "reason"), [(1, "no NVIDIA GPU"), (4_000_000, "needs --paths 100000")])
 def test_risk_reports_why_the_cpu_computes(no_driver, monkeypatch, tmp_path, draws_min, reason):
     monkeypatch.setattr(risk, "GPU_DRAWS_MIN", draws_min)
     output = io.StringIO()
