@@ -19,6 +19,7 @@ _CODE = re.compile(r"`([\w-][\w .,:=/-]*)`")
 """A command in backquotes. Outside text can contain backquotes too, so only harmless characters count as code."""
 _MARKUP = re.compile(r"[\\`*\[\]<|~$]|&(?=#?\w+;)|(?<![^\W_])_|_(?![^\W_])")
 """Markdown's inline syntax, with entities and GitHub's formulas. An underscore between two letters is literal."""
+_BEFORE_UNIT = re.compile(r"(?<=\d) (?=[mµn]?s\b)")
 _BLOCK_MARK = re.compile(r"^(\d+(?=[.)](?: |$))|(?=[#>+=-]))")
 """The position before a character that would start a heading, quotation or list."""
 
@@ -65,7 +66,8 @@ def _body(document: Document) -> str:
 def _html_block(block: Block) -> str:
     match block:
         case Headline():
-            return f'<p class="headline">{_inline(block.text)}</p>'
+            unbroken = _BEFORE_UNIT.sub("&nbsp;", _inline(block.text))
+            return f'<p class="headline">{unbroken}</p>'
         case Paragraph():
             return f"<p>{_inline(block.text)}</p>"
         case Note():

@@ -127,6 +127,6 @@ PAGE_STYLE: Final = """
 body { margin: 0; }
 body > div.tradetui { min-height: 100vh; }
 @page { size: A4; margin: 14mm; }
-@media print { :root { color-scheme: light; } body > div.tradetui { min-height: 0; zoom: .72; } }
+@media print { :root { color-scheme: light; } body > div.tradetui { min-height: 0; zoom: .62; } }
 """
 """The rules that only a file of its own may set."""

@@ -103,7 +103,10 @@ class ResultWords:
         lacking = changed_keys(OPTIMISED, toggles)
         if not switched_on or not lacking or not self.loop.is_swarm:
             return self.name(toggles)
-        return min(" + ".join(switched_on), f"all on but {', '.join(lacking)}", key=len)
+        keys = " + ".join(switched_on)
+        if set(lacking) & set(switched_on):  # “All on but m” would hide that m is set to Raft.
+            return keys
+        return min(keys, f"all on but {', '.join(lacking)}", key=len)
 
     def setting(self, row: ResultRow) -> str:
         return self.name(row.toggles)
