@@ -31,7 +31,7 @@ PAUSE_CYCLES = 20
 """These cycles replace the reader's pause between two keys."""
 PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}
 END_EARLY = "`a` ends it early"
-"""The page says this once, for both experiments. On a busy machine, one that ends by itself takes many minutes."""
+"""On a busy machine, an experiment that ends by itself takes many minutes."""
 TUTORIAL_STEPS = (
     ("| `b` |", r"Last key: b.*rounds +2\d → \d "),
     ("| `s` |", r"Last key: s"),
@@ -43,13 +43,10 @@ TUTORIAL_STEPS = (
     ("Press `i`", r"Inject a condition"),
     ("and then `5`", r"Runs with.*slow exchange"),
     ("press `p`", r"Last key: p"),
-    ("Press `i`", r"Inject a condition"),
-    ("and `6`", r"Runs with.*narrow link"),
-    ("with `a`", r"what to compare\?"),
-    ("`s` and `enter`", r"[Ee]xperiment: serialization.*makes cycles \S+ faster"),
-    (END_EARLY, r"Last experiment: serialization.*makes cycles \S+ faster"),
-    ("press `1`, `i`", r"Inject a condition"),
-    ("and `0`", r"Runs with(?!.*narrow link)"),
+    ("Press `T`", r"Tuning, up to"),
+    ("as `space`", r"The swarm now runs with"),
+    ("Press `1`, `i`", r"Inject a condition"),
+    ("and `0`", r"Runs with(?!.*slow exchange)"),
     ("Press `e`", r"\[5 profile\]"),
     ("Press `q`", r"keep trading"),
     ("and then `s`", r""),
@@ -90,7 +87,7 @@ def pause(terminal: Terminal) -> None:
 
 def follow(instruction: str, terminal: Terminal) -> None:
     for key in re.findall(r"`(\w+)`", instruction):
-        terminal.send(b"\r" if key == "enter" else key.encode())
+        terminal.send({"enter": "\r", "space": " "}.get(key, key).encode())
     if instruction == END_EARLY:
         # If the experiment has just ended by itself, the key has opened the dialog for a new one.
         terminal.send(KITTY_ESCAPE)
@@ -98,11 +95,9 @@ def follow(instruction: str, terminal: Terminal) -> None:
 
 def test_the_tutorial_gives_the_tested_keys_in_order() -> None:
     remaining = " ".join(guide("tutorial").split())
-    assert END_EARLY in remaining
     for instruction, _ in TUTORIAL_STEPS:
-        if instruction != END_EARLY:
-            _, found, remaining = remaining.partition(instruction)
-            assert found, instruction
+        _, found, remaining = remaining.partition(instruction)
+        assert found, instruction
 
 
 @pytest.mark.swarm

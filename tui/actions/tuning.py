@@ -20,7 +20,7 @@ from tui.monitor_base import MonitorBase, said_of
 from tui.screens import CompareScreen, MonitorScreen
 from tui.view import TuningProgress
 
-ANSWERS_SHOWN_S: Final = 600.0
+ANSWERS_SHOWN_S: Final = 120.0
 
 
 class TuningControl:

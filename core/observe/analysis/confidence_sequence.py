@@ -45,8 +45,13 @@ def watched_ratios(log_ratios: NDArray[np.float64]) -> list[PairedRatio]:
     intervals range from 0 to infinity.
     """
     n = log_ratios.shape[0]
+    return ratios_within(log_ratios, standard_errors(n, n - 1))
+
+
+def ratios_within(log_ratios: NDArray[np.float64], errors: float) -> list[PairedRatio]:
+    """Estimate a ratio for each column of `log_ratios`, with an interval of this many standard errors either way."""
+    n = log_ratios.shape[0]
     mean = log_ratios.mean(axis=0)
-    errors = standard_errors(n, n - 1)
     if isinf(errors):
         return [PairedRatio(ratio, 0.0, inf) for ratio in np.exp(mean).tolist()]
     reach = errors * log_ratios.std(axis=0, ddof=1) / sqrt(n)

@@ -332,11 +332,11 @@ class InterleavedExperiment:
         return True
 
     def end(self, *, is_planned: bool) -> None:
-        """End with a result, after at least one replicate.
+        """End with a result, after at least two replicates.
 
         `is_planned` says that this moment was chosen without regard to the results, which allows narrower intervals.
         """
-        self._reported = self._final if is_planned and self.replicates >= ANALYSED_MIN else self._interim
+        self._reported = self._final if is_planned else self._interim
         self._contrasts = self._judged(self._reported)
         self.finished = True
 

@@ -15,7 +15,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.observe.analysis.bootstrap import CONFIDENCE, RATIO_RESAMPLES, REPLICATES_MIN, PairedRatio, paired_ratios
-from core.observe.analysis.confidence_sequence import watched_ratios
+from core.observe.analysis.confidence_sequence import ratios_within, watched_ratios
+from core.observe.analysis.designs import student_t_quantile
 
 _LEAST_SHARE: Final = 1e-3
 """Floor on a subset's mean, relative to the overall mean. It keeps the logarithm of a subset of zeros finite."""
@@ -33,6 +34,8 @@ class Estimator:
         """Estimate the geometric mean ratio for each column of `log_ratios`, (replicates, columns)."""
         if self.is_watched:
             return watched_ratios(log_ratios)
+        if len(log_ratios) < REPLICATES_MIN:  # too few for resampling
+            return ratios_within(log_ratios, _student_errors(len(log_ratios)))
         return paired_ratios(log_ratios, self.seed)
 
     def of_means(self, values: NDArray[np.float64], powers: Sequence[float]) -> PairedRatio:
@@ -44,9 +47,9 @@ class Estimator:
         mean = values.mean(axis=0)
         relative = values / mean
         log_ratio = np.log(mean) @ weights
-        if self.is_watched:
+        if self.is_watched or len(values) < REPLICATES_MIN:
             # The delta method: each replicate contributes its first-order effect on the ratio's logarithm.
-            return watched_ratios((log_ratio + (relative - 1.0) @ weights)[:, None])[0]
+            return self.of_logs((log_ratio + (relative - 1.0) @ weights)[:, None])[0]
         # Typical values, as in `paired_ratios`. The delta method would be too narrow here if a few replicates dominate.
         drawn = _subsets(len(values), self.seed)
         deviations = np.log(np.maximum(drawn @ relative, _LEAST_SHARE)) @ weights
@@ -54,6 +57,12 @@ class Estimator:
         tail = (1.0 - CONFIDENCE) / 2.0 - 0.5 ** len(values)
         low, high = np.exp(log_ratio + np.quantile(deviations, (tail, 1.0 - tail))).tolist()
         return PairedRatio(float(np.exp(log_ratio)), low, high)
+
+
+@lru_cache(maxsize=REPLICATES_MIN)
+def _student_errors(replicates: int) -> float:
+    """Return the half-width of Student's interval for at least two replicates, in standard errors."""
+    return student_t_quantile(0.5 + CONFIDENCE / 2.0, replicates - 1)
 
 
 @lru_cache(maxsize=1)

@@ -23,6 +23,8 @@ TOTAL_S: Final = 25.0
 """The usual durations of a trial and of the final measurement."""
 TRIAL_BLOCK_S: Final = 0.15
 TOTAL_BLOCK_S: Final = 0.4
+ANSWER_BLOCK_SHARE: Final = 0.15
+"""A slow first setting allows few replicates, so an answer's blocks then last this share of its cycle."""
 LONG_CYCLE_S: Final = 0.2
 """A switch costs so little of a cycle of this length that no warm-up is needed."""
 REPLICATES_MIN: Final = 3
@@ -79,7 +81,9 @@ class Schedule:
     def plan(self, trial: Trial) -> Plan:
         """Return the plan for `trial`, whose blocks hold equally many trades. The tuner decides when it ends."""
         self._period = min(trading_period(self._latest) or 1, BLOCK_CYCLES_MAX)
-        block_s = TOTAL_BLOCK_S if trial.purpose is Purpose.TOTAL else TRIAL_BLOCK_S
+        block_s = TRIAL_BLOCK_S
+        if trial.purpose is Purpose.TOTAL:
+            block_s = max(TOTAL_BLOCK_S, ANSWER_BLOCK_SHARE * self._cycle_s(self._first))
         block_cycles = self._period
         warm_up_cycles = 1 if min(self._cycles_s(trial)) >= LONG_CYCLE_S else WARM_UP_CYCLES
         if self._step_s >= LONG_CYCLE_S:  # The switch happens in the pause between two cycles.

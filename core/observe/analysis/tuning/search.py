@@ -118,8 +118,8 @@ class Search:
         for mode in other_modes:
             after = replace(before, consensus=mode)
             outcome = yield Trial(before=before, after=after, purpose=Purpose.CONSENSUS)
-            # The final measurement compares the modes again, so it can decide a doubtful case.
-            may_pay = outcome is not None and (outcome.pays or outcome.is_promising)
+            # The final measurement compares the modes again, so it can decide a doubtful or untried case.
+            may_pay = outcome is None or outcome.pays or outcome.is_promising
             if mode is Consensus.BFT or may_pay:
                 self.best[mode] = after
         for mode in other_modes:

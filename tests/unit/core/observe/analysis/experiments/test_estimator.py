@@ -87,3 +87,10 @@ def test_settling_ends_within_100_seconds_and_other_monitors_notice_it(cycle_ms)
     assert len(cycles) * cycle_ms < 100_000
     assert is_switched_in_turn(cycles)
     assert not is_switched_in_turn(cycles + cycles[-1:] * 41)
+
+
+def test_three_replicates_that_are_read_once_get_an_interval_of_95_percent():
+    random = np.random.default_rng(0)
+    estimator = Estimator(seed=0, is_watched=False)
+    ratios = [estimator.of_means(random.lognormal((np.log(5.0), 0.0), 0.2, (3, 2)), (1.0, -1.0)) for _ in range(1_000)]
+    assert 930 <= sum(each.low < 5.0 < each.high for each in ratios) <= 970
