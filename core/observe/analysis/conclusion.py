@@ -16,6 +16,7 @@ from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles, changed_keys
 from core.observe.analysis.adviser import CYCLES_MIN, Suggestion, advise, unrefuted
 from core.observe.analysis.key_conditions import crowding, overload_share
+from core.observe.analysis.prediction.gains import LazyGains, Prediction
 from core.observe.analysis.results.change import CYCLES_KEPT, SAME_LOAD_RATIO
 from core.observe.analysis.results.log import Sample
 from core.observe.analysis.results.measures import Basis, Gain, adjacent_gain, stage_shares
@@ -32,6 +33,13 @@ class Bottleneck(NamedTuple):
     share: float
 
 
+class Halving(NamedTuple):
+    """The span whose own work is most worth optimising, and the predicted gain of halving it."""
+
+    span: str
+    gain: Prediction
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Conclusion:
     table: ResultTable
@@ -45,11 +53,9 @@ class Conclusion:
     keys: tuple[ResultRow, ...] = ()
     """The parts of that change which clearly helped, the largest gain first. No key is in two of them."""
     bottleneck: Bottleneck | None = None
-    next_step: ResultRow | Suggestion | None = None
-    """A measured gain that the last setting forgoes, or else the adviser's best key."""
+    next_step: ResultRow | Suggestion | Halving | None = None
+    """A measured gain that the last setting forgoes, or else the adviser's best key, or else a change of the code."""
     is_overloaded: bool = False
-    is_advised: bool = False
-    """True if the adviser has judged the last setting, so that the lack of a next step is a finding."""
 
     @property
     def cycle_ms(self) -> float:
@@ -77,12 +83,13 @@ def conclude(
     snapshot: SwarmSnapshot,
     *,
     advice: Sequence[Suggestion] | None = None,
+    gains: LazyGains | None = None,
     cycles: Sequence[CycleRecord] = (),
 ) -> Conclusion:
     """Return the conclusion of the session up to `snapshot`.
 
-    `advice` is a monitor's advice for the running setting, so that its screens agree. `cycles` share one setting and
-    condition; if they are given, the conclusion ends with them instead of the last setting.
+    `advice` and `gains` are a monitor's for the running setting, so that its screens agree. `cycles` share one setting
+    and condition; if they are given, the conclusion ends with them instead of the last setting.
     """
     table = _table_under(results, cycles[-1]) if cycles else _latest_table(results)
     last = Sample(cycles) if cycles else table.last or Sample(under(snapshot.cycles, snapshot.toggles, CYCLES_KEPT))
@@ -94,6 +101,9 @@ def conclude(
     elif (table.context, last.toggles) != (results.context, snapshot.toggles):
         advice = None
     predicted = next(iter(unrefuted(advice or (), last.toggles, table)), None)
+    next_step: ResultRow | Suggestion | Halving | None = _forgone_gain(table, last.toggles) or predicted
+    if next_step is None and advice is not None and snapshot.program is None:
+        next_step = _best_halving(gains or LazyGains(last.cycles, snapshot.settings))
     crowded = crowding(snapshot)
     total = None if first.toggles == last.toggles else _total(table, first, last, crowded)
     return Conclusion(
@@ -104,9 +114,8 @@ def conclude(
         total=total,
         keys=_helpful_keys(table, first.toggles, last.toggles),
         bottleneck=_bottleneck(last.cycles, snapshot.loop.spans),
-        next_step=_forgone_gain(table, last.toggles) or predicted,
+        next_step=next_step,
         is_overloaded=bool(overload_share(last.cycles, crowded)) or (total is not None and total.is_overloaded),
-        is_advised=advice is not None and snapshot.program is None,
     )
 
 
@@ -189,6 +198,11 @@ def _forgone_gain(table: ResultTable, last: Toggles) -> ResultRow | None:
     rows = (row for row in _measured_rows(table) if row.reference == last and row.clear_ratio > 1.0)
     harmless = (row for row in rows if row.gain is not None and not row.gain.harm)
     return max(harmless, key=lambda row: row.clear_ratio, default=None)
+
+
+def _best_halving(gains: LazyGains) -> Halving | None:
+    spans = (row.name for row in span_table(gains.cycles).rows if row.exclusive_ms)
+    return max((Halving(span, gains[span].halved) for span in spans), key=lambda each: each.gain.cycle, default=None)
 
 
 def _advice(last: Sample, snapshot: SwarmSnapshot) -> Sequence[Suggestion] | None:

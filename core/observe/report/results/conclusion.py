@@ -10,13 +10,13 @@ from core.model.text.plain_text import duration, duration_change, plain
 from core.model.toggles import Consensus, changed_keys, listed
 from core.observe.analysis.adviser import Goal, Suggestion
 from core.observe.analysis.bootstrap import PairedRatio
-from core.observe.analysis.conclusion import Conclusion
+from core.observe.analysis.conclusion import Conclusion, Halving
 from core.observe.analysis.experiments.fills import fill_time_text
 from core.observe.analysis.ratios import change_text, factor_text
 from core.observe.analysis.results.change import UNDISTURBED
 from core.observe.analysis.results.measures import Basis, Gain
 from core.observe.analysis.results.table import ResultRow
-from core.observe.analysis.stages import STAGES
+from core.observe.analysis.stages import STAGES, own_time_name
 from core.observe.report.results.row_text import OVERLOADED, ResultWords, context_text, speed_text
 from core.observe.report.toggle_names import option_name
 
@@ -48,9 +48,9 @@ def conclusion_text(conclusion: Conclusion, loop: Loop) -> ConclusionText:
     if not conclusion.cycles:
         return ConclusionText()
     words = ResultWords(conclusion.table, loop)
-    stage = _bottleneck_name(conclusion, loop)
     bottleneck = ""
     if conclusion.bottleneck is not None:
+        stage = _stage_name(conclusion.bottleneck.span, loop)
         verb = "is" if conclusion.total is None else "is now"
         bottleneck = f"The bottleneck {verb} {stage}: {conclusion.bottleneck.share:.0%} of the cycle."
     fills = _fill_change(conclusion.total)
@@ -60,7 +60,7 @@ def conclusion_text(conclusion: Conclusion, loop: Loop) -> ConclusionText:
         overload=OVERLOADED if conclusion.is_overloaded else "",
         keys=_keys(conclusion, words),
         bottleneck=bottleneck,
-        next_step=_next_step(conclusion, words, stage),
+        next_step=_next_step(conclusion, words),
         basis=_basis(conclusion, words),
         fills=f"Mean time to the fill: {fills}." if fills and _runs_flat_out(conclusion, loop) else "",
     )
@@ -145,16 +145,13 @@ def _key_gain(row: ResultRow, words: ResultWords) -> str:
     return f"{option_name(row.toggles, key, words.loop.switches)} (key {key}, {factor_text(row.interval)})"
 
 
-def _bottleneck_name(conclusion: Conclusion, loop: Loop) -> str:
-    if conclusion.bottleneck is None:
-        return ""
-    span = conclusion.bottleneck.span
+def _stage_name(span: str, loop: Loop) -> str:
     if span == UNTIMED:
         return "code outside the timed stages"
     return STAGES[span].name if loop.is_swarm else plain(short_names(loop.spans).get(span, span))
 
 
-def _next_step(conclusion: Conclusion, words: ResultWords, stage: str) -> str:
+def _next_step(conclusion: Conclusion, words: ResultWords) -> str:
     match step := conclusion.next_step:
         case Suggestion():
             effect = "faster" if step.goal is Goal.CYCLE else "sooner fills"
@@ -163,8 +160,9 @@ def _next_step(conclusion: Conclusion, words: ResultWords, stage: str) -> str:
             gives_up_safety = "m" in step.keys and step.toggles.consensus is not Consensus.BFT
             caveat = " Raft trusts every node." if gives_up_safety else ""
             return f"Next: switch to {words.label(step)} (measured: {change_text(interval)}).{caveat}"
-    if conclusion.is_advised and stage:
-        return f"Next: optimise {stage}; no key is predicted to gain more."
+        case Halving():
+            part = plain(own_time_name(step.span))
+            return f"Next: optimise {part} (predicted: {step.gain.in_words()} faster if it is halved)."
     return ""
 
 

@@ -11,7 +11,7 @@ from core.model.conditions import Condition
 from core.model.order_times import OrderTimes
 from core.model.toggles import BASELINE, parse_toggles
 from core.observe.analysis.adviser import Goal, Suggestion
-from core.observe.analysis.conclusion import conclude
+from core.observe.analysis.conclusion import Halving, conclude
 from core.observe.analysis.designs import toggle_design
 from core.observe.analysis.results.log import ResultLog
 from core.observe.analysis.results.measures import Basis
@@ -94,14 +94,14 @@ def test_the_next_step_is_the_best_advice_that_no_measurement_refutes():
     sitting = Sitting().run("s", 100.0).run("baseline", 100.0)
     advice = [Suggestion("s", Goal.CYCLE, 3.0), Suggestion("b", Goal.CYCLE, 2.04)]
     assert sitting.text(advice=advice).next_step == "Next: press b to batch the votes (predicted: 2.0× faster)."
-    assert sitting.text(advice=advice[:1]).next_step.endswith("no key is predicted to gain more.")
+    assert sitting.text(advice=advice[:1]).next_step.endswith("× faster if it is halved).")
 
 
 def test_later_fills_are_noted_and_are_no_next_step():
     sitting = Sitting(order_times=OrderTimes((100.0,))).run("c", 10.0, order_times=OrderTimes((900.0,)))
     assert sitting.text().warning == "Note: fills come 9.0× later."
     assert sitting.text().fills == "Mean time to the fill: 100 ms → 900 ms."
-    assert sitting.run("baseline", 100.0, order_times=OrderTimes((100.0,))).conclusion().next_step is None
+    assert isinstance(sitting.run("baseline", 100.0, order_times=OrderTimes((100.0,))).conclusion().next_step, Halving)
 
 
 def test_a_paced_market_has_the_time_to_the_fill_in_place_of_the_throughput():
