@@ -117,7 +117,7 @@ def _answer_text(title: str, answer: Answer, tuner: Tuner) -> str:
                 verdict += f", but {fills.harm}"
         elif fills is not None and fills.first.mean_ms and fills.second.mean_ms:
             verdict += f", {duration_change(fills.first.mean_ms, fills.second.mean_ms)}"
-    return f"{title}: {verdict}\n  --toggles {toggles_text(answer.toggles)}"
+    return f"{title}: {verdict}.\n  --toggles {toggles_text(answer.toggles)}"
 
 
 def _answer_json(answer: Answer) -> dict[str, Any]:

@@ -24,7 +24,7 @@ from core.model.phase import RunState
 from core.model.text.plain_text import age, plain
 from core.observe.analysis.experiment_log import to_dict
 from core.observe.analysis.experiment_run import STOPPED_BY_HAND
-from core.observe.analysis.tuning.tuner import Tuner
+from core.observe.analysis.tuning.tuner import SLOW_WATCH_S, Tuner
 from core.observe.client.client import SwarmClient
 from core.observe.client.tuning import new_tuner, refusal, run_tuning
 from core.observe.report.document import document_of
@@ -51,6 +51,8 @@ async def tune_swarm(started: StartedSwarm, console: Console) -> Tuner:
         tuner = new_tuner(client.snapshot())
         with _ended_by_user(tuner):
             await _follow(client, tuner, console)
+            if tuner.failure:  # The conclusion ends with the last setting that ran undisturbed.
+                await asyncio.sleep(SLOW_WATCH_S)
         return tuner
     finally:
         await client.close()

@@ -29,7 +29,7 @@ from core.observe.analysis.tuning.search import GAIN_MIN, Outcome, Purpose, Sear
 from core.observe.analysis.what_if import Projection
 
 WATCH_S: Final = 2.0
-WATCH_CYCLES: Final = 16
+WATCH_CYCLES: Final = 24
 """The first and the last setting run undisturbed for this time and this many cycles."""
 SLOW_WATCH_S: Final = 4.0
 SLOW_WATCH_CYCLES: Final = 2
