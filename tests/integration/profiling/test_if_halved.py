@@ -36,10 +36,32 @@ async def main():
 asyncio.run(main())
 """
 
+BUSY_QUEUE = """
+import queue, sys
+
+class Items(queue.Queue):
+    def _put(self, item):
+        self.is_wrapped = sys._getframe(2).f_code.co_name != "tick"
+
+items = Items()
+
+def tick():
+    for item in range(10_000):
+        items.put(item)
+
+tick()
+while items.is_wrapped:
+    tick()
+"""
+
+
+def profile(folder, *flags):
+    command = (TRADETUI, "profile", "--cycle", "bot:tick", *flags, "--json", "result.json", "--", sys.executable)
+    return subprocess.run((*command, "bot.py"), cwd=folder, capture_output=True, check=True, text=True).stderr
+
 
 def profiled_spans(folder, *flags):
-    command = (TRADETUI, "profile", "--cycle", "bot:tick", *flags, "--json", "result.json", "--", sys.executable)
-    subprocess.run((*command, "bot.py"), cwd=folder, capture_output=True, check=True)
+    profile(folder, *flags)
     return result_in(folder)["spans"]
 
 
@@ -66,3 +88,8 @@ def test_generated_programs_gain_what_was_predicted(tmp_path):
             errors[seed, stage] = max(0.0, error) if span["if_halved_is_bound"] else abs(error)
     assert {key: error for key, error in errors.items() if error > 0.05} == {}
     assert bounds <= len(errors) / 5
+
+
+def test_a_busy_queue_gets_its_own_functions_back(tmp_path):
+    (tmp_path / "bot.py").write_text(BUSY_QUEUE, encoding="utf-8")
+    assert "used too often" in profile(tmp_path)

@@ -129,7 +129,7 @@ def program_gains(
     for index, span in enumerate(tree.spans):
         most_ms, least_ms = saved_ms[index].reshape(2, -1).tolist()
         matters = most_ms[0] > DOUBT_MAX * wall_ms / 2
-        if matters and index and not span.overlaps and _is_absorbed(inclusive_ms[:, index], inclusive_ms[:, 0]):
+        if matters and index and _is_absorbed(inclusive_ms[:, index], inclusive_ms[:, 0]):
             least_ms = [0.0, 0.0]
         predictions = (
             Prediction(_ratio(wall_ms, wall_ms - most), is_bound=most - least > DOUBT_MAX * (wall_ms - most))

@@ -178,7 +178,7 @@ class _Reader:
         )
         if event.lane in self._stretches:
             lane.step = self._flow.add({}, lane.step, takes=_INTERPRETER)
-        if event.kind is Link.THREAD and event.subject in self._has_joins and not creator.is_task:
+        if event.lane in self._handles.values() and event.subject in self._has_joins and not creator.is_task:
             self._marked.add(lane)
         self._lanes[event.lane] = lane
         while creator.creator is not None and creator.has_ended:  # It has gone on in untimed code.
@@ -255,11 +255,11 @@ class _Reader:
         self._work(lane, event.time_ms)
 
     def _wait_for_unknown(self, lane: _Lane, time_ms: float) -> None:
-        """Let `lane` wait for whatever happened last during its wait, or else for something outside the cycle."""
+        """Let `lane` wait for whatever happened just before it went on, or else for something outside the cycle."""
         if self._join(lane, lane.children, time_ms):
             return
         latest = max(self._lanes.values(), key=lambda each: each.time_ms)
-        if latest.time_ms > lane.time_ms:
+        if latest.time_ms > max(lane.time_ms, time_ms - AT_ONCE_MS):
             self._wait(lane, latest.step, until_ms=latest.time_ms)
         elif not self._is_hopeful:
             self._wait(lane, self._flow.add({NO_SPAN: time_ms}), until_ms=time_ms)

@@ -66,7 +66,7 @@ class Savings:
         return self._shares[shape] * record.wall_ms
 
     def _replayed(self, cycle: messages.Cycle, record: CycleRecord, names: Mapping[int, str]) -> NDArray[np.float64]:
-        if len(cycle.folded) or len(cycle.links) >= LINKS_MAX:
+        if len(cycle.folded) or len(cycle.links) >= LINKS_MAX or Link.UNSEEN in cycle.links[:, 0]:
             raise UndecidedError("the cycle has too many calls")
         self._budget -= 10 * (len(cycle.intervals) + len(cycle.links))
         events = cycle_events(cycle, names)

@@ -85,13 +85,10 @@ def _carrying_submit(submit: Function, recorder: Recorder) -> Function:
         # A pool of interpreters pickles the function.
         if not call.cycle.is_open or type(pool).__name__ == "InterpreterPoolExecutor":
             return submit(pool, function, *args, **kwargs)
-        lane = next(recorder.lanes.numbers)
-        carried = _carried(function, call, recorder, repeat(lane), id(pool))
+        carried = _carried(function, call, recorder, recorder.lanes.numbers, id(pool))
         set_call(OUTSIDE)  # A thread that the pool starts now belongs to no cycle.
         try:
-            future = submit(pool, carried, *args, **kwargs)
-            link(call.cycle, Link.HANDLE, lane, id(future))
-            return future
+            return submit(pool, carried, *args, **kwargs)
         finally:
             set_call(call)
 

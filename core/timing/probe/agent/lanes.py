@@ -27,17 +27,19 @@ LINK_FIELDS = 5
 """A link is its kind, its lane, its time, a subject and a size."""
 LINKS_MAX = 5_000
 """Most links per cycle. A cycle that reaches this number is not replayed."""
+NOTES_PER_S_MAX = 5_000
+"""A program that waits more often loses several per cent of a core to the wrappers, so they are removed."""
 
 
 class Link(IntEnum):
-    """What a lane did. Unless stated otherwise, the subject is the id of the queue, lock, pool, thread or future."""
+    """What a lane did. Unless stated otherwise, the subject is the id of the queue, lock, pool or thread."""
 
     TASK = 0
     """The lane began on an event loop. The subject is the lane that started it, and the size the depth of calls."""
     THREAD = 1
     """Like `TASK`, for a lane in another thread or process."""
     HANDLE = 2
-    """The subject is the thread or future through which others wait for this lane."""
+    """The subject is the thread through which others wait for this lane."""
     ENDED = 3
     """The size is the lane's CPU time in ns."""
     WAITS = 4
@@ -53,6 +55,8 @@ class Link(IntEnum):
     FREED = 11
     CALLED = 12
     """A lane outside the cycle ended a timed call. The subject is the span, and the size the duration in ns."""
+    UNSEEN = 13
+    """The probe no longer sees waits."""
 
 
 _LANE: ContextVar[tuple[int, int]] = ContextVar("tradetui_lane", default=(0, 0))
@@ -82,6 +86,22 @@ class Lanes:
         self._open = open_cycles
         self._workers = workers
         self.numbers = count(LANE_UNIT, LANE_UNIT)
+        self.sees_waits = True
+        self._notes = 0
+        self._counted_from_ns = now_ns()
+
+    def is_too_costly(self) -> bool:
+        """Return whether the wrappers have lately run too often to keep them."""
+        elapsed_s = (now_ns() - self._counted_from_ns) / 1e9
+        is_costly = self._notes > NOTES_PER_S_MAX * max(1.0, elapsed_s)
+        if elapsed_s > 1.0:
+            self._notes = 0
+            self._counted_from_ns = now_ns()
+        return is_costly
+
+    def links_of(self, cycle: Cycle) -> list[int]:
+        """Return a copy of the cycle's links or, if they may lack waits, one link that says so."""
+        return cycle.links[:] if self.sees_waits else [Link.UNSEEN, cycle.lane, cycle.start, 0, 0]
 
     def current(self, call: Call) -> int:
         """Return the lane of the running code. `call` is the enclosing call."""
@@ -112,6 +132,7 @@ class Lanes:
 
     def note(self, kind: Link, subject: object, size: int = 0) -> None:
         """Link the running code to its cycle. Code outside a cycle may feed the open one, so it is linked to that."""
+        self._notes += 1
         call = get_call()
         cycle = call.cycle if call.cycle.is_open else next(iter(self._open.copy()), call.cycle)
         if not cycle.room:
@@ -175,10 +196,10 @@ _WAITS = {
         "asyncio.locks:Event.wait",
         "queue:Queue.join",
         "asyncio.queues:Queue.join",
+        "aiohttp.connector:BaseConnector._wait_for_available_connection",
     ),
     Link.JOINED: (
         "threading:Thread.join",
-        "concurrent.futures._base:Future.result",
         "asyncio.tasks:gather",
         "asyncio.taskgroups:TaskGroup.__aexit__",
     ),

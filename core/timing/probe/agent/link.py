@@ -222,7 +222,7 @@ class Reporter:
         numbers: list[int] = []
         for cycle in cycles:
             intervals, folded = cycle.intervals[:], list(cycle.folded.items())
-            links = cycle.links[:]
+            links = recorder.lanes.links_of(cycle)
             numbers += (cycle.number, cycle.span.index, cycle.start, cycle.end, cycle.switches, cycle.cpu_ns)
             numbers += (cycle.run_queue_ns, cycle.failed, len(intervals) // 3, len(folded))
             numbers += (cycle.lane, len(links) // LINK_FIELDS)

@@ -316,6 +316,7 @@ class Probe:
                     retried_at = now
                     recorder.guarded(self.installer.resolve_waiting if recorder.active else self.connect)
                     recorder.guarded(recorder.limit_open_calls)
+                    recorder.guarded(recorder.limit_waits)
                 is_busy = self.wakes.is_costly
                 if now - sent_at >= (BUSY_SEND_NS // 2 if is_busy and now > self.sampler.fine_until else SEND_NS):
                     sent_at = now

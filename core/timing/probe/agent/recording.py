@@ -9,7 +9,7 @@ from time import thread_time_ns
 from .hooking.atomic import CALL, as_subscript, atomic
 from .hooking.monitoring import MONITOR
 from .hooks import Hook
-from .lanes import LINK_FIELDS, LINKS_MAX, Lanes, Link, current_task
+from .lanes import LINK_FIELDS, LINKS_MAX, WAIT_WRAPPERS, Lanes, Link, current_task
 from .points import Chain, Points
 from .spans import MAY_YIELD, OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, now_ns, set_call
 from .waits import Places
@@ -249,6 +249,17 @@ class Recorder:
             running.difference_update(sorted(running, key=lambda call: call.start)[: -OPEN_CALLS_MAX // 2])
         if has_forgotten:
             self.notice(f"over {OPEN_CALLS_MAX:,} coroutines have not been seen to end; the oldest are no longer timed")
+
+    def limit_waits(self) -> None:
+        """Restore the library functions in which lanes wait, if the program calls them too often."""
+        if not self.lanes.sees_waits or not self.lanes.is_too_costly():
+            return
+        self.lanes.sees_waits = False
+        for name in WAIT_WRAPPERS:
+            if self.spans[name].role is Role.INTERNAL:
+                self.spans[name].state = State.REMOVED
+        self.set_timing(self.timing)
+        self.notice("queues and locks are used too often to follow them, so gains of overlapping stages are bounds")
 
     def _node_below(self, above: Node, span: Span) -> Node | None:
         for call in (get_call(), *_open_calls()):

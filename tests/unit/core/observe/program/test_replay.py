@@ -161,6 +161,15 @@ def test_a_wait_for_something_unseen_makes_the_gain_a_bound():
     assert cycle.halved(100) == "≥80 100 100"
 
 
+def test_a_wait_for_the_network_is_not_taken_for_a_wait_for_a_branch_that_ended_long_before():
+    cycle = Recorded()
+    cycle.link(Link.TASK, 2, 0, OWN * LANE_UNIT)
+    cycle.call("a", 2, 0, 160)
+    cycle.wait(Link.WOKEN, 2, 0, 159.9)
+    cycle.task("b", 3, 0, 100)
+    assert cycle.halved(160) == "≥100 160 160"
+
+
 def test_threads_that_take_turns_at_the_interpreter_add_up():
     cycle = Recorded(is_task=False)
     cycle.thread("a", 2, 0, 80, cpu_ms=40)
@@ -177,7 +186,8 @@ def test_a_stage_whose_gain_a_rate_limiter_would_absorb_has_a_bound():
             cycle = Recorded(is_task=False)
             work_ms = chance.gauss(40, 1)
             wall_ms = chance.gauss(100, 1) if is_limited else work_ms + chance.gauss(60, 1)
-            cycle.call("a", OWN, 0, work_ms, flags=0)
+            cycle.thread("a", 2, 0, work_ms)
+            cycle.thread("b", 3, 0, 10)
             records += cycle.records(wall_ms)
         return span_gains(records, {})["a"].halved
 
