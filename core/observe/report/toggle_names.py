@@ -56,6 +56,8 @@ def setting_name(toggles: Toggles, own: Sequence[OwnSwitch] = ()) -> str:
     """
     by_preset = plain(in_words(toggles, own))
     by_keys = " + ".join(option_name(toggles, key, own) for key in changed_keys(BASELINE, toggles))
+    if toggles.consensus is Consensus.RAFT:  # “All on but consensus Raft” would read as a setting without Raft.
+        return by_keys
     return min(by_keys, by_preset, key=len) if by_keys else by_preset
 
 

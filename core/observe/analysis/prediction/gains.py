@@ -141,16 +141,20 @@ def program_gains(
 
 
 def _is_absorbed(span_ms: NDArray[np.float64], wall_ms: NDArray[np.float64]) -> bool:
-    """Return whether the rest of a cycle tends to take longer when the span is quicker, as behind a rate limiter."""
+    """Return whether the rest of a cycle, or of the next, takes longer after a quick span, as behind a rate limiter."""
     has_run = span_ms > 0.0
-    count = int(has_run.sum())
-    if count < ABSORBING_CYCLES_MIN:
+    own_ms = span_ms[has_run]
+    rest_ms = (wall_ms - span_ms)[has_run]
+    return _are_opposed(own_ms, rest_ms) or _are_opposed(own_ms[:-1], rest_ms[1:])
+
+
+def _are_opposed(first: NDArray[np.float64], second: NDArray[np.float64]) -> bool:
+    """Return whether the ranks of two series have a clearly negative correlation."""
+    series = np.array([first, second])
+    if len(first) < ABSORBING_CYCLES_MIN or not np.ptp(series, axis=1).all():
         return False
-    times_ms = np.array([span_ms[has_run], (wall_ms - span_ms)[has_run]])
-    if not np.ptp(times_ms, axis=1).all():
-        return False
-    correlation = float(np.asarray(np.corrcoef(times_ms.argsort().argsort()))[0, 1])
-    return correlation < min(ABSORBING_CORRELATION, -ABSORBING_DEVIATIONS / sqrt(count))
+    correlation = float(np.asarray(np.corrcoef(series.argsort().argsort()))[0, 1])
+    return correlation < min(ABSORBING_CORRELATION, -ABSORBING_DEVIATIONS / sqrt(len(first)))
 
 
 # The swarm

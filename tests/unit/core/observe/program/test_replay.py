@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from itertools import pairwise
 
 import numpy as np
 import pytest
@@ -192,6 +193,18 @@ def test_a_stage_whose_gain_a_rate_limiter_would_absorb_has_a_bound():
         return span_gains(records, {})["a"].halved
 
     assert (str(gain(is_limited=True)), str(gain(is_limited=False))) == ("≤1.25×", "1.25×")
+
+
+def test_a_rate_limiter_at_the_start_absorbs_the_gain_of_the_cycle_before():
+    chance = random.Random(0)
+    works_ms = [chance.gauss(40, 1) for _ in range(60)]
+    records = []
+    for earlier_ms, work_ms in pairwise(works_ms):
+        cycle = Recorded(is_task=False)
+        wall_ms = 100 - earlier_ms + work_ms
+        cycle.call("a", OWN, wall_ms - work_ms, wall_ms, flags=0)
+        records += cycle.records(wall_ms)
+    assert span_gains(records, {})["a"].halved.is_bound
 
 
 def test_cycles_beyond_the_budget_repeat_the_last_replay_and_one_that_is_too_large_gets_a_bound(monkeypatch):
