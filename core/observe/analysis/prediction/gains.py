@@ -126,10 +126,12 @@ def program_gains(
 ) -> Gains:
     """Return the gains from the sum of the cycles' `savings_ms`. `inclusive_ms` is float64 (some cycles, spans)."""
     gains: Gains = defaultdict(SpanGain)
+    large = [index for index in range(1, len(tree)) if saved_ms[index, 0] > DOUBT_MAX * wall_ms / 2]
+    # Whatever absorbs the gain of one stage may absorb that of any other.
+    is_paced = any(_is_absorbed(inclusive_ms[:, index], inclusive_ms[:, 0]) for index in large)
     for index, span in enumerate(tree.spans):
         most_ms, least_ms = saved_ms[index].reshape(2, -1).tolist()
-        matters = most_ms[0] > DOUBT_MAX * wall_ms / 2
-        if matters and index and _is_absorbed(inclusive_ms[:, index], inclusive_ms[:, 0]):
+        if is_paced:
             least_ms = [0.0, 0.0]
         predictions = (
             Prediction(_ratio(wall_ms, wall_ms - most), is_bound=most - least > DOUBT_MAX * (wall_ms - most))
