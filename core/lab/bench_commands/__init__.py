@@ -11,7 +11,7 @@ from core.lab.bench_commands.published import add_bench_all
 from core.lab.bench_commands.swarms import add_calls_bench, add_latency_bench
 
 DEVELOPERS_SUBJECTS: Final = (
-    *("against", "cycles", "history", "idle", "kernels", "log", "memory"),
+    *("against", "cycles", "gpu", "history", "idle", "kernels", "log", "memory"),
     *("monitor", "orders", "probe", "quic", "timers", "wire"),
 )
 """The subjects in `tests/bench/`, which the wheel does not hold."""

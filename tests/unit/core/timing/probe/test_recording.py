@@ -19,7 +19,7 @@ def test_many_calls_shorten_only_the_bursts_of_a_fast_loop(
     monkeypatch.setattr(recorder.points, "jitter", lambda: 1.0)
     recorder.begun = cycles_per_s
     recorder._plan_rest(now=1_000_000_000, calls=calls)
-    assert (recorder._burst, recorder.rest) == (burst, rest)
+    assert (recorder.clock.burst, recorder.rest) == (burst, rest)
 
 
 @pytest.mark.parametrize(
