@@ -23,6 +23,8 @@ for name in dir(os):
                         "O_PATH", "O_NOATIME", "getrandom", "splice", "copy_file_range", "waitid")):
         delattr(os, name)
 del select.epoll
+if "tempfile" in sys.modules:  # A .pth file, such as that of numba-cuda, has imported it while `O_TMPFILE` existed.
+    sys.modules["tempfile"]._O_TMPFILE_WORKS = False
 if hasattr(os, "process_cpu_count"):  # Python 3.13 defines it like this where `sched_getaffinity` is missing.
     os.process_cpu_count = os.cpu_count
 
