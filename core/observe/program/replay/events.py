@@ -32,7 +32,7 @@ class Event:
     time_ms: float
     subject: int = 0
     size: int = 0
-    """As in a link. For a call, its depth."""
+    """The size of a link, or the depth of a call."""
     span: str = ""
     flags: int = 0
     cause: Event | None = None
@@ -60,7 +60,7 @@ class CycleEvents:
     outside: frozenset[int]
     """The lanes that the cycle did not start, but shares a queue with."""
     coupled: frozenset[int]
-    """Those of `outside` whose queue is bounded, so that cycles cannot outpace them."""
+    """The outside lanes whose queue is bounded, so that cycles cannot outpace them."""
     places: dict[int, int]
     """The size of each pool, lock or semaphore whose every place was taken and freed by one lane."""
 
