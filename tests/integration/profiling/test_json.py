@@ -15,6 +15,7 @@ from tests.support.profiling.command import CYCLE, result_in, write_bot
 pytestmark = pytest.mark.slow
 
 SPAN_FIELDS = {"count", "total_ms", "p50_ms", "p95_ms", "p99_ms", "inclusive_ms", "exclusive_ms", "background_ms"}
+SPAN_FIELDS |= {"if_halved", "if_halved_is_bound", "fill_if_halved"}
 
 
 @pytest.fixture

@@ -80,19 +80,24 @@ def test_a_program_that_ends_at_once_loses_no_cycle(tmp_path: Path, ending: str,
 def test_the_program_and_its_children_see_their_usual_environment(tmp_path: Path) -> None:
     (tmp_path / "site").mkdir()
     write(tmp_path / "site", sitecustomize="print('customised'); OWN = 1")
-    write(tmp_path, token="MINE = True", queue="MINE = True", signal="MINE = True")
-    source = """
-        import os, sys, threading, sitecustomize, token, queue, signal
+    # A .pth file, such as that of numba-cuda, may import one of these modules even without the probe.
+    command = (PYTHON, "-c", "import sys; print(*sys.modules)")
+    preloaded = subprocess.run(command, capture_output=True, check=True, text=True).stdout.split()
+    names = [name for name in ("token", "queue", "signal") if name not in preloaded]
+    assert names
+    write(tmp_path, **dict.fromkeys(names, "MINE = True"))
+    source = f"""
+        import os, sys, threading, sitecustomize, {", ".join(names)}
         def step():
             print(os.environ["PYTHONPATH"], sys.path[1], sitecustomize.OWN, threading.active_count(), sys.gettrace())
-            print(token.MINE, queue.MINE, signal.MINE, flush=True)
+            print(all(sys.modules[name].MINE for name in {names}), flush=True)
             os.system(sys.executable + " -c 1")
         step()
     """
     site = str(tmp_path / "site")
     with started(tmp_path, source, STEP, PYTHONPATH=site) as probed:
         probed.finish()
-    assert probed.stdout == f"customised\n{site} {site} 1 1 None\nTrue True True\ncustomised\n"
+    assert probed.stdout == f"customised\n{site} {site} 1 1 None\nTrue\ncustomised\n"
     assert len(probed.of(Hello)) == 1
 
 

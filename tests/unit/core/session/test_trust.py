@@ -24,7 +24,7 @@ class User:
             self.started += 1
 
         async def show(*_, **__):
-            return False, None
+            return False, None, None
 
         monkeypatch.setattr(core.commands.launch.start, "start_swarm", start)
         monkeypatch.setattr("core.session.store.attendance.Attendance.require", lambda _: None)
