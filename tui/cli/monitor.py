@@ -531,7 +531,8 @@ async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClie
 
 
 async def _leave(app: MonitorApp, client: SwarmClient) -> SwarmSnapshot:
-    """Restore the toggles, print the strategy's problems, and disconnect. Return the last snapshot."""
+    """Restore the toggles, print the strategy's and the GPU's problems, and disconnect. Return the last snapshot."""
+    from core.commands.launch.run import GpuNotices
     from core.model.node_status import strategy_faults, strategy_warnings
 
     console = PlainConsole(stderr=True)
@@ -541,7 +542,7 @@ async def _leave(app: MonitorApp, client: SwarmClient) -> SwarmSnapshot:
     last = client.snapshot()
     for sentence in (*problems, *strategy_faults(last.nodes)):
         print_error(sentence, console)
-    for sentence in strategy_warnings(last.nodes):
+    for sentence in (*strategy_warnings(last.nodes), *GpuNotices().lines(last)):
         console.print(sentence, style="yellow")
     await client.close()
     return last

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import sys
 from dataclasses import asdict, replace
@@ -18,12 +19,13 @@ import tui.cli.monitor
 import tui.cli.serve
 from core.model.records import Severity
 from core.observe.client.place import RemotePlace
+from core.session.process.gpu import CPU_INSTEAD
 from core.session.settings import load_settings
 from core.session.store import GATEWAY_ID, Session, SessionError, create_session
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.sessions.bots import bot_session
 from tests.support.sessions.running import session_that_runs
-from tests.support.tui.fixtures import FakeSession
+from tests.support.tui.fixtures import FakeClient, FakeSession
 from tui.cli.commands import build_parser
 from tui.cli.monitor import left_elsewhere
 
@@ -239,3 +241,13 @@ def test_ctrl_c_during_the_start_stops_the_swarm(shown: Shown, session: Session,
     monkeypatch.setattr(tui.cli.monitor, "_show", Mock(side_effect=KeyboardInterrupt))
     shown.command("attach", "--session", session.directory)
     stop.assert_awaited_once()
+
+
+def test_quitting_repeats_why_the_gpu_is_not_used(capsys: pytest.CaptureFixture[str]) -> None:
+    swarm = FakeSession()
+    reason = CPU_INSTEAD + "there is no card"
+    for node in ("node 0", "node 1"):
+        swarm.event(node, reason, Severity.WARNING)
+    app = Mock(unsettled=False, settle=AsyncMock(return_value=[]))
+    asyncio.run(tui.cli.monitor._leave(app, FakeClient(swarm)))
+    assert capsys.readouterr().err == reason + "\n"
