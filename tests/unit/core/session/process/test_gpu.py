@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from core.commands.doctor.machine import CHECKS, DoctorError
-from core.commands.research import risk
+from core.commands.research import risk, risk_methods
 from core.session.process import gpu
 from core.session.process.gpu import GpuError, gpu_errors
 from core.session.settings import Settings
@@ -43,13 +43,32 @@ def test_the_doctor_fails_without_a_card_only_if_gpu_is_set(no_driver):
         check(Settings(gpu=True))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("draws_min", "reason"), [(1, "no NVIDIA GPU"), (4_000_000, "needs --paths 100000")])
-def test_risk_reports_why_the_cpu_computes(no_driver, monkeypatch, tmp_path, draws_min, reason):
-    monkeypatch.setattr(risk, "GPU_DRAWS_MIN", draws_min)
+def run_risk(file, *, gpu):
+    """Return the printed text and the JSON document of a short backtest."""
     output = io.StringIO()
-    files = {wanted: tmp_path / f"{wanted}.json" for wanted in (True, False)}
-    for wanted, file in files.items():
-        risk.show_risk("us-stocks", 0.99, 2, file, Console(file=output, width=120), paths=500, gpu=wanted)
-    assert output.getvalue().count(reason) == 1
-    assert json.loads(files[True].read_bytes()) == json.loads(files[False].read_bytes())
+    risk.show_risk("us-stocks", 0.99, 2, file, Console(file=output, width=120), paths=500, gpu=gpu)
+    return output.getvalue(), json.loads(file.read_bytes())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("has_card", "reason"), [(False, "no NVIDIA GPU"), (True, "needs --paths 100000")])
+def test_risk_reports_why_the_cpu_computes(no_driver, monkeypatch, tmp_path, has_card, reason):
+    monkeypatch.setattr(risk, "GPU_DRAWS_MIN", 4_000_000)
+    if has_card:
+        monkeypatch.setattr(gpu, "open_gpu", lambda: "a card")
+    text, document = run_risk(tmp_path / "gpu.json", gpu=True)
+    assert text.count("runs on the CPU") == 1
+    assert reason in text
+    assert document["monte_carlo"]["device"] == "cpu"
+    assert document == run_risk(tmp_path / "cpu.json", gpu=False)[1]
+
+
+@pytest.mark.slow
+def test_risk_reports_that_its_figures_are_from_the_gpu(monkeypatch, tmp_path):
+    monkeypatch.setattr(risk, "GPU_DRAWS_MIN", 1)
+    monkeypatch.setattr(gpu, "open_gpu", lambda: "a card")
+    monkeypatch.setattr(risk_methods, "gpu_forecasts", lambda *_, steps, **__: [(0.25, 0.5)] * (steps + 1))
+    text, document = run_risk(tmp_path / "gpu.json", gpu=True)
+    assert "ran on the GPU, a card" in text
+    assert document["monte_carlo"]["device"] == "gpu"
+    assert [row["method"] for row in document["methods"] if row["var"] == 0.25] == [risk_methods.FRESH]
