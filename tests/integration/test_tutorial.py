@@ -26,7 +26,7 @@ MEASURING = {
     "--session first": r"100 cycles in \S+ s: \S+ cycles/s, 2000 decisions, \d+ of \d+ orders filled",
 }
 """The output of the commands in measuring.md, both on the page and when they run."""
-COMPARISON = r"mostly from .*voting \+.*mean cycle time: second is [\d.]+× slower"
+COMPARISON = r"largest changes are .*voting \+.*mean cycle time: second is [\d.]+× slower"
 PAUSE_CYCLES = 20
 """These cycles replace the reader's pause between two keys."""
 PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}

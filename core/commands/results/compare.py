@@ -432,7 +432,7 @@ def where_it_went(found: Regression, tree: SpanTree) -> str:
     moved = sorted(spans, key=lambda change: -abs(change.growth_ms))[:MOST_MOVED]
     said = [f"{plain_name(each.name, tree)} {_signed(each.growth_ms, cycle.before_ms)}" for each in moved]
     whole = f"cycle time {_signed(cycle.growth_ms, cycle.before_ms)}"
-    return f"{whole}, mostly from {listed(said)}" if said else whole
+    return f"{whole}; the largest changes are {listed(said)}" if said else whole
 
 
 def verdict(found: Regression, tree: SpanTree) -> str:

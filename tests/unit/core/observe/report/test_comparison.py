@@ -224,7 +224,7 @@ def test_the_exit_code_tells_a_slowdown(tmp_path, run):
     code, said = run(tmp_path / "kept.json", after.directory, "--json", tmp_path / "out.json")
     assert code == 1
     assert "slower by 5% or more: limit checks" in said
-    assert "ms, mostly from limit checks +" in said
+    assert "ms; the largest changes are limit checks +" in said
     document = json.loads((tmp_path / "out.json").read_text(encoding="utf-8"))
     assert [row["name"] for row in document["spans"] if row["slowdown"]] == [
         "risk_calculations",
