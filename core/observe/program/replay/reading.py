@@ -256,10 +256,12 @@ class _Reader:
 
     def _wait_for_unknown(self, lane: _Lane, time_ms: float) -> None:
         """Let `lane` wait for whatever happened just before it went on, or else for something outside the cycle."""
-        if self._join(lane, lane.children, time_ms):
-            return
         latest = max(self._lanes.values(), key=lambda each: each.time_ms)
-        if latest.time_ms > max(lane.time_ms, time_ms - AT_ONCE_MS):
+        is_prompt = latest.time_ms > max(lane.time_ms, time_ms - AT_ONCE_MS)
+        # A thread may take long to wake. A task does not, so an earlier end of its children was not the cause.
+        if (is_prompt or not lane.is_task) and self._join(lane, lane.children, time_ms):
+            return
+        if is_prompt:
             self._wait(lane, latest.step, until_ms=latest.time_ms)
         elif not self._is_hopeful:
             self._wait(lane, self._flow.add({NO_SPAN: time_ms}), until_ms=time_ms)

@@ -38,8 +38,8 @@ The probe makes these changes to the program:
   cloudpickle fail on the other code).
 - Always: `Thread.start`, `Future.add_done_callback` and the executors' `submit` run through a wrapper, as does the work
   that a cycle gives them; gevent gets a spawn callback (to follow a cycle's work).
-- Always: the standard queues, semaphores, conditions and joins that `lanes` lists run through a wrapper (to see who
-  waits for whom).
+- Always: the standard queues, semaphores, conditions, joins and `create_task` that `lanes` lists run through a wrapper
+  (to see who waits for whom).
 - Not with `--pid`: the job methods of `multiprocessing.Pool`, the start of a process by `subprocess` or
   `multiprocessing`, `os.execv` and `os.execve` run through a wrapper (to time jobs, and to find the bot in a child).
 - Not with `--pid`: `os._exit` runs through a wrapper (to send the last cycles).

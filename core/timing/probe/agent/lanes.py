@@ -13,6 +13,7 @@ from enum import IntEnum
 from functools import partial
 from itertools import count
 
+from .hooking.atomic import CALL, atomic
 from .hooks import COROUTINE
 from .spans import LANE_UNIT, Call, Cycle, get_call, now_ns
 
@@ -27,7 +28,7 @@ LINK_FIELDS = 5
 """A link is its kind, its lane, its time, a subject and a size."""
 LINKS_MAX = 5_000
 """Most links per cycle. A cycle that reaches this number is not replayed."""
-NOTES_PER_S_MAX = 5_000
+CALLS_PER_S_MAX = 4_000
 """A program that waits more often loses several per cent of a core to the wrappers, so they are removed."""
 
 
@@ -87,15 +88,15 @@ class Lanes:
         self._workers = workers
         self.numbers = count(LANE_UNIT, LANE_UNIT)
         self.sees_waits = True
-        self._notes = 0
+        self._calls = 0
         self._counted_from_ns = now_ns()
 
     def is_too_costly(self) -> bool:
         """Return whether the wrappers have lately run too often to keep them."""
         elapsed_s = (now_ns() - self._counted_from_ns) / 1e9
-        is_costly = self._notes > NOTES_PER_S_MAX * max(1.0, elapsed_s)
+        is_costly = self._calls > CALLS_PER_S_MAX * max(1.0, elapsed_s)
         if elapsed_s > 1.0:
-            self._notes = 0
+            self._calls = 0
             self._counted_from_ns = now_ns()
         return is_costly
 
@@ -130,17 +131,27 @@ class Lanes:
         """Make `lane` that of the current context, which belongs to a greenlet of this thread."""
         _LANE.set((thread_id(), lane))
 
-    def note(self, kind: Link, subject: object, size: int = 0) -> None:
-        """Link the running code to its cycle. Code outside a cycle may feed the open one, so it is linked to that."""
-        self._notes += 1
+    def waiter(self) -> int:
+        """Return the lane of code that calls a wrapped function, or 0 if it has none."""
+        self._calls += 1
         call = get_call()
-        cycle = call.cycle if call.cycle.is_open else next(iter(self._open.copy()), call.cycle)
-        if not cycle.room:
-            return
         lane = self.current(call)
-        is_callback = lane != cycle.lane and _running_loop() and current_task() is None
-        if not is_callback:  # A callback only passes on what a task or the network has done.
-            link(cycle, kind, lane, id(subject), size=size)
+        if lane != call.cycle.lane and _running_loop() and current_task() is None:
+            return 0  # A callback only passes on what a task or the network has done.
+        return lane
+
+    @atomic
+    def note(self, kind: Link, lane: int, subject: int, size: int) -> None:
+        """Link the running code to its cycle. Code outside a cycle may feed the open one, so it is linked to that.
+
+        This is atomic, because a signal handler that raised here would lose the item that a queue has just given up.
+        """
+        cycle = CALL[get_call].cycle
+        if not cycle.is_open:
+            for cycle in self._open:  # noqa: B007
+                break
+        if lane and cycle.room and not cycle.links[LINKS_MAX * LINK_FIELDS - 1 :]:
+            cycle.links += (kind, lane, CALL[now_ns], subject, size)
 
 
 def _capacity(queue: Any) -> int:
@@ -154,40 +165,54 @@ def _waiting(kind: Link, wait: Function, lanes: Lanes) -> Function:
     `stacks` knows the wrappers by their names.
     """
 
-    def finish(subject: Any, has_succeeded: bool) -> None:
-        lanes.note(kind if has_succeeded else Link.GAVE_UP, subject, _capacity(subject) if kind is Link.PUT else 0)
+    gave_up = Link.GAVE_UP
+    has_capacity = kind is Link.PUT
+    may_return_false = kind in (Link.GOT, Link.JOINED)
 
     def noting_wait(*args: Any, **kwargs: Any) -> Any:
-        subject = args[0] if args else None
-        has_succeeded = False
-        lanes.note(Link.WAITS, subject)
+        subject = id(args[0]) if args else 0
+        size = _capacity(args[0]) if has_capacity and args else 0
+        end = gave_up
+        lane = lanes.waiter()
+        lanes.note(Link.WAITS, lane, subject, 0)
         try:
             result = wait(*args, **kwargs)
-            has_succeeded = result is not False or kind in (Link.GOT, Link.JOINED)
+            if may_return_false or result is not False:
+                end = kind
             return result
         finally:
-            finish(subject, has_succeeded)
+            lanes.note(end, lane, subject, size)
 
     async def noting_async_wait(*args: Any, **kwargs: Any) -> Any:
-        subject = args[0] if args else None
-        has_succeeded = False
-        lanes.note(Link.WAITS, subject)
+        subject = id(args[0]) if args else 0
+        size = _capacity(args[0]) if has_capacity and args else 0
+        end = gave_up
+        lane = lanes.waiter()
+        lanes.note(Link.WAITS, lane, subject, 0)
         try:
             result = await wait(*args, **kwargs)
-            has_succeeded = True
+            end = kind
             return result
         finally:
-            finish(subject, has_succeeded)
+            lanes.note(end, lane, subject, size)
 
     return noting_async_wait if wait.__code__.co_flags & COROUTINE else noting_wait
 
 
 def _freeing(release: Function, lanes: Lanes) -> Function:
     def freeing(subject: Any, *args: Any, **kwargs: Any) -> Any:
-        lanes.note(Link.FREED, subject)
+        lanes.note(Link.FREED, lanes.waiter(), id(subject), 0)
         return release(subject, *args, **kwargs)
 
     return freeing
+
+
+def _creating(create: Function, lanes: Lanes) -> Function:
+    def creating(*args: Any, **kwargs: Any) -> Any:
+        lanes.waiter()  # The new task inherits its creator's lane, so that must exist.
+        return create(*args, **kwargs)
+
+    return creating
 
 
 _WAITS = {
@@ -216,5 +241,6 @@ _RELEASES = (
 WAIT_WRAPPERS: dict[str, Callable[[Function, Lanes], Function]] = {
     **{name: partial(_waiting, kind) for kind, names in _WAITS.items() for name in names},
     **dict.fromkeys(_RELEASES, _freeing),
+    **dict.fromkeys(("asyncio.tasks:create_task", "asyncio.taskgroups:TaskGroup.create_task"), _creating),
 }
 """The wrappers for the library functions in which one lane waits for another."""

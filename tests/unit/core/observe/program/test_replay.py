@@ -164,10 +164,10 @@ def test_a_wait_for_something_unseen_makes_the_gain_a_bound():
 
 def test_a_wait_for_the_network_is_not_taken_for_a_wait_for_a_branch_that_ended_long_before():
     cycle = Recorded()
-    cycle.link(Link.TASK, 2, 0, OWN * LANE_UNIT)
-    cycle.call("a", 2, 0, 160)
-    cycle.wait(Link.WOKEN, 2, 0, 159.9)
     cycle.task("b", 3, 0, 100)
+    cycle.call("a", OWN, 0, 160)
+    cycle.wait(Link.WOKEN, OWN, 0, 159.9)
+    cycle.wait(Link.JOINED, OWN, 160, 160)
     assert cycle.halved(160) == "≥100 160 160"
 
 
