@@ -154,9 +154,7 @@ screenshots: $(TESTS_READY)
 # Each `prove` test is in one target: hosts and installation take theirs by path, and the others divide the rest by marker.
 HOSTS := tests/integration/hosts
 INSTALLATION := tests/integration/install tests/integration/net/test_aioquic_versions.py
-# This module has no test for these targets, and its skip would fail them from Python 3.13 on. `check-pythons` runs it.
-QUICKFIX := tests/integration/venue/test_fix_quickfix.py
-THE_REST := $(addprefix --ignore=,$(HOSTS) $(INSTALLATION) $(QUICKFIX))
+THE_REST := $(addprefix --ignore=,$(HOSTS) $(INSTALLATION))
 PROVE = $(BIN)/pytest -q --full --durations=10 --timeout=3600 --fail-on-skip --continue-on-collection-errors
 # The libraries that `peers` tests import. They are kept out of the path of all other tests.
 PEERS := .venv/peers

@@ -102,11 +102,10 @@ def check_restart(session: Session, settings: Settings, console: Console) -> Non
 
     Also remind the user of cautious limits that the session's command did not ask for.
     """
-    from core.commands.launch.start import reads_account
     from core.orders.takeover.cautious_limits import KEPT_NOTICE, has_cautious_strategy
     from core.session.store.request import read_request
 
-    if reads_account(settings):
+    if settings.venue_address:
         # Imported late, because it loads the code of the nodes and the gateway.
         from core.orders.takeover.recognition import check_resumed_account
 

@@ -37,7 +37,7 @@ def add_init_command(commands: Commands) -> None:
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import init_swarm
     from core.commands.launch.preflight import check_new_session
-    from core.commands.launch.start import reads_account, take_from_exchange
+    from core.commands.launch.start import take_from_exchange
     from core.exchanges.connectors.live_venue import why_kept_here
     from core.strategy.trial.patience import Patience
 
@@ -51,7 +51,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     for text in readiness.accept():
         say(text)
     settings, traded = take_from_exchange(settings, traded, say)
-    if reads_account(settings):
+    if settings.venue_address:
         from core.orders.takeover.account import warn_of_positions
 
         warn_of_positions(settings, traded, say)

@@ -93,7 +93,7 @@ def _named_swarm(directory: Path, settings: Settings, *, fresh: bool) -> KnownSw
 
 def _find_newest(settings: Settings) -> KnownSwarm | None:
     """Return the bot's newest session. The exchange is asked only if that may have used another API key."""
-    if (newest := newest_of_bot(settings)) is not None or not start.reads_account(settings):
+    if (newest := newest_of_bot(settings)) is not None or not settings.venue_address:
         return newest
     request = request_of(settings)
     alike = next((each for each in _swarms_at_venue(settings) if read_request(each.session) == request), None)
@@ -129,7 +129,7 @@ def start_new_swarm(
     predecessor = None if succession is None else succession.predecessor
     is_fresh = succession is not None and succession.is_fresh
     with contextlib.ExitStack() as locks:
-        if start.reads_account(settings) or predecessor is not None:
+        if settings.venue_address or predecessor is not None:
             # Imported late, because it loads the code of the nodes and the gateway.
             from core.commands.swarm.successor import create_successor
             from core.orders.takeover.account import account_lock
@@ -137,22 +137,20 @@ def start_new_swarm(
 
             if directory is not None:
                 refuse_occupied_folder(directory)
+            earlier = None
             if settings.venue_address:
                 locks.enter_context(account_lock(settings, say))
-                if start.reads_account(settings):
-                    recognise_account(settings, instruments)
+                recognise_account(settings, instruments)
                 refuse_shared_account(settings, instruments.symbols, console)
-            earlier = None
-            if predecessor is not None and not start.reads_account(settings):
+            elif predecessor is not None:
                 locks.enter_context(start_lock(predecessor))
                 earlier = predecessor.session
             session = create_successor(
                 settings, traded, directory, console, readiness=readiness, predecessor=earlier, fresh=is_fresh
             )
         else:
-            refuse_shared_account(settings, instruments.symbols, console)
             session = _create_first(settings, traded, directory, console, readiness=readiness)
-        if settings.strategy and not start.reads_account(settings) and (settings.market or settings.venue_address):
+        if settings.strategy and settings.market and not settings.venue_address:
             say("no stop order rests at this venue, so any stops need a running swarm")
         if succession is not None:
             write_request(session, settings)
@@ -167,22 +165,20 @@ def _create_first(
     *,
     readiness: Readiness,
 ) -> Session:
-    """Create a session that takes nothing over, at the embedded venue or over FIX."""
+    """Create a session that takes nothing over, at the embedded venue."""
     say = partial(console.print, style="dim")
     session = start.new_session(settings, directory, traded=traded, console=console)
     for text in readiness.accept():
         say(text, style="yellow")
         session.add_event(Severity.WARNING, "session", text)
-    if settings.market and not settings.venue_address:
+    if settings.market:
         say(f"a new paper account, with {format_amount(settings.starting_cash)} in cash")
-    if settings.venue_address and settings.existing_holdings == "keep":
-        say("the swarm sells only what it has bought or starts with, and never short (--existing-holdings keep)")
     return session
 
 
 def _swarms_at_venue(settings: Settings) -> list[KnownSwarm]:
     """Return the swarms that have traded at this venue. Only the exchange can tell whether on this account."""
-    account = account_of(settings, os.environ) if start.reads_account(settings) else None
+    account = account_of(settings, os.environ)
     if account is None:
         return []
     return [each for each in known_swarms() if each.account and each.account.venue == account.venue]

@@ -27,7 +27,7 @@ def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None
     parser.add_argument(
         "--all",
         action="store_true",
-        help="also list the internal and research commands, or the settings for consensus, FIX and injected faults",
+        help="also list the internal and research commands, or the settings for consensus and injected faults",
     )
     parser.set_defaults(run=partial(_help, whole, commands))
 

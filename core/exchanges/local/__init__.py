@@ -1,1 +1,1 @@
-"""The embedded exchange: matching engine, modelled liquidity, accounts, and Binance Spot's and FIX interfaces."""
+"""The embedded exchange: matching engine, modelled liquidity, accounts, and Binance Spot's interfaces."""

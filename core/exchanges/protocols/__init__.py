@@ -1,1 +1,1 @@
-"""FIX, WebSocket and request signing, shared by the gateway and the venue."""
+"""The WebSocket connection and the API's path, shared by the gateway and the venue."""

@@ -176,8 +176,6 @@ class VenueLink:
                     await asyncio.sleep(RECONNECT_POLL_S)
         await self._close()
         self.placement.link_lost(reason)
-        # A FIX venue refuses a logon until it has noticed the end of the previous session.
-        await asyncio.sleep(self._settings.backoff_min_ms / 1e3)
 
     def _set_state(self, state: VenueState, reason: str) -> None:
         self.state, self.reason = state, reason

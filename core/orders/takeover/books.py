@@ -13,7 +13,6 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cached_property
-from pathlib import Path
 from typing import Final
 
 import numpy as np
@@ -553,16 +552,11 @@ class FinalBooks:
         assert self._market is not None
         return read_steps(self.session.directory / NAME, self._market)[:, :, 3]
 
-    @property
-    def gateway_folder(self) -> Path:
-        """The folder of the gateway that was active last."""
-        return self.session.directory / gateway_name(self._state.generations.current.gateway)
-
     def restriction(self) -> Restriction:
         """Return the log's trading state, or one that the active gateway had applied ahead of the log."""
         state = self._state
         gateway = state.generations.current.gateway
-        gate = TradingGate(state.trading_signers, gateway, self.gateway_folder / "trading")
+        gate = TradingGate(state.trading_signers, gateway, self.session.directory / gateway_name(gateway) / "trading")
         # A halt without a timestamp always applies. The `reduce` for a lost venue has that of the last `resume`, or 0.
         is_dated = gate.pressed_ns > 0 or gate.state is TradingState.REDUCING
         is_outdated = is_dated and gate.pressed_ns < state.trading_pressed_ns

@@ -181,7 +181,7 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     default_limits: dict[str, float] = {}
     """The inherited limits that no operator has set, as `SwarmState.limits_in_money` gives them."""
     stated_cash: Decimal | None = None
-    """The `starting_cash` that the user has stated on paper or over FIX. The stored setting is what was left."""
+    """The `starting_cash` that the user has stated on paper. The stored setting is what was left."""
     stop_sales: tuple[StopSale, ...] = ()
     """No gateway reports these sales, so the session's recorder sends their notices from here."""
 

@@ -5,14 +5,7 @@ from unittest import mock
 
 import pytest
 
-from core.exchanges.local.journal import TRADER
-from core.exchanges.local.process import Venue
-from core.exchanges.local.recorded import ReplayedPrices
-from core.exchanges.local.settings import VenueSettings
-from core.market.load import load_market
-from core.model.scale import MarketScale
-from core.session.settings import ConfigError, load_settings
-from tests.support.processes.swarm import running_swarm
+from core.session.settings import ConfigError
 from tests.support.virtual.account import virtual_account, write_prices
 from tests.support.waiting import until
 
@@ -57,41 +50,6 @@ def test_holdings_and_deposits_are_not_sold_even_short(tmp_path):
             await account.stop(swarm)
 
     asyncio.run(trade())
-
-
-def test_a_fix_venue_sells_the_swarms_purchases_but_no_holding_or_deposit(tmp_path):
-    data = load_market(load_settings().data)
-    scale = MarketScale.of(data.spec.symbols, data.spec.tick_size, data.spec.lot_size)
-    flipping = strategy(tmp_path, "Targets({market.symbols[0]: (-1) ** market.step}, sizes=0.001)")
-
-    async def trade():
-        venue = Venue(VenueSettings(tmp_path / "venue", tmp_path / "venue.json"), scale, ReplayedPrices(data))
-        await venue.start()
-        held = venue.exchange.accounts[TRADER].base
-        held[0] = 500
-        flags = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{venue.fix_port}", "pace": "1/s"}
-        flags |= {"venue_keys": str(tmp_path / "venue.json"), "reconcile_interval_s": 1, "toggles": "optimised"}
-        try:
-            async with running_swarm(tmp_path, strategy=flipping, **flags) as swarm:
-                await until(lambda: held[0] > 500, what="a purchase")
-                held[1] = 300
-                await swarm.told("the swarm's books stay as they are")
-                await until(lambda: held[0] > 500, what="another purchase")
-                await until(lambda: held[0] <= 500, what="its sale")
-                await swarm.cycles(2)
-                assert held[0] >= 500
-                assert held[1] == 300
-        finally:
-            await venue.stop()
-
-    asyncio.run(trade())
-
-
-def test_margin_at_a_fix_venue_needs_the_choice_to_trade_holdings():
-    flags = {"gateway_protocol": "fix", "venue_address": "tcp://127.0.0.1:9", "account": "margin"}
-    with pytest.raises(ConfigError, match='existing_holdings = "trade"'):
-        load_settings(**flags)
-    assert load_settings(existing_holdings="trade", **flags).account == "margin"
 
 
 @pytest.mark.events_max(50_000, "two sessions run in turn")

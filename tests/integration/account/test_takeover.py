@@ -205,32 +205,6 @@ def test_a_paper_session_begins_with_the_equity_at_which_its_predecessor_ended(t
     asyncio.run(trade())
 
 
-def test_a_session_over_fix_passes_on_its_position_and_its_sequence_numbers(tmp_path: Path) -> None:
-    async def trade() -> None:
-        async with account_with(tmp_path) as account:
-            port = await account.venue.fix.start("127.0.0.1", 0)
-            fix = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{port}", "market": BOTH}
-            first = await account.start(starting_cash=100_000, **fix)
-            await account.trade_bars(first)
-            coins = await account.balance("AAA")
-            assert coins > KEPT + 90
-            await account.stop(first)
-            second = await account.start(starting_cash=100_000, **fix)
-            assert not [text for text in second.events() if "venue is down" in text], "the first Logon has failed"
-            await account.trade_bars(second)
-            assert await account.balance("AAA") == coins
-            assert held(second) == about(coins - KEPT)
-
-            with mock.patch.object(OrderDesk, "execute"):
-                await second.client.close_positions((0,), "a test")
-                await until(lambda: second.snapshot().results.orders_open, what="an order")
-                await account.crash(second)
-            with pytest.raises(SessionError, match="may have an open order"):
-                await account.create(starting_cash=100_000, **fix)
-
-    asyncio.run(trade())
-
-
 def test_unchanged_weights_keep_drifting_in_a_new_session(tmp_path: Path) -> None:
     file = tmp_path / "tenth.py"
     file.write_text(

@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 
-from core.exchanges.connectors.connector import CANNOT_REST, stop_terms_at, would_trigger
+from core.exchanges.connectors.connector import would_trigger
 from core.exchanges.connectors.settings import GatewaySettings
 from core.exchanges.local.journal import TRADER
 from core.model.records import OrderState as S
@@ -76,16 +76,5 @@ def test_a_stop_rests_until_it_is_cancelled_or_a_step_fills_it(tmp_path, protoco
             assert (filled.client_order_id, filled.state) == ("ts-purchase", S.FILLED)
             assert sum(trade.quantity_lots for trade in filled.trades) == 3
             assert not handler.lost.called
-
-    asyncio.run(work())
-
-
-def test_fix_refuses_a_stop_unsent(tmp_path):
-    async def work():
-        async with connected(tmp_path, "fix") as (venue, connector, _):
-            assert stop_terms_at(connector, 0, -1) is None
-            assert await place(connector, stop("ts-sale", -1, 9_500)) == CANNOT_REST
-            assert not await connector.open_orders()
-            assert venue.exchange.orders_of(TRADER) == []
 
     asyncio.run(work())

@@ -11,15 +11,14 @@ import pytest
 
 from core.model.orders import TRANSFER, initialise
 from core.model.records import OrderState as S
-from core.model.records import VenueState
 from tests.support.gateway.acceptance import both, run, state_of
 from tests.support.gateway.sending import send
-from tests.support.venue.session import Trader, authority, request, running_gateway
+from tests.support.venue.session import Trader, authority, request
 from tests.support.waiting import until
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("protocol", ["binance", "fix", "ccxt"])
+@pytest.mark.parametrize("protocol", ["binance", "ccxt"])
 def test_a_successor_books_the_fills_of_sent_orders_and_expires_the_others(tmp_path: Path, protocol: str) -> None:
     if protocol == "ccxt":
         pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
@@ -49,24 +48,6 @@ def test_a_successor_books_the_fills_of_sent_orders_and_expires_the_others(tmp_p
                 assert outcome.state is S.FILLED
             finally:
                 await second.gateway.stop()
-
-    run(work())
-
-
-@pytest.mark.slow
-def test_a_fix_gateway_logs_on_again_after_another_one_has_used_the_session(tmp_path: Path) -> None:
-    async def work() -> None:
-        # With latency, the venue hangs up before its Logout can give the reason.
-        async with both(tmp_path, "fix", {"latency_ms": 5}) as (_, first):
-            await first.gateway._link.stop()
-            shutil.copytree(tmp_path / "keys", tmp_path / "other" / "keys")
-            async with running_gateway(tmp_path / "other", first.port, "fix") as other:
-                await send(other.gateway, [request(step) for step in range(1, 4)], authority()).answered()
-            first.connector.distrust_numbers()
-            first.states.clear()
-            await first.gateway.start(wait=False)
-            await until(lambda: VenueState.CONNECTED in first.states)
-            assert first.states.count(VenueState.DOWN) == 1, "the second Logon resets the numbers"
 
     run(work())
 

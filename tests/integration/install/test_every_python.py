@@ -20,10 +20,6 @@ pytestmark = [pytest.mark.pythons, pytest.mark.swarm, pytest.mark.timeout(900)]
 
 VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 CCXT_TESTS = "tests/integration/gateway/test_ccxt_conformance.py"
-QUICKFIX_TESTS = (
-    "tests/integration/venue/test_fix_quickfix.py",
-    "tests/integration/gateway/test_fix.py::test_against_a_quickfix_acceptor",
-)
 
 
 @pytest.fixture(scope="module")
@@ -58,14 +54,6 @@ def test_every_monitor_works_in_a_terminal(version, installed, tmp_path):
         run([python.with_name("tradetui"), "doctor", "--warm"], cwd=tmp_path, env=os.environ | {"PYTHONPATH": ""})
     else:
         use_main_monitors(python.with_name("tradetui"), tmp_path)
-
-
-def test_the_quickfix_tests_pass_on_the_oldest_python(installed):
-    """QuickFIX has no wheel for Python 3.13, so the main suite skips these tests there."""
-    python = installed(VERSIONS[0])
-    uv("pip", "install", "--python", python, "--no-deps", "--requirements", REPOSITORY / "requirements-tests.lock")
-    tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--fail-on-skip", *QUICKFIX_TESTS]
-    run(tests, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": ""})
 
 
 @pytest.mark.full  # A new release of ccxt can make it fail without any commit.

@@ -17,10 +17,8 @@ from aiohttp.test_utils import RawTestServer
 from core.exchanges.connectors.ccxt.connector import CcxtConnector
 from core.exchanges.connectors.ccxt.exchange import CcxtRequests, CcxtVenue, ccxt_pro, new_exchange, watch_wire
 from core.exchanges.connectors.ccxt.messages import CcxtMessages
-from core.exchanges.connectors.connector import Answer, ConnectorError, NoAnswer, Refusal
-from core.exchanges.connectors.fix import pending as fix_pending
+from core.exchanges.connectors.connector import Answer, NoAnswer, Refusal
 from core.exchanges.connectors.settings import GatewaySettings
-from core.exchanges.protocols.fix.message import FixMessage
 from core.market.live.binance import BinanceMarket
 from core.market.live.source import SourceError
 from core.model.market.spec import Instruments
@@ -202,14 +200,3 @@ def test_a_packed_stream_message_through_ccxt_is_read() -> None:
 def test_a_stream_message_beyond_a_limit_ends_the_ccxt_stream(message: Callable[[], str | bytes], cause: str) -> None:
     with pytest.raises(pytest.importorskip("ccxt").NetworkError, match=cause):
         asyncio.run(with_ccxt(streams(message()), watch))
-
-
-def test_an_endless_fix_response_fails_its_request() -> None:
-    async def hear() -> None:
-        question, message = fix_pending.Question(lambda message: False, 1), FixMessage(((58, bytes(1 << 20)),))
-        for _ in range(65):
-            question.hear(message)
-        question.future.result()
-
-    with pytest.raises(ConnectorError, match="exceeds 64 MiB"):
-        asyncio.run(hear())

@@ -99,7 +99,7 @@ def test_tls_reaches_the_exchange_through_a_tls_proxy(tmp_path: Path, monkeypatc
                 await read_market(there, f"https://127.0.0.1:{there.port}")
             connected = asyncio.Event()
             protocol = type("Client", (asyncio.Protocol,), {"connection_made": lambda *_: connected.set()})
-            dialer = Dialer(lambda: (OTHER_HOST, there.port), 30_000, True, "wss")
+            dialer = Dialer(lambda: (OTHER_HOST, there.port), 30_000, True)
             with pytest.raises(OSError, match="certificate verify failed"):
                 await dialer.open(lambda host, port: protocol(), connected.wait, lambda: asyncio.sleep(0))
 

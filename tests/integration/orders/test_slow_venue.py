@@ -197,12 +197,11 @@ def test_lateness_adds_up_while_the_pace_cannot_be_kept(tmp_path):
     assert pace.late_last_ms == pytest.approx(elapsed_ms - 500, abs=5)
 
 
-@pytest.mark.parametrize("protocol", ["binance", "fix"])
 @pytest.mark.full  # CI trades with shorter latencies.
-def test_the_gateway_connects_and_trades_with_the_longest_injected_latency(tmp_path, protocol):
+def test_the_gateway_connects_and_trades_with_the_longest_injected_latency(tmp_path):
     market = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path)}
     market |= sized({"election_timeout_ms": 1_500}, full={})  # Heartbeats are most of the work during this wait.
-    swarm = trade(tmp_path, 1, toggles="optimised", gateway_protocol=protocol, venue_latency_ms=10_000, **market)
+    swarm = trade(tmp_path, 1, toggles="optimised", venue_latency_ms=10_000, **market)
     # The other orders expire while they wait for the first responses.
     assert swarm.snapshot().orders_filled_total == swarm.session.settings().orders_in_flight
 

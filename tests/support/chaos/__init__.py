@@ -26,6 +26,6 @@ clock. A link that only loses some packets counts as working.
 The limit of 30 s allows for one order in doubt, which blocks its instrument for about 24 s. If another fault also loses
 that instrument's next order, the seed fails although the swarm acted correctly.
 
-Only one disk is lost or damaged at a time, because the swarm cannot recover from two. Power cuts, FIX, ccxt, live
+Only one disk is lost or damaged at a time, because the swarm cannot recover from two. Power cuts, ccxt, live
 prices and recorders are not covered.
 """

@@ -71,7 +71,7 @@ class BinanceClient:
         An OSError or RuntimeError from them means that the venue is not available yet. `has_limits` is True for an
         outside venue, which has rate limits.
         """
-        self._dialer = Dialer(endpoint, settings.connect_timeout_ms, tls, "wss" if tls else "ws")
+        self._dialer = Dialer(endpoint, settings.connect_timeout_ms, tls)
         self._endpoint = endpoint
         self._path = path
         self._read_credentials = credentials

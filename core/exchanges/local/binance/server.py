@@ -139,7 +139,7 @@ class VenueServer:
         return {owner for owner in found if owner is not None}
 
     def add_listener(self, listener: Callable[[list[Happened]], None]) -> None:
-        """Register a callback that receives events once they are journalled, such as the FIX server's."""
+        """Register a callback that receives events once they are journalled."""
         self._listeners.append(listener)
 
     def publish(self) -> None:

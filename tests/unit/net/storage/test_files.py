@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from core.exchanges.protocols.fix.store import MessageStore
 from core.orders.gateway.journal import OrderJournal
 from net.storage.files import PRIVATE, create_secret, replace_file, sync_file, take_lock, try_lock_file
 
@@ -46,9 +45,9 @@ def test_a_failed_full_sync_is_not_hidden(monkeypatch: pytest.MonkeyPatch) -> No
         sync_file(0)
 
 
-def test_the_order_journal_and_the_fix_store_ask_sqlite_for_a_full_sync(tmp_path: Path) -> None:
-    with closing(OrderJournal(tmp_path)) as journal, closing(MessageStore(tmp_path / "fix")) as store:
-        assert [each._db.execute("PRAGMA fullfsync").fetchone() for each in (journal, store)] == [(1,), (1,)]
+def test_the_order_journal_asks_sqlite_for_a_full_sync(tmp_path: Path) -> None:
+    with closing(OrderJournal(tmp_path)) as journal:
+        assert journal._db.execute("PRAGMA fullfsync").fetchone() == (1,)
 
 
 def test_a_lock_file_has_one_holder_at_a_time(tmp_path: Path) -> None:

@@ -20,8 +20,6 @@ from net.transport.proxy import ProxyError, proxy_for
         ("wss://a.example", "WSS_PROXY https_proxy", "WSS_PROXY"),
         ("ws://a.example", "https_proxy http_proxy", "http_proxy"),
         ("wss://a.example", "ALL_PROXY", "ALL_PROXY"),
-        ("tcp://a.example:9000", "http_proxy https_proxy", None),
-        ("tcp://a.example:9000", "all_proxy", "all_proxy"),
     ],
 )
 def test_the_most_specific_variable_is_used(url: str, names: str, chosen: str | None) -> None:

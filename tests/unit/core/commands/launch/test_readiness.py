@@ -17,7 +17,6 @@ DEMO = "https://demo-api.binance.com,wss://demo-stream.binance.com"
     [
         ("binance", TESTNET_VENUE, TESTNET),
         ("binance", "wss://demo-ws-api.binance.com/ws-api/v3", DEMO),
-        ("fix", "tls://fix-oe.testnet.binance.vision:9000", TESTNET),
         ("ccxt", "binance:sandbox", TESTNET),
         ("binance", "wss://ws-api.binance.com/ws-api/v3", ""),
         ("ccxt", "binance", ""),

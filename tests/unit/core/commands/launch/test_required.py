@@ -35,7 +35,6 @@ def lines_to_add(**values) -> dict[str, object]:
         (REMOTE | WORDS, ""),
         (REMOTE | WORDS | {"capital": 0}, ""),
         (REMOTE | WORDS | {"strategy": "", "on_alert": ""}, "strategy step on_alert"),
-        ({"gateway_protocol": "fix", "venue_address": "tls://venue.invalid:9"}, "strategy starting_cash on_alert"),
     ],
 )
 def test_one_refusal_names_all_lines_to_add(values, missing):

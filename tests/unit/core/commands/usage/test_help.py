@@ -46,11 +46,11 @@ def test_the_emergency_commands_form_one_group_and_internal_ones_wait_for_a_requ
     assert "`tradetui help commands --all`" in out
 
 
-def test_the_settings_for_faults_fix_and_tuning_wait_for_a_request(tradetui):
+def test_the_settings_for_faults_and_tuning_wait_for_a_request(tradetui):
     out = tradetui("help", "settings")[1]
     listed = set(re.findall(r"^  ([\w-]+)", out, re.M))
     assert "--starting-cash" in listed
-    assert not {"--link", "fix_sender", "election_timeout_ms"} & listed
+    assert not {"--link", "election_timeout_ms"} & listed
     assert "`tradetui help settings --all`" in out
 
 

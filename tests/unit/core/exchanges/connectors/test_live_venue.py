@@ -54,8 +54,6 @@ def settings(address: str, protocol: str = "binance", **more: str) -> Settings:
         ("binance", "wss://10.0.0.1:9000", True),
         ("binance", "ws://localhost.example:9000", True),
         ("binance", "ws://127.0.0.1.example:9000", True),
-        ("fix", "tcp://127.0.0.1:9000", False),
-        ("fix", "tls://fix.example:9000", True),
         ("ccxt", "", False),
         ("ccxt", "kraken", True),
         ("ccxt", "binance:sandbox", True),
@@ -73,9 +71,6 @@ def test_what_is_beyond_this_machine(protocol: str, address: str, leaves: bool) 
         ("binance", "ws://:1"),
         ("binance", "ws://x:port"),
         ("binance", "x:1"),
-        ("fix", "ws://x:1"),
-        ("fix", "tcp://x"),
-        ("fix", "tcp://x:1/path"),
         ("ccxt", "wss://x"),
         ("ccxt", "kraken:live"),
     ],
@@ -92,12 +87,9 @@ def test_a_real_exchange_by_ccxt_gets_no_recorded_prices() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("protocol", "address"), [("binance", "wss://exchange.example"), ("fix", "tls://fix.example:1")]
-)
-def test_orders_priced_from_a_recording_stay_here(tmp_path: Path, protocol: str, address: str) -> None:
+def test_orders_priced_from_a_recording_stay_here(tmp_path: Path) -> None:
     """Whatever a person confirms, and whoever starts the gateway."""
-    far = settings(address, protocol)
+    far = settings("wss://exchange.example", "binance")
     with pytest.raises(ConfigError, match=r"^orders priced from recorded data do not leave this machine, except to an"):
         confirm_live(far, live=True, ask=never)
     session = create_session(far, tmp_path / "session")
@@ -114,7 +106,6 @@ BINANCE_US = "wss://ws-api.binance.us/ws-api/v3"
     ("market", "market_address", "protocol", "venue", "goes"),
     [
         ("binance:BTCUSDT", "", "binance", "wss://ws-api.binance.com/ws-api/v3", True),
-        ("binance:BTCUSDT", "", "fix", "tls://fix-oe.binance.com:9000", True),
         ("binance:BTCUSDT", "", "ccxt", "binance", True),
         ("kraken:BTC/USD", "", "ccxt", "kraken", True),
         ("binance:BTCUSDT", "", "ccxt", "okx:sandbox", True),

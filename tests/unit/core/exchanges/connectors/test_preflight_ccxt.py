@@ -134,5 +134,3 @@ def test_what_cannot_be_asked_is_refused_with_the_reason(
         take_from_exchange(given, check_data(given), print)
     with pytest.raises(ConfigError, match="must name an exchange"):
         look_at(settings_at(tmp_path, venue_address=""), [])
-    with pytest.raises(ConfigError, match="a FIX venue cannot be checked"):
-        look_at(settings_at(tmp_path, gateway_protocol="fix", venue_address="tcp://127.0.0.1:9"), [])

@@ -52,7 +52,7 @@ def test_starting_holdings_can_be_sold_and_pnl_and_verify_count_them(tmp_path: P
 def test_a_restarted_venue_leaves_ports_that_were_taken_meanwhile(tmp_path: Path) -> None:
     session = create_session(load_settings(), tmp_path / "session")
     session.folder("venue")
-    files = (session.venue_port_file, session.venue_rest_port_file, session.venue_fix_port_file)
+    files = (session.venue_port_file, session.venue_rest_port_file)
 
     async def restart() -> None:
         stopping = asyncio.Event()

@@ -9,7 +9,6 @@ import pytest
 
 from core.exchanges.connectors.factory import make_connector
 from core.exchanges.connectors.settings import GatewaySettings
-from core.exchanges.protocols.fix.message import FixMessage, body_of
 from core.market.choices import Wanted
 from core.market.live.live_market import LiveMarket, parse_market
 from core.market.load import load_market
@@ -70,11 +69,6 @@ def test_orders_to_a_binance_venue(tmp_path: Path) -> None:
     scale, settings = MarketScale.of(["btc/usdt"], 0.01, 1), load_settings(venue_address="ws://127.0.0.1:1")
     connector = make_connector(Session(tmp_path), settings, scale, GatewaySettings(tmp_path))
     assert connector._scale.index == {"BTCUSDT": 0}
-
-
-def test_fix_fields_come_back_as_they_were_sent() -> None:
-    message = FixMessage(((55, "小猫USDT".encode()), (58, "é".encode("latin-1"))))
-    assert (message.get(55), body_of(message)) == ("小猫USDT", [(55, "小猫USDT"), (58, r"\xe9")])
 
 
 def recording_of(folder: Path, names: list[str]) -> Path:

@@ -92,9 +92,7 @@ def test_a_session_with_another_key_is_named(settings, tmp_path):
     assert not collect(settings, "BBBUSDT").warnings
 
 
-@pytest.mark.parametrize("changes", [{}, {"gateway_protocol": "fix", "venue_address": "tcp://127.0.0.1:9"}])
-def test_a_session_that_takes_nothing_over_says_so(settings, tmp_path, changes):
-    settings = settings.model_copy(update=changes)
+def test_a_session_that_takes_nothing_over_says_so(settings, tmp_path):
     first = earlier(settings, tmp_path / "a")
     second = new_session(settings, tmp_path / "b", first.instruments(), Console(quiet=True))
     assert f"nothing is taken over from session {first.directory}" in second.read_events()[0][-1].text

@@ -15,7 +15,6 @@ from tests.support.sessions.bots import bot_session
 
 PAPER = {"market": "binance:AAAUSDT,BBBUSDT", "market_address": "http://127.0.0.1:9", "strategy": "mine.py"}
 EXCHANGE = PAPER | {"venue_address": "ws://127.0.0.1:9"}
-FIX = PAPER | {"venue_address": "tcp://127.0.0.1:9", "gateway_protocol": "fix"}
 
 
 @pytest.fixture(autouse=True)
@@ -54,18 +53,16 @@ def test_an_experiment_on_paper_does_not_displace_the_bot() -> None:
     assert found(PAPER, step="1h") == session
 
 
-@pytest.mark.parametrize("flags", [EXCHANGE, FIX], ids=["binance", "fix"])
-def test_at_a_venue_the_newest_session_counts_whatever_its_strategy(flags: dict[str, object]) -> None:
-    bot_session("older", **flags)
-    newer = bot_session("newer", **flags | {"strategy": "other.py"})
-    assert found(flags) == newer
+def test_at_a_venue_the_newest_session_counts_whatever_its_strategy() -> None:
+    bot_session("older", **EXCHANGE)
+    newer = bot_session("newer", **EXCHANGE | {"strategy": "other.py"})
+    assert found(EXCHANGE) == newer
 
 
-def test_an_unknown_key_finds_no_bot_except_through_fix(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unknown_key_finds_no_bot(monkeypatch: pytest.MonkeyPatch) -> None:
     bot_session("binance", **EXCHANGE)
-    fix = bot_session("fix", **FIX)
     monkeypatch.setenv(KEY_VARIABLE, "second")
-    assert (found(EXCHANGE), found(FIX)) == (None, fix)
+    assert found(EXCHANGE) is None
 
 
 def test_settings_and_strategy_files_count_as_changes_but_the_number_of_cycles_does_not() -> None:

@@ -42,7 +42,7 @@ def open_umask():
         ("toggles", '["b", "m=raft"]', "b,m=raft"),
         ("pace", "20", "20/s"),
         ("link", '["0-1:delay=4ms", "1-2:loss=1%"]', "0-1:delay=4ms;1-2:loss=1%"),
-        ("fix_sender", "1234", "1234"),
+        ("headlines", "1234", "1234"),
         ("on_alert", '["notify", "two words"]', "notify 'two words'"),
     ],
 )

@@ -52,3 +52,12 @@ def test_a_session_that_a_later_release_has_upgraded_is_refused(tmp_path):
     path.write_text(f"rules = {NEWEST_RULES + 1}\nfirst_rules = 7\n")
     with pytest.raises(ConfigError, match="needs a newer release"):
         read_settings(path, to_run=False)
+
+
+@pytest.mark.parametrize("address", ["", "tcp://127.0.0.1:9"])
+def test_a_new_session_refuses_fix_and_names_the_remedy(address, tmp_path):
+    settings = load_settings(gateway_protocol="fix", venue_address=address, fix_sender="DESK-7")
+    with pytest.raises(ConfigError, match=r"FIX has been removed.*remove gateway_protocol and venue_address"):
+        check_required(settings)
+    session = create_session(load_settings(fix_sender="DESK-7"), tmp_path / "session")
+    assert session.settings(to_run=True).gateway_protocol == "binance"

@@ -48,18 +48,11 @@ class NoBalances(FakeConnector):
         return None
 
 
-class Numbered(NoBalances):
-    is_distrusted = False
-
-    def distrust_numbers(self) -> None:
-        self.is_distrusted = True
-
-
 class Appointed:
     """A newly appointed generation in `folder`."""
 
     def __init__(self, log: Log, folder: Path, mode: Mode = Mode.BFT) -> None:
-        self.log, self.connector, self.wire = log, Numbered(), FakeWire()
+        self.log, self.connector, self.wire = log, NoBalances(), FakeWire()
         self.events: list[str] = []
         settings = GatewaySettings(folder, synchronous="NORMAL")
         self.guard = make_guard(mode)
@@ -135,11 +128,8 @@ def test_estimated_commissions_cause_one_warning(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tells_trades", [True, False])
 @pytest.mark.parametrize("journal", ["kept", "lost", "restored", "damaged"])
-def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
-    tmp_path: Path, journal: str, tells_trades: bool
-) -> None:
+def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(tmp_path: Path, journal: str) -> None:
     async def work() -> None:
         log, folder = Log(), tmp_path / "gateway"
         first = Appointed(log, folder)
@@ -160,8 +150,7 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
         if journal == "restored":
             shutil.copytree(tmp_path / "backup", folder)
         second = Appointed(log, folder)
-        trades, value = (TRADES, None) if tells_trades else ((), 10 * PRICE_TICKS)
-        second.connector.at_venue[name] = VenueUpdate(name, 1, 0, OrderState.FILLED, 10, trades, "", NOW_NS, value)
+        second.connector.at_venue[name] = VenueUpdate(name, 1, 0, OrderState.FILLED, 10, TRADES, "", NOW_NS)
         await second.active.gateway.start()
         second.execute(name)
         refusal = second.wire.sent[-1][1]
@@ -170,7 +159,6 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
 
         assert (refusal.kind, second.connector.placed) == (OrderKind.REFUSED, [])
         assert "only gateway generation 1 may send" in unpack(refusal.body)["reason"]
-        assert second.connector.is_distrusted == (journal != "kept")
         state = log.state
         assert (state.portfolio.positions.tolist(), state.results.turnover) == ([10, 0], 10 * PRICE_TICKS)
         assert (dict(state.open_decisions), state.generations.in_doubt, state.generations.counted) == ({}, {}, {})

@@ -1,1 +1,0 @@
-"""The connector for FIX 4.4."""

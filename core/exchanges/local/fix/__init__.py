@@ -1,1 +1,0 @@
-"""The embedded exchange's FIX 4.4 interface."""

@@ -1,1 +1,0 @@
-"""FIX 4.4: messages, sessions, their stores and their connections."""
