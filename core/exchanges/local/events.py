@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import astuple
 from enum import StrEnum
 from operator import attrgetter
 from typing import Any, Final
@@ -144,13 +143,6 @@ _CODE: Final = {kind: code for code, kind in enumerate(_KINDS)}
 _FIELDS: Final[dict[type[Any], Callable[[Any], tuple[Any, ...]]]] = {
     kind: attrgetter(*kind.__slots__) for kind in _KINDS
 }
-_STOP_FIELDS: Final = _FIELDS[OrderAccepted]
-_ORDER_FIELDS: Final = attrgetter(*OrderAccepted.__slots__[: OrderAccepted.__slots__.index("trigger_ticks")])
-_RANGE_FIELDS: Final = _FIELDS[OrderEnded]
-# Omit a last field that has its default, so that earlier releases can read the event.
-_FIELDS[OrderEnded] = lambda event: _RANGE_FIELDS(event)[: 6 if event.has_left_range else 5]
-_FIELDS[OrderAccepted] = lambda event: _STOP_FIELDS(event) if event.trigger_ticks else _ORDER_FIELDS(event)
-_FIELDS[AccountOpened] = lambda event: astuple(event)[: 5 if event.base_lots else 4]
 
 
 def pack_events(events: Sequence[VenueEvent]) -> bytes:

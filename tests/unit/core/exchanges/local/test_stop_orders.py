@@ -18,7 +18,7 @@ import pytest
 from core.commands.backtest.broker import Broker, Order
 from core.exchanges.local.account import VenueOrder
 from core.exchanges.local.archive import pack_order, unpack_order
-from core.exchanges.local.events import OrderAccepted, StepAdvanced, Traded, pack_events, unpack_events
+from core.exchanges.local.events import OrderAccepted, StepAdvanced, Traded, unpack_events
 from core.exchanges.local.journal import TRADER, read_events
 from core.exchanges.local.order_book import BUY, SELL, NewOrder
 from core.exchanges.local.process import Venue, _paper
@@ -376,6 +376,5 @@ def test_the_rows_of_earlier_releases_are_ordinary_orders() -> None:
     fields = (3, 12, 1, "tt-a", 1, 0, 1, 101, 5, "IOC", 0)
     stored = msgpack.packb([(2, *fields)])
     assert unpack_events(stored) == [OrderAccepted(*fields, trigger_ticks=0)]
-    assert pack_events([OrderAccepted(*fields)]) == stored
     archived = (1, "tt-a", 1, 0, 1, 101, 5, "GTC", 0, 12, 12, "NEW", 0, 0, 0, (), "")
     assert pack_order(unpack_order(archived)) == (*archived, 0, 0, False, False)
