@@ -312,12 +312,7 @@ def _existing_swarm(
     """Prepare to attach to the session `running` or, if that is None, to the one named on the command line. A stopped
     local swarm is restarted. Return the session and the options for opening the monitor."""
     from core.commands.launch import early_supervisor
-    from core.commands.launch.start import check_data, start_swarm
-    from core.commands.other_swarms import check_restart
     from core.commands.trust import confirm_trust
-    from core.exchanges.connectors.live_venue import confirm_live
-    from core.session.store.edits import changed_strategy_notice
-    from core.session.store.takeover import must_own_positions
     from tui.keys import own_keys
 
     early_supervisor.discard()
@@ -327,17 +322,13 @@ def _existing_swarm(
         session.must_run()
     keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
     must_start = session.running() is None and not session.is_remote()
-    if session.running() is None:
-        confirm_trust(session, getattr(arguments, "trust", False), console)
+    trust = getattr(arguments, "trust", False)
     if must_start:
-        must_own_positions(session)
-        settings = session.settings(to_run=True)
-        check_data(settings, session.instruments())
-        confirm_live(settings, arguments.live)
-        check_restart(session, settings, console)
-        start_swarm(settings, owned=False, session=session, live=arguments.live)
-        if changed := changed_strategy_notice(session):
-            console.print(changed, style="yellow")
+        from core.commands.restart import restart
+
+        restart(session, console, live=arguments.live, trust=trust)
+    elif session.running() is None:  # Its settings name the addresses to which the monitor connects.
+        confirm_trust(session, trust, console)
     console.print(f"attaching to {session.directory.name}", style="dim")
     if notice := _unused_settings(arguments, session):
         console.print(notice, style="yellow")

@@ -13,7 +13,7 @@ from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.model.text.masking import mask_url
 from core.session.process.consoles import remarks
-from core.session.settings import ConfigError, Settings
+from core.session.settings import ConfigError
 
 if TYPE_CHECKING:
     from core.session.store import Session
@@ -41,7 +41,7 @@ def add_permit_flag(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def take_permit(session: Session, settings: Settings, source: str | None) -> None:
+def take_permit(session: Session, source: str | None) -> None:
     """Store the signed live-trading permission from `--permit`, if any. Raises SessionError, ConfigError or OSError."""
     from core.exchanges.connectors.live_permit import PERMIT_BYTES_MAX, store_permit
 
@@ -52,7 +52,7 @@ def take_permit(session: Session, settings: Settings, source: str | None) -> Non
     else:
         with Path(source).open("rb") as file:
             data = file.read(PERMIT_BYTES_MAX)
-    store_permit(session, settings, data.decode("utf-8-sig", errors="replace"))
+    store_permit(session, session.settings(), data.decode("utf-8-sig", errors="replace"))
 
 
 def _permit(arguments: argparse.Namespace, console: Console) -> int:

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command
-from core.commands.hosts.permit import add_permit_flag
-from core.commands.hosts.start import prepare
+from core.commands.hosts.permit import add_permit_flag, take_permit
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.session.process.consoles import remarks
 from core.session.settings import ConfigError
@@ -47,6 +46,7 @@ def add_service_command(commands: Commands) -> None:
 
 def _service(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.launch.units import unit_name, unit_text
+    from core.commands.restart import check_runnable
     from core.session.hosts.health import health_address
     from net.transport.loopback import host_port
 
@@ -61,7 +61,8 @@ def _service(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.start and session.running() is not None:
         raise ConfigError(f"the session already runs under tradetui's own supervisor; run `tradetui stop {place}`")
     host, port = health_address(arguments.health) if arguments.health else ("", 0)
-    _, processes = prepare(session, arguments)
+    take_permit(session, arguments.permit)
+    _, processes = check_runnable(session, live=False)
     members = [name for name in processes if name != "venue"]
     if host and not 0 < port <= 65_536 - len(members):
         raise ConfigError(f"--health {arguments.health}: the port must be from 1 to {65_536 - len(members)}")

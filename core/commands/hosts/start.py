@@ -41,66 +41,26 @@ def add_start_command(commands: Commands) -> None:
     start.set_defaults(run=_start)
 
 
-def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, tuple[str, ...]]:
-    """Check that the session may run unattended, and return its settings and this host's processes."""
-    from core.commands.launch.host import host_processes
-    from core.exchanges.connectors.live_venue import confirm_live
-    from core.session.store.takeover import must_own_positions
-
-    must_own_positions(session)
-    settings = session.settings(to_run=True)
-    processes = host_processes(session, settings)
-    if not processes:
-        raise SessionError(
-            f"there is nothing to run: {session.directory} has no key of a current node, gateway or recorder; "
-            "`tradetui join --role ROLE` creates one"
-        )
-    take_permit(session, settings, arguments.permit)
-    if any(name.startswith("gateway") for name in processes):
-        confirm_live(settings, getattr(arguments, "live", False), session=session)
-    return settings, processes
-
-
-def _account_notices(settings: Settings) -> list[str]:
-    """Return how the stored session treats an exchange's account, where that differs from a new session's defaults."""
-    from core.exchanges.connectors.live_venue import holdings_notice
-
-    notices = []
-    if settings.venue_address and settings.existing_holdings == "trade":
-        notices.append(f"{holdings_notice(settings)}, and later deposits")
-    if settings.venue_address and not settings.beginning.holds_fractions:
-        notices.append(
-            "this session counts whole lots: if a commission in coins leaves a fraction of a lot, `status`, the "
-            "monitor and the daily loss limit count it as lost; `tradetui pnl` and a new session have exact figures"
-        )
-    return notices
-
-
 def _start(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.launch.start import start_swarm
-    from core.commands.other_swarms import check_restart
-    from core.commands.trust import confirm_trust
+    from core.commands.launch.host import host_processes
+    from core.commands.restart import restart
     from core.session.hosts.admission import awaited
     from core.session.hosts.systemd import logout_kills_processes
-    from core.session.store import stop_session
-    from core.session.store.edits import changed_strategy_notice
 
     session = newest_session(arguments.session, console)
+    take_permit(session, arguments.permit)
     state = session.running()
     is_idle = state is None or {each.state for each in state.processes} == {"stopped"}
     if state is not None and not is_idle and not arguments.restart:
         if not (absent := absent_members(session, state)):
-            take_permit(session, session.settings(), arguments.permit)
             console.print(f"{session.directory.name}: already running; --restart restarts it")
             return 0
         console.print(f"restarting this host's processes, to start its {' and '.join(absent)}")
-    confirm_trust(session, getattr(arguments, "trust", False), console)
-    settings, processes = prepare(session, arguments)
-    if any(name.startswith("gateway") for name in processes):
-        check_restart(session, settings, console)
-    asyncio.run(stop_session(session))
-    _refuse_second_copies(session)
-    failure = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
+    trust = getattr(arguments, "trust", False)
+    started = restart(session, console, live=arguments.live, trust=trust, replaces_running=state is not None)
+    settings = session.settings()
+    processes = host_processes(session, settings)
+    failure = _wait_until_up(started)
     outcome = failure or f"started {', '.join(processes)}"
     console.print(f"{session.directory.name}: {outcome}", soft_wrap=True)
     if failure:
@@ -108,10 +68,6 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     if any(name.startswith("node") for name in processes):
         checks = asyncio.run(_describe_checks(session, settings))
         remarks(console).print(checks, soft_wrap=True)
-    for notice in _account_notices(settings):
-        remarks(console).print(notice, style="yellow", soft_wrap=True)
-    if changed := changed_strategy_notice(session):
-        remarks(console).print(changed, style="yellow", soft_wrap=True)
     if logout_kills_processes():
         warning = (
             "systemd may end these processes when this login ends, because KillUserProcesses is on; stop them with "
@@ -145,21 +101,6 @@ async def _describe_checks(session: Session, settings: Settings) -> str:
         finally:
             await link.close()
     return "this host cannot tell yet whether the nodes verify each order or only its limits; see `tradetui status`"
-
-
-def _refuse_second_copies(session: Session) -> None:
-    """Raise SessionError if the session's processes run without a supervisor."""
-    from core.commands.launch.start import LET_GO_S
-    from core.session.store.use import is_in_use
-
-    deadline_s = time.monotonic() + LET_GO_S
-    while is_in_use(session.directory):
-        if time.monotonic() > deadline_s:
-            raise SessionError(
-                f"processes of {session.directory.name} already run on this host, as services or in the foreground; "
-                f"stop them first, or under systemd run `sudo tradetui service {session.directory} --start`"
-            )
-        time.sleep(POLL_S)
 
 
 def absent_members(session: Session, state: SupervisorStatus) -> list[str]:

@@ -6,12 +6,14 @@ creates a session that takes over from it.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
+import time
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
@@ -19,7 +21,7 @@ from core.commands.launch import start
 from core.commands.launch.preflight import check_new_session
 from core.commands.launch.readiness import Readiness
 from core.commands.other_swarms import refuse_shared_account
-from core.commands.swarm.resuming import must_be_stopped, resume_session, start_lock
+from core.commands.restart import restart, start_lock
 from core.exchanges.connectors.live_venue import confirm_live
 from core.market.live.live_market import parse_market
 from core.model.market.spec import Instruments
@@ -29,15 +31,19 @@ from core.model.text.plain_text import plain
 from core.session.registry.account import account_of
 from core.session.registry.bots import newest_of_bot
 from core.session.registry.stranded import refuse_occupied_folder
-from core.session.registry.swarms import KnownSwarm, known_swarms, swarm_of
+from core.session.registry.swarms import KnownSwarm, active_swarms, known_swarms, swarm_of
 from core.session.settings import Settings
-from core.session.store import Session, SessionError
+from core.session.store import Session, SessionError, stop_session
 from core.session.store.request import changes_since, read_request, request_of, write_request
 from core.session.store.takeover import read_handed_over
 from core.strategy.trial.patience import Patience
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
+
+ENDING_S_MAX: Final = 60.0
+"""How long to wait for a swarm that is shutting down."""
+POLL_S: Final = 0.25
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,20 +67,48 @@ def start_bot(
         return start_new_swarm(settings, directory, console, owned=owned, live=live)
     if directory is not None and (directory / "session.toml").exists():
         named = _named_swarm(directory, settings, fresh=fresh)
-        return resume_session(named, settings, console, owned=owned, live=live)
+        return _resume(named, settings, console, owned=owned, live=live)
     newest = None if fresh else _find_newest(settings)
     if newest is not None and newest.session.is_spread():
         newest = None  # No single host can resume it or take over from it.
     if newest is not None:
         changes = changes_since(newest.session, settings)
         if changes == [] and directory is None and not read_handed_over(newest.session).claims:
-            return resume_session(newest, settings, console, owned=owned, live=live)
+            return _resume(newest, settings, console, owned=owned, live=live)
         if not settings.venue_address:  # At a venue, `refuse_shared_account` names every swarm that is in the way.
-            must_be_stopped(newest, console)
+            _must_be_stopped(newest, console)
         if changes:
             console.print(plain(f"changed since session {newest.name}: {', '.join(changes)}"), soft_wrap=True)
     succession = Succession(newest, is_fresh=fresh)
     return start_new_swarm(settings, directory, console, owned=owned, live=live, succession=succession)
+
+
+def _resume(swarm: KnownSwarm, requested: Settings, console: Console, *, owned: bool, live: bool) -> start.StartedSwarm:
+    _must_be_stopped(swarm, console)
+    started = restart(swarm.session, console, live=live, owned=owned, cycles=requested.cycles)
+    console.print(plain(f"resuming session {swarm.name}, because nothing has changed"), soft_wrap=True)
+    return started
+
+
+def _must_be_stopped(swarm: KnownSwarm, console: Console) -> None:
+    """Wait for the swarm if it is shutting down. Raises SessionError if it keeps running."""
+    session = swarm.session
+    status = session.running()
+    if status is not None and {each.state for each in status.processes} == {"stopped"}:
+        asyncio.run(stop_session(session))  # The supervisor has given up.
+    deadline_s = time.monotonic() + ENDING_S_MAX
+    has_announced = False
+    while active := [each for each in active_swarms() if each.session.directory == session.directory]:
+        if not active[0].is_ending or time.monotonic() > deadline_s:
+            second = "" if swarm.account is not None else "; --fresh starts a second paper account"
+            raise SessionError(
+                f"nothing was started: this bot is still running; `tradetui attach {swarm.name}` shows it, and "
+                f"`tradetui stop {swarm.name}` stops it{second}"
+            )
+        if not has_announced:
+            has_announced = True
+            console.print(f"waiting up to {ENDING_S_MAX:.0f} s for session {swarm.name} to shut down", style="dim")
+        time.sleep(POLL_S)
 
 
 def _named_swarm(directory: Path, settings: Settings, *, fresh: bool) -> KnownSwarm:
@@ -143,7 +177,7 @@ def start_new_swarm(
                 recognise_account(settings, instruments)
                 refuse_shared_account(settings, instruments.symbols, console)
             elif predecessor is not None:
-                locks.enter_context(start_lock(predecessor))
+                locks.enter_context(start_lock(predecessor.session))
                 earlier = predecessor.session
             session = create_successor(
                 settings, traded, directory, console, readiness=readiness, predecessor=earlier, fresh=is_fresh

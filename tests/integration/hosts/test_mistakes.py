@@ -20,6 +20,7 @@ from core.commands.hosts.joining import accept
 from core.commands.hosts.start import absent_members
 from core.commands.launch.host import host_processes
 from core.commands.launch.process import _member_name, _run, run_supervised
+from core.commands.launch.start import StartedSwarm
 from core.commands.launch.supervisor import in_words
 from core.model.toggles import Toggles
 from core.session.hosts.admission import admitted
@@ -267,7 +268,7 @@ def test_start_warns_if_the_logout_will_end_its_processes(
     (tmp_path / "busctl").chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("XDG_SESSION_ID", "7")
-    monkeypatch.setattr("core.commands.launch.start.start_swarm", Mock())
+    monkeypatch.setattr("core.commands.launch.start.start_swarm", Mock(return_value=StartedSwarm(host, Mock())))
     monkeypatch.setattr("core.commands.hosts.start._wait_until_up", Mock(return_value=""))
     code, out, _ = on("laptop", "start", str(host.directory), "--trust")
     assert (code, "KillUserProcesses is on" in out) == (0, is_warned)

@@ -20,8 +20,9 @@ class User:
     def __init__(self, monkeypatch):
         self.monkeypatch, self.started, self.questions, self.said = monkeypatch, 0, 0, ""
 
-        def start(*_, **__):
+        def start(_, *, session, **__):
             self.started += 1
+            return core.commands.launch.start.StartedSwarm(session, None)
 
         async def show(*_, **__):
             return False, None, None
@@ -90,7 +91,7 @@ def test_a_yes_is_remembered_outside_the_session_until_the_code_changes(user, re
     user.run("attach", session.directory, answer="y")
     user.run("attach", session.directory)
     assert (user.questions, user.started) == (1, 2)
-    assert sorted(session.directory.rglob("*")) == files
+    assert set(session.directory.rglob("*")).difference(files) == {session.directory / "start.lock"}
     (session.directory / "strategy" / "trend.py").write_text("print('other code')\n", encoding="utf-8")
     with pytest.raises(SessionError):
         user.run("attach", session.directory)
