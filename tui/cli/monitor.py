@@ -292,12 +292,14 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
             console.print("stopping the swarm", style="dim")
             began_ns = time.time_ns()
             asyncio.run(stop_swarm(session))
-            if app is not None:  # Only now, because reading a long recording must not delay the stop.
-                asyncio.run(print_conclusion(app, console))
-            if is_finished and (text := "\n".join(read_left_stops(session, began_ns)) or stop_warning(last)):
-                PlainConsole(stderr=True).print(text, style="yellow")
-            print_undelivered(session, console)
             attendance.waive()
+            try:
+                if app is not None:  # Only now, because reading a long recording must not delay the stop.
+                    asyncio.run(print_conclusion(app, console))
+            finally:  # The user may interrupt that reading, and must still see the warnings.
+                print_undelivered(session, console)
+                if is_finished and (text := "\n".join(read_left_stops(session, began_ns)) or stop_warning(last)):
+                    PlainConsole(stderr=True).print(text, style="yellow")
         else:
             if app is not None:
                 asyncio.run(print_conclusion(app, console))

@@ -17,6 +17,7 @@ from core.observe.analysis.conclusion import conclude
 from core.observe.client.order_checks import UNKNOWN_CHECKS, order_checks
 from core.observe.client.source import CycleSource
 from core.observe.report.results.conclusion import conclusion_text
+from core.session.process.consoles import print_error
 from core.session.store import sessions_root
 from tui.app import FRAME_S, MonitorApp
 from tui.messages import Noted
@@ -77,9 +78,13 @@ async def print_conclusion(app: MonitorApp, console: Console) -> None:
     """Print the conclusion of the session that `app` showed, if a user has closed it in a terminal."""
     if app.is_web or app.return_value is None:
         return
-    results = await app.complete_results()
     snapshot = app.live.snapshot
-    sentences = conclusion_text(conclude(results, snapshot), snapshot.loop).sentences
+    try:
+        results = await app.complete_results()
+        sentences = conclusion_text(conclude(results, snapshot), snapshot.loop).sentences
+    except Exception as error:  # The caller has yet to say what still trades, and a traceback would bury that.
+        print_error(f"the session's conclusion could not be computed: {error!r}", console)
+        return
     for sentence in (*sentences, *results.omissions) if sentences else ():
         console.print(sentence, markup=False, highlight=False)
 

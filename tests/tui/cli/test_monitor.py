@@ -22,7 +22,9 @@ from core.observe.client.place import RemotePlace
 from core.session.process.gpu import CPU_INSTEAD
 from core.session.settings import load_settings
 from core.session.store import GATEWAY_ID, Session, SessionError, create_session
+from core.session.store.attendance import Attendance
 from net.identity import Identity, Roster, RosterEntry
+from tests.support.command_line import said
 from tests.support.sessions.bots import bot_session
 from tests.support.sessions.running import session_that_runs
 from tests.support.tui.fixtures import FakeClient, FakeSession
@@ -251,3 +253,23 @@ def test_quitting_repeats_why_the_gpu_is_not_used(capsys: pytest.CaptureFixture[
     app = Mock(unsettled=False, settle=AsyncMock(return_value=[]))
     asyncio.run(tui.cli.monitor._leave(app, FakeClient(swarm)))
     assert capsys.readouterr().err == reason + "\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("failure", [ZeroDivisionError, KeyboardInterrupt])
+def test_the_warning_about_stops_comes_last_even_if_the_conclusion_fails(
+    failure: type[BaseException], session: Session, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    app = Mock(is_web=False, complete_results=AsyncMock(side_effect=failure))
+    monkeypatch.setattr(tui.cli.monitor, "_show", AsyncMock(return_value=(True, None, app)))
+    monkeypatch.setattr(tui.cli.commands, "must_have_terminal", lambda: None)
+    monkeypatch.setattr("core.session.registry.stranded.stop_swarm", AsyncMock())
+    monkeypatch.setattr("core.session.left_stops.read_left_stops", Mock(return_value=["AAA has no stop"]))
+    monkeypatch.setattr("core.observe.recorder.notify.files.describe_undelivered", Mock(return_value=["1 alert waits"]))
+    (session.directory / "alerts" / "queue").mkdir(parents=True)
+
+    code, _, errors = said(capsys, monkeypatch, "attach", str(session.directory))
+    assert code == (130 if failure is KeyboardInterrupt else 0)
+    assert ("conclusion could not be computed: ZeroDivisionError" in errors) == (failure is ZeroDivisionError)
+    assert errors.splitlines()[-2:] == ["1 alert waits", "AAA has no stop"]
+    assert not Attendance(session).is_required
