@@ -193,7 +193,7 @@ lock:
 
 # The Python files are copied into the environment: see `force-include` in pyproject.toml.
 $(READY): requirements.lock pyproject.toml core/own_packages.py core/public/tradetui.py core/strategy/api.py \
-		core/timing/probe/probe.py
+		core/timing/probe/probe.py tui/script.py
 	@PYTHON="$(PYTHON)" .ci/install
 
 $(TESTS_READY): requirements-tests.lock $(READY)

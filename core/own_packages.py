@@ -11,7 +11,6 @@ This file runs before the packages can be found, so it imports only the standard
 from __future__ import annotations
 
 import functools
-import importlib
 import os
 import runpy
 import sys
@@ -25,7 +24,7 @@ from typing import Final
 
 NAMES: Final = ("core", "kernels", "net", "tui")
 LAUNCHER: Final = Path(__file__).resolve()
-"""This file. As a script it does what `python -m` does, with our packages first."""
+"""This file. As a script it does what `python -m` does, with our packages first. Installed systemd units name it."""
 
 _private_modules: Final[dict[str, ModuleType]] = {}
 """Our modules that `borrowed_names` imported, kept here while they are not in `sys.modules`."""
@@ -80,16 +79,6 @@ def borrowed_names() -> Iterator[None]:
             _private_modules.update(_take_modules())
             sys.modules.update(theirs)
             sys.path[:], sys.meta_path[:] = path, finders
-
-
-def main() -> None:
-    """Run the `tradetui` command."""
-    prefer()
-    try:
-        entry = importlib.import_module("tui.entry")
-    except KeyboardInterrupt:  # From `main` on, the command handles Ctrl-C itself.
-        sys.exit(130)
-    entry.main()
 
 
 def _take_modules() -> dict[str, ModuleType]:

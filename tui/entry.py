@@ -1,4 +1,4 @@
-"""The script `tradetui`: does what is urgent before it imports the rest. Ctrl-C ends it without a traceback."""
+"""The command `tradetui`: does what is urgent before it imports the rest. Ctrl-C ends it without a traceback."""
 
 from __future__ import annotations
 

@@ -69,7 +69,8 @@ def test_make_installs_what_the_locks_pin_whatever_was_released_since(installer,
         (checkout / package).mkdir(parents=True)
     for folder in ("core/public", "core/strategy", "core/timing/probe"):  # the package `tradetui` is made of them
         shutil.copytree(REPOSITORY / folder, checkout / folder)
-    for file in ("Makefile", "pyproject.toml", "README.md", "LICENSE", "core/own_packages.py", "core/own_packages.pth"):
+    installed_files = ("core/own_packages.py", "core/own_packages.pth", "tui/script.py")
+    for file in ("Makefile", "pyproject.toml", "README.md", "LICENSE", *installed_files):
         shutil.copy(REPOSITORY / file, checkout / file)
     shutil.copytree(REPOSITORY / ".ci", checkout / ".ci")
     pinned: dict[str, str] = {}

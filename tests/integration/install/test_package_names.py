@@ -110,6 +110,14 @@ def test_the_tradetui_package_works_beside_a_projects_own_core(python: Path, tmp
     assert run([python, "-c", program], **outside(tmp_path)) == "True somebody else\n"
 
 
+def test_the_script_and_the_units_of_earlier_releases_run_beside_other_packages(python: Path, tmp_path: Path) -> None:
+    for name in ("core", "tui"):
+        _foreign_package(packages_of(python) / name)
+    unit = [python, "-P", packages_of(python) / "_tradetui/__init__.py", "-m", "tui.entry"]
+    for command in ([python.with_name("tradetui")], unit):
+        assert run([*command, "--version"], **outside(tmp_path)).startswith("tradetui ")
+
+
 def test_an_editable_installation_runs_the_checkout_beside_another_kernels(tmp_path: Path) -> None:
     python = environment_on_our_dependencies(tmp_path / "environment")
     uv("pip", "install", "--python", python, "--no-deps", "--offline", "--no-build-isolation", "--editable", REPOSITORY)

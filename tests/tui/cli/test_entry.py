@@ -153,7 +153,7 @@ ON_WINDOWS = """
 import sys
 sys.modules.update(dict.fromkeys(["fcntl", "termios", "resource", "pwd", "grp", "uvloop"]))
 import tui.entry
-from core.own_packages import main
+from tui.script import main
 sys.platform = "win32"  # after the imports, or the standard library would look for Windows' own modules
 main()
 """
