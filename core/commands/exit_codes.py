@@ -10,7 +10,7 @@ from core.session.process.consoles import print_error, remarks
 from core.session.process.disk_trouble import explained
 
 INVALID_INPUT: Final = (
-    *("ConfigError", "IdentityError", "MarketDataError", "OSError"),
+    *("ConfigError", "IdentityError", "MarketDataError", "NewerFormatError", "OSError"),
     *("PublishError", "RecordingError", "SessionError", "StrategyError"),
 )
 FAILED_RUN: Final = ("ClusterError", "DisagreementError", "MonitorCrashError")

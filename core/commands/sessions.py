@@ -11,7 +11,7 @@ from rich.table import Column, Table
 
 from core.commands.arguments import Commands, add_command
 from core.commands.session_argument import named_session, session_directory
-from core.model.errors import SessionError
+from core.model.errors import NewerFormatError, SessionError
 from core.model.text.plain_text import age, plain
 from core.session.home import sessions_root
 from core.session.process.consoles import print_error, remarks
@@ -69,7 +69,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
     if has_bots := any(each.has_live_prices for each in stored):
         table.add_column("bot", overflow="fold")
     for each in stored:
-        bot, successor = _bot(each)
+        bot, successor = _bot(each, console)
         name, size_bytes, program = each.directory.name, each.size_bytes(), _program(each)
         cells = [plain(name), _age(each.age_s), f"{size_bytes / 1e6:,.1f}", each.state, each.venue]
         if has_programs:
@@ -119,7 +119,7 @@ def _program(stored: StoredSession) -> str:
         return ""
 
 
-def _bot(stored: StoredSession) -> tuple[str, str]:
+def _bot(stored: StoredSession, console: Console) -> tuple[str, str]:
     """Return the strategies and the live market of a session, and its successor's name. Each is empty if unknown."""
     from core.session.store import Session
     from core.session.store.takeover import read_handed_over
@@ -132,6 +132,9 @@ def _bot(stored: StoredSession) -> tuple[str, str]:
         settings = session.settings()
         handed = read_handed_over(session)
     except (ConfigError, SessionError, OSError):
+        return "", ""
+    except NewerFormatError as error:
+        remarks(console).print(str(error), style="yellow", soft_wrap=True)
         return "", ""
     strategies = ",".join(source.name for source in strategy_sources(settings.strategy)) or "built-in"
     # A claim without positions is that of `--fresh`, which begins another bot.
@@ -166,7 +169,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     code = 0
     for stored in _chosen(arguments.names, arguments.older_than_days):
         name = stored.directory.name
-        is_paper_account = stored.is_disposable and stored.has_live_prices and not _bot(stored)[1]
+        is_paper_account = stored.is_disposable and stored.has_live_prices and not _bot(stored, console)[1]
         if is_paper_account and not (arguments.names or arguments.force):
             remarks(console).print(f"kept: {name} holds a paper account; name it, or add --force, to remove it")
             continue
@@ -181,7 +184,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
             reason = f"{name} {traded} at an outside venue and holds the order journal; add --force to remove it"
             if Session(stored.directory).is_joined:
                 reason = f"{name} holds the only copy of this host's key in its swarm; add --force to remove it"
-        except SessionError as error:
+        except (SessionError, NewerFormatError) as error:
             reason = str(error)
         if arguments.names or stored.is_disposable:
             print_error(reason, console)

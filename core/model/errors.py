@@ -7,3 +7,10 @@ class SessionError(RuntimeError):
 
 class ConfigError(ValueError):
     """A setting is invalid; the message names the setting, its value and what is allowed."""
+
+
+class NewerFormatError(Exception):
+    """A later release wrote a file that carries money.
+
+    This is no SessionError, so that code which carries on without a damaged file never carries on without this one.
+    """

@@ -22,6 +22,7 @@ from core.commands.launch.hangs import is_watched, send_heartbeats
 from core.commands.launch.host import own_address
 from core.commands.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.exchanges.connectors.live_venue import needs_leave, refuse_without_leave
+from core.model.errors import NewerFormatError
 from core.model.records import Severity
 from core.model.text.plain_text import write_plain_errors
 from core.session.hosts.admission import admitted, stop_when_displaced
@@ -223,7 +224,8 @@ def needs_repair(error: BaseException) -> bool:
     """Return whether a process that ended with `error` would fail in the same way at every restart."""
     from core.model.market.errors import MarketDataError
 
-    return is_damage(error) or isinstance(error, ConfigError | IdentityError | SessionError | MarketDataError)
+    lasting = (ConfigError, IdentityError, MarketDataError, NewerFormatError, SessionError)
+    return is_damage(error) or isinstance(error, lasting)
 
 
 def _ready(output: TextIO) -> None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from core.model.errors import NewerFormatError
 from core.model.market.errors import MarketDataError
 from core.observe.ledger.trade_statistics import TradeStatistics
 from core.session.process.module_command import environment_of, module_command
@@ -90,7 +91,7 @@ def main(directory: str, last_step: str) -> None:
         if session.is_spread():
             sys.exit("the records are on several hosts")
         results = BotResults.of(read_ledger(session, int(last_step)))
-    except (SessionError, MarketDataError) as error:
+    except (SessionError, MarketDataError, NewerFormatError) as error:
         sys.exit(str(error))
     sys.stdout.write(msgspec.json.encode(results).decode())
 

@@ -27,6 +27,7 @@ from core.session.registry.swarms import known_swarms
 from core.session.settings import ConfigError
 from core.session.store import Session, SessionError
 from core.session.store.takeover import Cession, HandedOver, SettledOrder, read_handed_over, read_takeover
+from core.session.store.versions import Versioned, decode_versioned
 from net.storage.compressed import CONTENT_BYTES_MAX, SUFFIX, read_compressed, write_compressed
 from net.storage.files import sync_folder
 
@@ -35,7 +36,7 @@ _PIECE_BYTES: Final = CONTENT_BYTES_MAX // 2
 UNREADABLE: Final = (SessionError, ConfigError, MarketDataError, OSError, ValueError, RuntimeError)
 
 
-class _Past(msgspec.Struct, frozen=True):
+class Past(Versioned, frozen=True):
     """The ledger before a session began."""
 
     sessions: tuple[SessionRecord, ...] = ()
@@ -61,20 +62,20 @@ class _Link(NamedTuple):
 def read_ledger(session: Session, last_step: int | None = None, ended: Sequence[SettledOrder] = ()) -> Ledger:
     """Return the ledger from the bot's first start to `last_step` of `session`, by default its last recorded step.
 
-    Raises SessionError if the session's own trades are missing or damaged, and MarketDataError.
+    Raises SessionError if the session's own trades are missing or damaged, MarketDataError and NewerFormatError.
     """
     past = _Chains().past_of(session)
     if not past.missing:
         with contextlib.suppress(OSError):  # The folder may be read-only.
-            _store(session, past)
+            store_past(session, past)
     record = read_record(session, past.positions(), last_step, may_be_empty=bool(past.sessions), ended=ended)
     return Ledger((*past.sessions, record), past.missing)
 
 
-def carry_ledger(successor: Session, cessions: Iterable[Cession]) -> tuple[str, ...]:
-    """Write the predecessors' ledgers into the pending `successor`, and return a sentence on each gap in them.
+def inherited_past(cessions: Iterable[Cession]) -> Past:
+    """Return the predecessors' ledgers, which their successor stores.
 
-    A damaged record never keeps positions from passing on. Raises OSError if the ledger cannot be written.
+    A damaged record never keeps positions from passing on. Raises NewerFormatError.
     """
     chains = _Chains()
     pasts = []
@@ -83,9 +84,7 @@ def carry_ledger(successor: Session, cessions: Iterable[Cession]) -> tuple[str, 
             handed = read_handed_over(cession.session)
             link = _Link(cession.session, cession.symbols, handed.symbols, not handed.claims, cession.orders)
             pasts.append(_passed_on(link, chains.past_of(cession.session)))
-    past = _joined(pasts)
-    _store(successor, past)
-    return past.missing
+    return _joined(pasts)
 
 
 def secure_ledgers(earlier: Session) -> None:
@@ -93,7 +92,7 @@ def secure_ledgers(earlier: Session) -> None:
     chains = _Chains()
     for session in chains.successors_of(earlier):
         try:
-            _store(session, chains.past_of(session))
+            store_past(session, chains.past_of(session))
         except OSError as error:
             raise SessionError(
                 f"the ledger of session {session.directory.name} needs this session, and cannot be written: {error}"
@@ -122,9 +121,9 @@ class _Chains:
         tokens = {claim.token for claim in _handed_over(earlier).claims}
         return [each for each in self._sessions if _token_of(each) in tokens] if tokens else []
 
-    def past_of(self, session: Session) -> _Past:
+    def past_of(self, session: Session) -> Past:
         """Return the ledger before `session`. A damaged one is built again, if the predecessors' folders remain."""
-        pasts: dict[Session, _Past] = {}
+        pasts: dict[Session, Past] = {}
         waiting = [session]  # A chain may be longer than the limit on recursion.
         while waiting:
             current = waiting[-1]
@@ -140,7 +139,7 @@ class _Chains:
         return pasts[session]
 
 
-def _passed_on(link: _Link, past: _Past) -> _Past:
+def _passed_on(link: _Link, past: Past) -> Past:
     """Return the part of a predecessor's ledger that follows one claim. `past` is the ledger before that session.
 
     The history of a symbol that nobody has claimed goes to the first successor.
@@ -156,7 +155,7 @@ def _passed_on(link: _Link, past: _Past) -> _Past:
     if not link.is_first:
         others = {plain_symbol(symbol) for each in sessions for symbol in each.symbols}.difference(link.symbols)
     sessions = tuple(replace(each, elsewhere=tuple(sorted(others.union(each.elsewhere)))) for each in sessions)
-    return _Past(sessions, missing)
+    return Past(sessions, missing)
 
 
 def _handed_over(session: Session) -> HandedOver:
@@ -174,18 +173,18 @@ def _token_of(session: Session) -> str:
     return "" if takeover is None else takeover.token
 
 
-def _stored(session: Session) -> _Past:
+def _stored(session: Session) -> Past:
     folder = session.directory / FOLDER
     if not folder.exists():
-        return _Past()
+        return Past()
     try:
         content = b"".join(map(read_compressed, sorted(folder.glob(f"*{SUFFIX}"))))
-        return msgspec.json.decode(content, type=_Past)
+        return decode_versioned(content, Past, folder)
     except (OSError, ValueError, msgspec.MsgspecError) as error:
-        return _Past(missing=(f"the sessions before {session.directory.name}, whose ledger is damaged: {error}",))
+        return Past(missing=(f"the sessions before {session.directory.name}, whose ledger is damaged: {error}",))
 
 
-def _joined(pasts: Iterable[_Past]) -> _Past:
+def _joined(pasts: Iterable[Past]) -> Past:
     """Join the ledgers of several predecessors. A session that is in two of them counts once."""
     sessions: dict[str, SessionRecord] = {}
     missing: dict[str, None] = {}
@@ -195,10 +194,10 @@ def _joined(pasts: Iterable[_Past]) -> _Past:
             known = sessions.get(record.token, record)
             elsewhere = tuple(symbol for symbol in known.elsewhere if symbol in record.elsewhere)
             sessions[record.token] = replace(known, elsewhere=elsewhere)
-    return _Past(tuple(sorted(sessions.values(), key=lambda each: each.began_ns)), tuple(missing))
+    return Past(tuple(sorted(sessions.values(), key=lambda each: each.began_ns)), tuple(missing))
 
 
-def _store(session: Session, past: _Past) -> None:
+def store_past(session: Session, past: Past) -> None:
     """Write the folder at once, unless it exists or would be empty. Raises OSError."""
     folder = session.directory / FOLDER
     if folder.exists() or not (past.sessions or past.missing):

@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Sequence
 from core.exchanges.connectors.connector import ConnectorError
 from core.exchanges.connectors.preflight import ExchangeView
 from core.exchanges.connectors.view import view_exchange
+from core.model.errors import NewerFormatError
 from core.model.market.spec import Instruments
 from core.model.market.symbols import plain_symbol
 from core.orders.takeover.books import read_books
@@ -58,7 +59,7 @@ def recognise_account(settings: Settings, instruments: Instruments) -> None:
 
 def _may_own(swarm: KnownSwarm, symbols: Collection[str]) -> bool:
     owned = set(swarm.symbols).intersection(symbols)
-    with contextlib.suppress(OSError, SessionError):  # An unreadable session may still own its symbols.
+    with contextlib.suppress(OSError, SessionError, NewerFormatError):  # An unreadable session may still own them.
         owned -= read_handed_over(swarm.session).symbols
     return bool(owned)
 
@@ -91,7 +92,7 @@ def check_resumed_account(session: Session, settings: Settings, warn: Callable[[
         return
     try:
         recognise_account(settings, instruments)
-    except (ConfigError, SessionError) as error:
+    except (ConfigError, SessionError, NewerFormatError) as error:
         warn(f"warning: the account of this API key could not be checked: {error}")
     directory = session.directory.resolve()
     first = next((each.account for each in known_swarms() if each.session.directory == directory), None)

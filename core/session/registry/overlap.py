@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from core.model.errors import NewerFormatError
 from core.model.market.symbols import plain_symbol
 from core.model.text.plain_text import plain
 from core.session.registry.account import UNKNOWN_VENUE, Account
@@ -68,7 +69,8 @@ def last_stopped_at(venue: str, symbols: Iterable[str]) -> list[KnownSwarm]:
         if swarm.account is None or swarm.account.venue != venue:
             continue
         shared = wanted.intersection(swarm.symbols)
-        with contextlib.suppress(OSError, SessionError):  # An unreadable session may still own its symbols.
+        # An unreadable session may still own its symbols.
+        with contextlib.suppress(OSError, SessionError, NewerFormatError):
             if not last_active_ns(swarm.session):
                 continue
             shared -= read_handed_over(swarm.session).symbols

@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -26,14 +26,13 @@ from core.model.errors import SessionError
 from core.model.stops import Distances
 from core.session.store.directory import JSON_BYTES_MAX, DamagedSessionError, Session
 from core.session.store.use import exclusive
+from core.session.store.versions import Record, Versioned, decode_versioned
 from net.bounded import read_bytes
 from net.storage.files import replace_file, sync_file, sync_folder
 
 PENDING: Final = "takeover.pending"
 TAKEOVER: Final = "takeover.json"
 HANDED_OVER: Final = "handed-over.json"
-
-_Record = TypeVar("_Record")
 
 
 class OpenLot(msgspec.Struct, frozen=True, kw_only=True):
@@ -162,7 +161,7 @@ class StopSale(msgspec.Struct, frozen=True, kw_only=True):
     reason: int
 
 
-class Takeover(msgspec.Struct, frozen=True, kw_only=True):
+class Takeover(Versioned, frozen=True, kw_only=True):
     """What a session took over when it was created. Symbols are spelled as by `plain_symbol`."""
 
     token: str
@@ -170,15 +169,15 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     directory: str
     """The folder in which the session was created."""
     opening: Opening = Opening()
-    remainders: dict[str, Position] = {}
+    remainders: dict[str, Position] = msgspec.field(default_factory=dict)
     """By symbol, what was too small for this session's lots. It passes to the next session."""
     grant: str = ""
     """Identifies the session that was first granted this session's capital; empty if that is this session."""
     account_read_ms: int = 0
     """The exchange's time at which the start read the balances; 0 if it was not recorded."""
-    trades: dict[str, AccountedTrades] = {}
+    trades: dict[str, AccountedTrades] = msgspec.field(default_factory=dict)
     """By symbol, the trades in the opening books. For any other symbol, those are all before `account_read_ms`."""
-    default_limits: dict[str, float] = {}
+    default_limits: dict[str, float] = msgspec.field(default_factory=dict)
     """The inherited limits that no operator has set, as `SwarmState.limits_in_money` gives them."""
     stated_cash: Decimal | None = None
     """The `starting_cash` that the user has stated on paper. The stored setting is what was left."""
@@ -224,7 +223,7 @@ class SettledOrder(msgspec.Struct, frozen=True, kw_only=True):
     """The fills that neither the session's log nor its journal has."""
 
 
-class HandedOver(msgspec.Struct, frozen=True):
+class HandedOver(Versioned, frozen=True):
     claims: tuple[Claim, ...] = ()
     positions: dict[str, Position] | None = None
     """The session's final positions, stored because a venue forgets old orders; None if those were not settled."""
@@ -250,7 +249,7 @@ class Cession:
 
 
 def read_takeover(session: Session) -> Takeover | None:
-    """Return the session's committed takeover, if any. Raises SessionError if the file is damaged."""
+    """Return the session's committed takeover, if any. Raises NewerFormatError, or SessionError if it is damaged."""
     return _read(session.directory / TAKEOVER, Takeover)
 
 
@@ -260,7 +259,7 @@ def read_opening(session: Session) -> Opening:
 
 
 def read_handed_over(session: Session) -> HandedOver:
-    """Return the valid claims on a session. Raises SessionError if a file is damaged."""
+    """Return the valid claims on a session. Raises NewerFormatError, or SessionError if a file is damaged."""
     stored = _read(session.directory / HANDED_OVER, HandedOver) or HandedOver()
     claims = tuple(claim for claim in stored.claims if claim.is_valid())
     return HandedOver(claims, stored.positions, stored.orders) if claims else HandedOver()
@@ -284,6 +283,7 @@ def must_own_positions(session: Session) -> None:
             f"the creation of session {name} was interrupted, so it took nothing over and cannot trade; start a new "
             "session"
         )
+    read_takeover(session)  # Otherwise each member would fail on an unreadable file, after the start had succeeded.
     if claims := read_handed_over(session).claims:
         raise SessionError(
             f"session {name} cannot trade again, because {claims[-1].successor} has taken over from it; resume the "
@@ -352,13 +352,13 @@ def _sync_tree(path: Path) -> None:
             sync_file(file.fileno())
 
 
-def _write(path: Path, record: msgspec.Struct) -> None:
+def _write(path: Path, record: Versioned) -> None:
     replace_file(path, msgspec.json.encode(record))
 
 
-def _read(path: Path, shape: type[_Record]) -> _Record | None:
+def _read(path: Path, shape: type[Record]) -> Record | None:
     try:
-        return msgspec.json.decode(read_bytes(path, JSON_BYTES_MAX), type=shape)
+        return decode_versioned(read_bytes(path, JSON_BYTES_MAX), shape, path)
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, RecursionError, msgspec.MsgspecError):
