@@ -49,7 +49,7 @@ def printed_by(words: list[str]) -> str:
 
 
 @pytest.mark.parametrize("command", ["start", "attach", "run"])
-def test_each_command_needs_a_permit_and_the_lock_and_warns_about_the_account(command: str, spawn: Mock) -> None:
+def test_each_command_makes_the_same_checks_and_warns_about_the_account(command: str, spawn: Mock) -> None:
     session = bot_session("bot", **BOT)
     flags = [f"--{name.replace('_', '-')}={value}" for name, value in BOT.items()]
     words = ["run", "--cycles=1", *flags] if command == "run" else [command, "bot"]
@@ -61,6 +61,10 @@ def test_each_command_needs_a_permit_and_the_lock_and_warns_about_the_account(co
     store_permit(session, settings, sign_permit(session, settings, operator))
     with start_lock(session), pytest.raises(SessionError, match="another command is starting session bot"):
         printed_by(words)
+    change_stored(session.settings_file, "gateway_protocol", "fix")
+    with pytest.raises(ConfigError, match="FIX has been removed"):
+        printed_by(words)
+    change_stored(session.settings_file, "gateway_protocol", "binance")
     spawn.assert_not_called()
 
     assert "may sell whatever the account holds of its instruments, and later deposits" in printed_by(words)
