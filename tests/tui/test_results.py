@@ -36,6 +36,7 @@ from tests.support.tui.pilot import SIZES, drive, is_as_stored, settle
 from tui.app import MonitorApp
 from tui.cli.running import print_conclusion
 from tui.results import Past, ResultTracker
+from tui.view import ViewBuilder
 from tui.widgets.compare.results import ResultsPanel
 
 pytestmark = pytest.mark.slow
@@ -165,6 +166,16 @@ def test_a_user_who_quits_gets_the_conclusion_of_the_whole_recording(sitting, ch
     sentences = conclusion_text(conclude(sitting.watched, sitting.last), sitting.last.loop).sentences
     assert sentences[0].startswith("Total: 4.")
     assert tuple(console.file.getvalue().splitlines()) == (() if choice is None else sentences)
+
+
+def test_stored_results_are_drawn_before_the_first_cycle_has_arrived(sitting):
+    clear = tuple(row for row in sitting.watched.rows if not (row.is_unclear or row.is_uncompared))
+    tables = (replace(sitting.watched.present, rows=clear, first=None, last=None),)
+    view = ViewBuilder().update(replace(sitting.last, cycles=()), sitting.last.taken_ns)
+    view = replace(view, key_results=replace(sitting.watched, tables=tables))
+    panel = ResultsPanel()
+    panel.is_read_only = True
+    assert "batching" in "".join(part.text for row in panel.rows(view, 116, 20) for part in row)
 
 
 def test_the_switch_of_a_program_gets_a_row():

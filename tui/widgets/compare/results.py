@@ -234,9 +234,9 @@ def _warnings(view: View) -> Iterator[str]:
 
 def _fitting(sentences: list[list[Row]], room: int) -> list[Row]:
     """Return the lines of the first sentence, and of each further one that fits in `room` lines."""
-    lines = list(sentences[0])
-    for each in sentences[1:]:
-        if len(lines) + len(each) <= room:
+    lines: list[Row] = []
+    for each in sentences:
+        if not lines or len(lines) + len(each) <= room:
             lines += each
     return lines
 
