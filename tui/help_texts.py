@@ -115,7 +115,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("F y", "close positions",
             "close all positions and then only reduce, like `tradetui flatten`; confirm with y", "flatten"),
         Key("T", "tune",
-            "find the best setting in at most three minutes, like `tradetui tune`, and end on the conclusion (2). Raft"
+            "find the best setting, like `tradetui tune`, and end on the conclusion (2). Raft"
             " is tried, but the swarm keeps its consensus. Any key ends the tuning with what it has. It is refused on"
             " other hosts and at an outside venue", "tour"),
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",

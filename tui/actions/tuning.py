@@ -13,6 +13,7 @@ from core.observe.analysis.experiment_log import ExperimentState, to_dict
 from core.observe.analysis.experiment_run import STOPPED_BY_HAND
 from core.observe.analysis.results.measures import Figures
 from core.observe.analysis.tuning.tuner import Tuner
+from core.observe.client.swarm_facts import market_of
 from core.observe.client.tuning import new_tuner, refusal, run_tuning
 from core.observe.report.tuning_words import activity, answer_sentences, experiment_line
 from tui.experiments import Experiments
@@ -59,7 +60,8 @@ class TuningControl:
             sentence = f"{reason[0].upper()}{reason[1:]}."
             self._app.notify(sentence, title="cannot tune", severity="warning", timeout=15, markup=False)
             return
-        self._tuner = new_tuner(source.snapshot())
+        snapshot = source.snapshot()
+        self._tuner = new_tuner(snapshot, is_bot=market_of(snapshot) is not None)
         self._taken = 0
         self.work = self._app.start_work(partial(self._run, self._tuner), group="tuning")
         self._app.action_show(MonitorScreen.MODE)

@@ -7,8 +7,10 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from core.model.records import SwarmSnapshot
+from core.model.text.plain_text import age
 from core.observe.analysis.experiment_log import to_dict
 from core.observe.analysis.experiment_run import Swarm, run_experiment
+from core.observe.analysis.tuning.schedule import STEP_MAX_S
 from core.observe.analysis.tuning.tuner import Tuner
 from core.observe.client.other_load import measuring_other_load
 from core.observe.client.swarm_facts import step_interval_s
@@ -26,6 +28,8 @@ def refusal(snapshot: SwarmSnapshot) -> str:
         return "this swarm trades at an outside venue"
     if snapshot.hosts:  # only a gateway's host knows the venue
         return "this swarm runs on several hosts, and may trade at an outside venue"
+    if reason := slow_steps(snapshot):
+        return reason
     if not any(node.reachable for node in snapshot.nodes):
         return "no node is reachable"
     if snapshot.trading != "active":
@@ -33,8 +37,17 @@ def refusal(snapshot: SwarmSnapshot) -> str:
     return ""
 
 
-def new_tuner(snapshot: SwarmSnapshot) -> Tuner:
-    return Tuner(snapshot, step_s=step_interval_s(snapshot), seed=snapshot.cycles_total)
+def slow_steps(snapshot: SwarmSnapshot) -> str:
+    """Return why the market's steps are too slow for a tuning; empty if they are not."""
+    step_s = step_interval_s(snapshot)
+    if step_s <= STEP_MAX_S:
+        return ""
+    return f"steps of {age(step_s)} would take an hour or more; tune on recorded prices, with --pace 5/s"
+
+
+def new_tuner(snapshot: SwarmSnapshot, *, is_bot: bool = False) -> Tuner:
+    """Return a tuner. It leaves the strategy's switches of a bot alone, since they might trade its lasting account."""
+    return Tuner(snapshot, step_s=step_interval_s(snapshot), seed=snapshot.cycles_total, tries_switches=not is_bot)
 
 
 async def run_tuning(swarm: TunedSwarm, tuner: Tuner, tell: Callable[[str], None]) -> None:

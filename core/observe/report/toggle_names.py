@@ -9,6 +9,7 @@ from core.model.text.plain_text import plain
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
     BASELINE,
+    OPTIMISED,
     Consensus,
     DtwKernel,
     OwnSwitch,
@@ -56,7 +57,8 @@ def setting_name(toggles: Toggles, own: Sequence[OwnSwitch] = ()) -> str:
     """
     by_preset = plain(in_words(toggles, own))
     by_keys = " + ".join(option_name(toggles, key, own) for key in changed_keys(BASELINE, toggles))
-    if toggles.consensus is Consensus.RAFT:  # “All on but consensus Raft” would read as a setting without Raft.
+    lacking = changed_keys(OPTIMISED, toggles)
+    if by_keys and "m" in lacking:  # “All on but consensus Raft” would read as a setting without Raft.
         return by_keys
     return min(by_keys, by_preset, key=len) if by_keys else by_preset
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from core.model.text.plain_text import duration_change
+from core.model.text.plain_text import duration_change, plain
 from core.model.toggles import BASELINE, Consensus, OwnSwitch, Toggles, changed_keys, differences, listed, toggles_text
 from core.observe.analysis.adviser import Goal
 from core.observe.analysis.bootstrap import PairedRatio
@@ -78,6 +78,8 @@ def answer_sentences(tuner: Tuner) -> list[str]:
         lines.insert(0, "Nothing to gain: no key made a clear difference.")
     if keys := _skipped_keys(tuner):
         lines.append(f"There was no time for every trial of {listed(keys)}.")
+    if note := _switches_note(tuner):
+        lines.append(note)
     if warning := _overload_warning(tuner):
         lines.append(f"Warning: {warning}.")
     return lines
@@ -91,6 +93,7 @@ def answers_json(tuner: Tuner) -> dict[str, Any]:
         "failure": tuner.failure,
         "skipped_keys": _skipped_keys(tuner),
         "warning": _overload_warning(tuner),
+        "switches_note": _switches_note(tuner),
     }
 
 
@@ -129,6 +132,16 @@ def _answer_json(answer: Answer) -> dict[str, Any]:
         "gain_high": gain and gain.high,
         "gain_of": answer.goal.name.lower(),
     }
+
+
+def _switches_note(tuner: Tuner) -> str:
+    if tuner.switches and not tuner.tries_switches:
+        return "The strategy's switches were left alone, because they might trade this bot; `tradetui tune` tries them."
+    changed = {key for each in (tuner.best, tuner.best_byzantine) for key in changed_keys(tuner.first, each.toggles)}
+    names = [f"{switch.key} ({plain(switch.name)})" for switch in tuner.switches if switch.key in changed]
+    if not names:
+        return ""
+    return f"Only the speed of {listed(names)} was measured. Before you trade, check that the signals stay the same."
 
 
 def _skipped_keys(tuner: Tuner) -> list[str]:

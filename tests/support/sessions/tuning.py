@@ -41,6 +41,7 @@ def tune(
     *,
     first: Toggles = BASELINE,
     switches: str = "",
+    tries_switches: bool = True,
     seed: int = 0,
     spread: float = 0.15,
     load: Callable[[float], float] = lambda _: 1.0,
@@ -54,7 +55,7 @@ def tune(
     begun when a record arrives, so a switch takes effect one cycle late, as in a real swarm.
     """
     random = np.random.default_rng(seed)
-    tuner = Tuner(snapshot_with(first, switches), step_s=step_s, seed=seed)
+    tuner = Tuner(snapshot_with(first, switches), step_s=step_s, seed=seed, tries_switches=tries_switches)
     running = first
     now_s = 0.0
     cycle = 0

@@ -18,7 +18,7 @@ def add_tune_command(commands: Commands) -> None:
     tune = add_command(
         commands,
         "tune",
-        "find the fastest setting, and the fastest with Byzantine safety, in at most three minutes",
+        "find the fastest setting, and the fastest with Byzantine safety",
         example="tradetui tune --link delay=5ms --html tuned.html",
     )
     tune.add_argument("--html", type=output_file, metavar="FILE", help="also write the report as one HTML file")

@@ -26,7 +26,7 @@ from core.observe.analysis.experiment_log import to_dict
 from core.observe.analysis.experiment_run import STOPPED_BY_HAND
 from core.observe.analysis.tuning.tuner import SLOW_WATCH_S, Tuner
 from core.observe.client.client import SwarmClient
-from core.observe.client.tuning import new_tuner, refusal, run_tuning
+from core.observe.client.tuning import new_tuner, refusal, run_tuning, slow_steps
 from core.observe.report.document import document_of
 from core.observe.report.evidence import TooFewCyclesError, read_evidence
 from core.observe.report.layout import Items, Section, to_html
@@ -63,6 +63,8 @@ async def _first_cycle(client: SwarmClient, started: StartedSwarm) -> None:
     try:
         async with asyncio.timeout(START_TIMEOUT_S):
             while not client.cycles or refusal(client.snapshot()):
+                if reason := slow_steps(client.snapshot()):
+                    raise SessionError(f"the swarm cannot be tuned: {reason}")
                 if client.run_state is RunState.FAILED or started.supervisor.poll() is not None:
                     raise SessionError(f"the swarm stopped before it could be tuned: {why_it_stopped(started.session)}")
                 await asyncio.sleep(POLL_S)

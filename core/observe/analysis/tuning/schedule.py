@@ -16,8 +16,10 @@ from core.observe.analysis.tuning.search import Purpose, Trial
 
 LIMIT_S: Final = 150.0
 """The duration of a tuning, which leaves half a minute of three for starting and stopping a swarm."""
-PACED_BLOCKS: Final = 400
-"""If the market sets the rate, a tuning may last for this many blocks, because no setting shortens them."""
+PACED_STEPS: Final = 600
+"""If the market sets the rate, a tuning may last for this many steps, because no setting shortens them."""
+STEP_MAX_S: Final = 5.0
+"""With slower steps, a tuning would take an hour or more."""
 TRIAL_S: Final = 11.0
 TOTAL_S: Final = 25.0
 """The usual durations of a trial and of the final measurement."""
@@ -63,7 +65,7 @@ class Schedule:
 
     @property
     def left_s(self) -> float:
-        limit_s = max(LIMIT_S, PACED_BLOCKS * self._period * self._step_s)
+        limit_s = max(LIMIT_S, PACED_STEPS * self._step_s)
         return limit_s - self.since_s(self.started_ns)
 
     def spare_s(self, trial: Trial) -> float:

@@ -38,6 +38,8 @@ TOTAL_HALF_WIDTH: Final = 0.05
 """The final measurement ends early once its interval is this narrow, on the log scale."""
 STRATEGY_SHARE_MAX: Final = 0.9
 """A strategy's switch is predicted to save the strategy's whole time, but at most this share of the cycle."""
+LARGE_GAIN_MIN: Final = 3.0
+"""A group of keys with this predicted gain is tried even if the tuning then ends late."""
 NO_GAIN: Final = PairedRatio(1.0, 1.0, 1.0)
 
 
@@ -62,10 +64,13 @@ class Answer:
 class Tuner:
     """One tuning. After each `observe`, the caller sets the toggles to `wanted`, as for an experiment."""
 
-    def __init__(self, snapshot: SwarmSnapshot, *, step_s: float = 0.0, seed: int = 0) -> None:
+    def __init__(
+        self, snapshot: SwarmSnapshot, *, step_s: float = 0.0, seed: int = 0, tries_switches: bool = True
+    ) -> None:
         """`snapshot` has the first setting. `step_s` is the time between the steps of a paced or live market."""
         self.first = snapshot.toggles
         self.switches = snapshot.loop.switches
+        self.tries_switches = tries_switches
         self.schedule = Schedule(self.first, step_s)
         self.phase = Phase.WATCHING
         self.trial: Trial | None = None
@@ -88,7 +93,7 @@ class Tuner:
         """The planned duration of the running experiments."""
         self._undisturbed = 0
         self._totals: dict[Toggles, ExperimentState] = {}
-        own_keys = [switch.key for switch in self.switches]
+        own_keys = [switch.key for switch in self.switches if tries_switches]
         keys = [*_built_in_keys(snapshot), *own_keys]
         self._search = Search(self.first, keys=keys, switches=own_keys, predictor=self)
         self._trials = self._search.trials()
@@ -176,6 +181,8 @@ class Tuner:
         gain = result.main.ratio
         if fills is not None and fills.ratio is not None and self.goal_of(result) is Goal.FILL:
             gain = fills.ratio
+        elif self._is_paced and result.design.keys == ("c",):  # Only this key shortens a cycle, but not its fills.
+            gain = NO_GAIN
         return Outcome(gain, loses_orders=fills is not None and fills.loses_orders)
 
     def goal_of(self, result: Result) -> Goal:
@@ -243,9 +250,10 @@ class Tuner:
             self._start([trial])
 
     def _is_indispensable(self, trial: Trial) -> bool:
-        """Return whether `trial` runs even without the time for it, because nothing would be known otherwise."""
+        """Return whether `trial` runs even without the time for it, because most of the gain may be in it."""
         has_result = any(state.result is not None for state in self.experiments)
-        return trial.purpose is Purpose.TOTAL or (trial.purpose is Purpose.GROUP and not has_result)
+        is_large = not has_result or trial.predicted_gain >= LARGE_GAIN_MIN
+        return trial.purpose is Purpose.TOTAL or (trial.purpose is Purpose.GROUP and is_large)
 
     def _start(self, trials: list[Trial]) -> None:
         self._since_ns = self.schedule.now_ns

@@ -13,6 +13,7 @@ from core.observe.analysis.adviser import Goal
 from core.observe.analysis.experiment_log import from_dict, to_dict
 from core.observe.analysis.tuning.search import Purpose
 from core.observe.analysis.tuning.tuner import Phase, Tuner
+from core.observe.client.tuning import refusal
 from core.observe.report.tuning_words import answer_sentences, answers_json
 from tests.support.sessions.interleaved import record
 from tests.support.sessions.tuning import planted, snapshot_with, tune
@@ -46,7 +47,26 @@ def test_both_answers_are_measured_against_the_first_setting_and_the_swarm_stays
 
 
 def test_a_switch_that_helps_is_taken_and_one_that_harms_is_not():
-    assert answers(tune(planted(100.0, t=1.5, u=0.7), switches="tu", spread=0.05)) == ("t", "t")
+    tuner = tune(planted(100.0, t=1.5, u=0.7), switches="tu", spread=0.05)
+    assert answers(tuner) == ("t", "t")
+    assert answer_sentences(tuner)[-1].startswith("Only the speed of t (switch t) was measured.")
+
+
+def test_the_switches_of_a_bot_are_left_alone():
+    tuner = tune(planted(100.0, t=1.5), switches="t", tries_switches=False)
+    assert not any("t" in state.keys for state in tuner.experiments)
+    assert "left alone" in answer_sentences(tuner)[-1]
+
+
+def test_a_large_predicted_gain_is_tried_although_new_load_has_used_up_the_time(monkeypatch):
+    monkeypatch.setattr(Tuner, "predicted_gains", lambda *_: {"t": 9.0, "b": 5.0})
+    cost = planted(2_000.0, t=1.4, b=6.0)
+    tuner = tune(cost, switches="t", spread=0.03, load=lambda now_s: 1.0 if now_s < 30.0 else 4.0)
+    assert tuner.best_byzantine.toggles.batching
+
+
+def test_steps_of_ten_seconds_are_refused():
+    assert "an hour or more" in refusal(replace(snapshot_with(BASELINE), settings={"pace": "0.1/s"}))
 
 
 def test_with_nothing_to_gain_it_says_so():
