@@ -114,15 +114,13 @@ class Reconciler:
         """
         venue = await self._connector.balances()
         self._note_free_lots(venue)
-        if venue is None:
-            return {}
         free_lots = dict(enumerate(venue.base_lots)) | self.free_lots
         if self.kept is None:
             return free_lots
         return {at: min(lots, self.kept.sellable_lots(at, venue)) for at, lots in free_lots.items()}
 
-    def _note_free_lots(self, venue: Balances | None) -> None:
-        self.free_lots = {} if venue is None else self._ledger.stops.free_lots(venue)
+    def _note_free_lots(self, venue: Balances) -> None:
+        self.free_lots = self._ledger.stops.free_lots(venue)
         if self.free_lots:
             self._booked_at_reading = self.books.balances().base_lots
 
@@ -178,19 +176,18 @@ class Reconciler:
         is_open = self._suspected is not None or self._unheard_until_s is not None or self.by_hand.awaits_booking
         return HISTORY_LAG_MS_MAX / 1e3 if is_open else 0.0
 
-    async def _read_balances(self) -> Balances | None:
+    async def _read_balances(self) -> Balances:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
         venue = await self._connector.balances()
         self._note_free_lots(venue)
         self._sender.commit()
-        self._left = None if venue is None else self._correction(venue)
+        self._left = self._correction(venue)
         return venue
 
-    async def _read_balances_and_stops(self, under_way: Callable[[], frozenset[str]] | None) -> Balances | None:
+    async def _read_balances_and_stops(self, under_way: Callable[[], frozenset[str]] | None) -> Balances:
         """Query the balances, and then book any fill of a stop that they may show, so that it becomes no transfer."""
         venue = await self._read_balances()
-        if venue is not None:
-            await self.orders.check_stops(under_way)
+        await self.orders.check_stops(under_way)
         return venue
 
     async def _run(self, under_way: Callable[[], frozenset[str]] | None) -> None:
@@ -242,8 +239,9 @@ class Reconciler:
     async def _pause_for_missing_funds(self) -> None:
         """Pause entries if the account lacks more than the orders in doubt can have cost."""
         pause = self.by_hand.entry_pause
-        if pause is None or (venue := await self._connector.balances()) is None:
+        if pause is None:
             return
+        venue = await self._connector.balances()
         self._sender.commit()
         gap = self._correction(venue)
         cash_quanta = gap.cash_quanta
@@ -263,8 +261,6 @@ class Reconciler:
         """Return whether the venue's balances match the journal, in which case no trade was missed."""
         before = self._journal.last_sequence()
         venue = await self._read_balances()
-        if venue is None:
-            return False
         return _is_explained(_minus(venue, self._expected()), self._journal.reports_since(before, _REPORTS_MAX))
 
     async def _take_baseline(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
@@ -285,9 +281,6 @@ class Reconciler:
             was_busy = bool(under_way and under_way())
             before = self._journal.last_sequence()
             venue = await self._read_balances_and_stops(under_way)
-            if venue is None:
-                self._journal.write(baseline=Balances(0, (0,) * count))
-                return
             is_busy = bool(under_way and under_way()) or bool(self.orders.watched())
             if was_busy or is_busy or self._journal.last_sequence() != before:
                 continue
@@ -338,10 +331,7 @@ class Reconciler:
         for _ in range(_BALANCE_TRIES):
             quiet = not (under_way and under_way())
             before = self._journal.last_sequence()
-            told = await self._read_balances_and_stops(under_way)
-            if told is None:
-                return
-            venue = told
+            venue = await self._read_balances_and_stops(under_way)
             gap = _minus(venue, self._expected())
             reports = self._journal.reports_since(before, _REPORTS_MAX)
             if _is_explained(gap, reports):

@@ -106,8 +106,6 @@ class KeptFirst:
     async def _read(self) -> None:
         """Confirm what each waiting instrument may sell, including those that begin to wait meanwhile."""
         account = await self._connector.balances()
-        if account is None:
-            raise ConnectorError("the venue reports no balances")
         confirmed: set[int] = set()
         while instruments := list(self._waiting - confirmed):
             sales = await asyncio.gather(*map(self._queue.unlisted_sales, instruments))

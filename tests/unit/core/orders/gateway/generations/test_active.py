@@ -43,16 +43,11 @@ NOW_NS = 1_800_000_000 * 10**9
 TRADES = (VenueTrade(7, 4, PRICE_TICKS, 0, NOW_NS), VenueTrade(8, 6, PRICE_TICKS, 0, NOW_NS))
 
 
-class NoBalances(FakeConnector):
-    async def balances(self) -> None:  # type: ignore[override]
-        return None
-
-
 class Appointed:
     """A newly appointed generation in `folder`."""
 
     def __init__(self, log: Log, folder: Path, mode: Mode = Mode.BFT) -> None:
-        self.log, self.connector, self.wire = log, NoBalances(), FakeWire()
+        self.log, self.connector, self.wire = log, FakeConnector(), FakeWire()
         self.events: list[str] = []
         settings = GatewaySettings(folder, synchronous="NORMAL")
         self.guard = make_guard(mode)

@@ -51,16 +51,12 @@ MOMENT_S = 0.01
 class StopVenue(FakeConnector):
     terms: StopTerms | None = StopTerms()
     book: Book = ([(10_000, 1)], [(10_002, 1)])
-    account: Balances | None = None
 
     def stop_terms(self, instrument: int, side: int) -> StopTerms | None:
         return self.terms
 
     def refusal(self, request: OrderRequest) -> None:
         return None
-
-    async def balances(self) -> Balances | None:  # type: ignore[override]
-        return self.account
 
     async def depth(self, instrument: int, levels: int) -> Book:
         return self.book
@@ -288,12 +284,12 @@ async def test_the_refusal_would_trigger_is_a_touch(bench: Bench) -> None:
 async def test_after_another_refusal_the_free_coins_get_a_stop(bench: Bench) -> None:
     await bench.place(Refusal(-2010, "Account has insufficient balance for requested action."))
     assert (bench.check.cause, bench.touches(), bench.audit().due_stops) == (StopCause.REFUSED, [], [])
-    bench.venue.account = Balances(0, (60,) * len(SPEC.symbols))
+    bench.venue.shown_balances = Balances(0, (60,) * len(SPEC.symbols))
     await asyncio.sleep(4)
     await bench.place()
     assert bench.venue.placed[-1].quantity_lots == 60
     assert (bench.check.cover, bench.check.cause) == (Cover.WATCHED, StopCause.LOCKED)
-    bench.venue.account = Balances(0, (100,) * len(SPEC.symbols))
+    bench.venue.shown_balances = Balances(0, (100,) * len(SPEC.symbols))
     await asyncio.sleep(5)
     assert bench.audit().due_stops == [0]
 
