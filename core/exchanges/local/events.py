@@ -108,7 +108,7 @@ class OrderReplaced:
     quantity_lots: int
     """The new total quantity, including what is already executed."""
     keeps_place: bool
-    """Whether the order keeps its queue priority, which it does if only the quantity was reduced."""
+    """Whether the order keeps its queue priority. False only in stored journals, after any change but a reduction."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -199,67 +199,45 @@ class Exchange(ExchangeState):
         self._emit(OrderEnded(self.events_total + 1, now_ms, order.order_id, str(OrderStatus.CANCELED), cancel_id))
         return self._orders[order.order_id]
 
-    def replace(
-        self,
-        owner: int,
-        order_id: int | None,
-        client_order_id: str | None,
-        new_client_order_id: str,
-        price_ticks: int,
-        quantity_lots: int,
-        now_ms: int,
-    ) -> VenueOrder:
-        """Amend an open limit order's price or total quantity, and give it a new client order id.
+    def reduce(self, order: VenueOrder, new_client_order_id: str, quantity_lots: int, now_ms: int) -> VenueOrder:
+        """Reduce an open order's total quantity, and give it a new client order id. It keeps its queue priority.
 
-        Reducing the quantity at the same price keeps the order's queue priority. After any other change, the order
-        trades if it crosses, and the rest joins the end of its price level.
-
-        Raises VenueReject and leaves the order unamended: -2011 if it is not open; -2010 for an id in use, insufficient
-        balance, or a post-only order that would take; -2038 for a quantity that is already executed, an amendment
-        that changes nothing, or one reduction too many; -1013 for a violated filter.
+        Raises VenueReject and leaves the order unamended: -2011 if it is not open; -2010 for an id in use; -2038 for a
+        quantity that is no lower or already executed, or for one reduction too many.
         """
-        order = self._open_order(owner, order_id, client_order_id)
-        named = self._order_id(owner, new_client_order_id)
+        if quantity_lots >= order.quantity_lots:
+            raise rejects.amend_rejected("the new quantity must be lower than the order's quantity")
+        order = self._open_order(order.owner, order.order_id, None)
+        named = self._order_id(order.owner, new_client_order_id)
         if named is not None and not (
             self.settings.as_documented and (named == order.order_id or not self._known(named).is_open)
         ):
             raise rejects.duplicate_order()
-        self._refuse_executed(order, quantity_lots)
-        if (price_ticks, quantity_lots) == (order.price_ticks, order.quantity_lots):
-            raise rejects.amend_rejected("the order amendment changes nothing: price and quantity are the same")
-        keeps_place = price_ticks == order.price_ticks and quantity_lots < order.quantity_lots
+        if quantity_lots <= order.executed_lots:
+            raise rejects.amend_rejected(
+                f"cannot amend the order: {order.executed_lots} lots are executed already; the new quantity must be "
+                "larger than that"
+            )
         if self.rules[order.instrument].status in (Status.HALT, Status.BREAK):
             raise rejects.market_closed()
-        if order.trigger_ticks and not keeps_place:
-            raise rejects.amend_rejected("a stop order's quantity can be reduced, but nothing else can be changed")
-        if keeps_place and order.amendments >= self.settings.amendments_max:
+        if order.amendments >= self.settings.amendments_max:
             raise rejects.filter_failure("MAX_NUM_ORDER_AMENDS", rejects.AMEND)
-        if not keeps_place:
-            self._refuse_bad_terms(order.instrument, price_ticks or -1, quantity_lots)
-            self._refuse_below_floor(order.instrument, order.side, price_ticks)
-            self._quote(order.instrument, now_ms)
-            # The house's new quotes may have filled the order, or more than its new quantity.
-            order = self._open_order(owner, order.order_id, None)
-            self._refuse_executed(order, quantity_lots)
-            self._refuse_replacement(order, price_ticks, quantity_lots - order.executed_lots)
         event = OrderReplaced(
-            self.events_total + 1, now_ms, order.order_id, new_client_order_id, price_ticks, quantity_lots, keeps_place
+            number=self.events_total + 1,
+            time_ms=now_ms,
+            order_id=order.order_id,
+            client_order_id=new_client_order_id,
+            price_ticks=order.price_ticks,
+            quantity_lots=quantity_lots,
+            keeps_place=True,
         )
         self._emit(event)
-        book, leaves = self._books[order.instrument], quantity_lots - order.executed_lots
-        if keeps_place:
-            if order.trigger_ticks:
-                self.stops.put(self._orders[order.order_id])
-            else:
-                book.reduce(order.order_id, leaves)
-            return self._orders[order.order_id]
-        book.cancel(order.order_id)
-        match = book.submit(order.order_id, owner, order.side, price_ticks, leaves, TimeInForce(order.time_in_force))
-        if match.outcome is not Outcome.RESTING:
-            self._resting[order.instrument] -= 1
-        self._settle(order.order_id, match, now_ms)
-        self._trigger_stops(order.instrument, [trade.price_ticks for trade in match.trades], now_ms)
-        return self._orders[order.order_id]
+        reduced = self._orders[order.order_id]
+        if order.trigger_ticks:
+            self.stops.put(reduced)
+        else:
+            self._books[order.instrument].reduce(order.order_id, reduced.leaves)
+        return reduced
 
     def is_halted(self, instrument: int) -> bool:
         halts = self.settings.halts
@@ -477,23 +455,6 @@ class Exchange(ExchangeState):
         if not order.is_open:
             raise rejects.unknown_order_sent()
         return order
-
-    @staticmethod
-    def _refuse_executed(order: VenueOrder, quantity_lots: int) -> None:
-        if quantity_lots <= order.executed_lots:
-            raise rejects.amend_rejected(
-                f"cannot amend the order: {order.executed_lots} lots are executed already; the new quantity must be "
-                "larger than that"
-            )
-
-    def _refuse_replacement(self, order: VenueOrder, price: int, leaves: int) -> None:
-        """Raise VenueReject if the amended order would be a post-only order that takes, or would be unaffordable."""
-        best = self._books[order.instrument].best(-order.side)
-        crosses = best is not None and (best - price) * order.side <= 0
-        if crosses and order.time_in_force == TimeInForce.POST_ONLY:
-            raise rejects.would_take()
-        if not self._can_afford_instead(order, leaves, leaves * price):
-            raise rejects.insufficient_balance()
 
     def _can_afford_instead(self, order: VenueOrder, lots: int, value: int) -> bool:
         """Return whether the account can afford `lots` worth `value`, counting what `order` reserves as available."""

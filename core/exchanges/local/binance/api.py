@@ -376,10 +376,7 @@ class SpotApi:
         order = self._order(params, owner)
         new_id = self._client_id(params, "amend")
         quantity = _count(params, "newQty", self.exchange.scale.lots[order.instrument], "LOT_SIZE")
-        if quantity >= order.quantity_lots:
-            raise rejects.amend_rejected("the new quantity must be lower than the order's quantity")
-        terms = (order.price_ticks, quantity)
-        order = self.exchange.replace(owner, order.order_id, None, new_id, *terms, now_ms)
+        order = self.exchange.reduce(order, new_id, quantity, now_ms)
         return self.answers.amended(order, self.exchange.events_total)
 
     def _status(self, params: Params, owner: int, now_ms: int) -> Any:

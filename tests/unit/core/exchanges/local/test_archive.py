@@ -95,9 +95,8 @@ def trade_a_while(files: Files, source: random.Random, requests: int) -> None:
             exchange.cancel(owner, source.choice(resting).order_id, None, "c", now)
         elif resting and what < 0.35:
             order = source.choice(resting)
-            lots = order.executed_lots + source.randint(1, 6)
-            if (lots, order.client_order_id) != (order.quantity_lots, name):
-                exchange.replace(owner, order.order_id, None, name, order.price_ticks - 1, lots, now)
+            if order.leaves > 1 and order.client_order_id != name:
+                exchange.reduce(order, name, order.quantity_lots - 1, now)
         else:
             price = 10_000 + source.randint(-40, 40)
             terms = source.choice([T.GTC, T.GTC, T.IOC])
@@ -170,7 +169,7 @@ def test_an_order_that_memory_forgot_is_still_never_taken_twice(tmp_path: Path) 
     events += 1
     resting, _ = exchange.place(1, NewOrder("rests", 1, BUY, 10_000, 5, T.GTC), 9)
     with pytest.raises(VenueReject, match="-2010 Duplicate"):
-        exchange.replace(1, resting.order_id, None, first.client_order_id, resting.price_ticks - 1, 5, 9)
+        exchange.reduce(resting, first.client_order_id, 4, 9)
     for order_id, name in ((10**30, None), (-1, None), (0, None), (None, "\ud800"), (None, "never")):
         with pytest.raises(VenueReject, match="-2013"):
             exchange.order(1, order_id, name)

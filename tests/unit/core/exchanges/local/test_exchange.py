@@ -370,15 +370,14 @@ def two_resting(venue: Exchange) -> None:
     venue.place(OTHER, new("theirs", price=9_990, lots=10, terms=T.GTC), 1)
 
 
-@pytest.mark.parametrize(("price", "lots", "keeps"), [(9_990, 4, True), (9_990, 12, False), (9_991, 10, False)])
-def test_less_quantity_keeps_its_place_and_any_other_change_loses_it(price: int, lots: int, keeps: bool) -> None:
+def test_a_reduced_order_keeps_its_place() -> None:
     venue = exchange()
     two_resting(venue)
-    order = venue.replace(ME, None, "mine", "mine-2", price, lots, 2)
-    assert (order.client_order_id, order.price_ticks, order.quantity_lots) == ("mine-2", price, lots)
+    order = venue.reduce(venue.order(ME, None, "mine"), "mine-2", 4, 2)
+    assert (order.client_order_id, order.price_ticks, order.quantity_lots) == ("mine-2", 9_990, 4)
     queue = [name for name, _, _ in venue._books[0].queue(BUY, 9_990)]
     mine, theirs = order.order_id, venue.order(OTHER, None, "theirs").order_id
-    assert queue == ([mine, theirs] if keeps else [theirs, mine] if price == 9_990 else [theirs])
+    assert queue == [mine, theirs]
     with pytest.raises(VenueReject, match="-2013"):
         venue.order(ME, None, "nobody")
     restored = Exchange(SCALE, RULES)
@@ -388,35 +387,14 @@ def test_less_quantity_keeps_its_place_and_any_other_change_loses_it(price: int,
     assert restored.accounts[ME].locked_cash(RULES) == venue.accounts[ME].locked_cash(RULES)
 
 
-def test_a_replacement_that_crosses_trades() -> None:
-    venue = exchange()
-    venue.place(ME, new("mine", price=9_990, lots=10, terms=T.GTC), 1)
-    order = venue.replace(ME, None, "mine", "mine-2", 10_001, 10, 2)
-    assert (order.status, order.executed_lots, order.value_quanta) == (OrderStatus.FILLED, 10, 100_010)
-    assert venue.open_orders(ME) == []
-    assert venue.accounts[ME].base[0] == 10
-
-
-@pytest.mark.parametrize(
-    ("name", "price", "lots", "code"),
-    [
-        ("taken", 9_991, 10, -2010),
-        ("new", 9_990, 10, -2038),
-        ("new", 9_990, 0, -2038),
-        ("new", 0, 10, -1013),
-        ("new", 1 << 50, 10, -1013),
-        ("new", 9_990, 1 << 50, -1013),
-        ("new", 10_001, 10, -2010),
-        ("new", 9_991, 10_000_000, -2010),
-    ],
-)
-def test_a_refused_replacement_leaves_the_order_as_it_was(name: str, price: int, lots: int, code: int) -> None:
+@pytest.mark.parametrize(("name", "lots", "code"), [("taken", 5, -2010), ("new", 10, -2038), ("new", 0, -2038)])
+def test_a_refused_reduction_leaves_the_order_as_it_was(name: str, lots: int, code: int) -> None:
     venue = exchange()
     venue.place(ME, new("taken", price=9_000, terms=T.GTC), 1)
     before, _ = venue.place(ME, new("mine", price=9_990, lots=10, terms=T.POST_ONLY), 1)
     events, locked = venue.events_total, venue.accounts[ME].locked_cash(RULES)
     with pytest.raises(VenueReject) as caught:
-        venue.replace(ME, None, "mine", name, price, lots, 2)
+        venue.reduce(before, name, lots, 2)
     assert caught.value.code == code
     assert venue.order(ME, None, "mine") == before
     assert (venue.events_total, venue.accounts[ME].locked_cash(RULES)) == (events, locked)
@@ -431,19 +409,6 @@ def partly_filled() -> tuple[list[VenueEvent], int]:
     return drain(venue), depth
 
 
-def test_a_replacement_by_less_than_the_new_quotes_fill_is_refused() -> None:
-    events, depth = partly_filled()
-    venue = Exchange(SCALE, RULES)
-    venue.restore(events)  # a restart renews the house's quotes: the next touch of the book trades with them
-    with pytest.raises(VenueReject, match=f"-2038 .* {2 * depth} lots are executed already"):
-        venue.replace(ME, None, "mine", "mine-2", 10_099, depth + 2, 3)
-    order = venue.order(ME, None, "mine")
-    assert (order.executed_lots, order.status) == (2 * depth, OrderStatus.PARTIALLY_FILLED)
-    back = Exchange(SCALE, RULES)
-    back.restore(events + drain(venue))
-    assert back.open_orders(ME) == venue.open_orders(ME) == [order]
-
-
 def test_a_journal_that_replaced_by_what_was_executed_already_comes_back() -> None:
     events, depth = partly_filled()
     events.append(OrderReplaced(events[-1].number + 1, 3, 1, "mine-2", 10_099, depth - 1, False))
@@ -455,12 +420,11 @@ def test_a_journal_that_replaced_by_what_was_executed_already_comes_back() -> No
     assert venue.depth(0, 9, 4)[0][0][0] == 9_999
 
 
-def test_what_is_not_open_is_not_replaced() -> None:
+def test_what_is_not_open_is_not_reduced() -> None:
     venue = exchange()
-    venue.place(ME, new("gone"), 1)
-    for name in ("gone", "never"):
-        with pytest.raises(VenueReject, match="-2011"):
-            venue.replace(ME, None, name, "x", 9_000, 5, 2)
+    filled, _ = venue.place(ME, new("gone", lots=10), 1)
+    with pytest.raises(VenueReject, match="-2011"):
+        venue.reduce(filled, "x", 5, 2)
 
 
 def test_a_halt_refuses_orders_takes_cancels_and_ends() -> None:
@@ -470,8 +434,6 @@ def test_a_halt_refuses_orders_takes_cancels_and_ends() -> None:
     assert venue.order(ME, None, "rest").is_open, "nothing trades in a halt, whatever the price"
     reject = refused(venue, new("x"))
     assert (reject.code, reject.message) == (-2010, "Market is closed.")
-    with pytest.raises(VenueReject, match="Market is closed"):
-        venue.replace(ME, None, "rest", "x", 9_991, 10, 2)
     assert venue.depth(0, 5, 2)[1] == []
     venue.place(ME, new("other", price=20_100, instrument=1), 2)
     assert venue.cancel(ME, None, "rest", "c", 2).status is OrderStatus.CANCELED
