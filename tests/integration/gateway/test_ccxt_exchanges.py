@@ -118,18 +118,12 @@ def coded(status: int, key: str, text_key: str, texts: dict[Any, str], /, **more
     return [(status, {key: code, text_key: text} | more) for code, text in texts.items()]
 
 
-def coinbase(*errors: str) -> list[Response]:
-    return [(200, {"success": False, "error_response": {"error": error, "message": ""}}) for error in errors]
-
-
 REFUSALS = {
     "bitget": coded(400, "code", "msg", {"40008": "Request timestamp expired", "41114": "Pair under maintenance"}),
-    "bitstamp": coded(403, "code", "reason", {"API0004": "Invalid nonce"}, status="error"),
     "bitvavo": coded(400, "errorCode", "error", {105: "Banned.", 235: "You can only have 100 open orders."}),
     "bybit": coded(
         200, "retCode", "retMsg", {10002: "Check recv_window", 10006: "Too many visits!", 170151: "Not open"}
     ),
-    "coinbase": coinbase("INVALID_LIMIT_PRICE_POST_ONLY", "ORDER_ENTRY_DISABLED"),
     "cryptocom": coded(400, "code", "message", {40102: "INVALID_NONCE", 325: "EXCEED_DAILY_VOL_LIMIT"}),
     "gate": coded(400, "label", "message", {"TOO_FAST": "Slow down", "TOO_MANY_ORDERS": "Too many orders"}),
     "htx": coded(
@@ -152,10 +146,8 @@ REFUSALS = {
 }
 OPEN_OUTCOMES = {
     "bitget": coded(400, "code", "msg", {"40604": "Server is busy", "40200": "Server upgrade"}),
-    "bitstamp": coded(200, "code", "reason", {"": "Order could not be placed."}, status="error"),
     "bitvavo": coded(400, "errorCode", "error", {109: "No response in time.", 404: "Our node cannot be reached."}),
     "bybit": coded(200, "retCode", "retMsg", {170007: "No response", 170032: "Network error", 1700051: "New code"}),
-    "coinbase": coinbase("UNKNOWN_FAILURE_REASON", "DUPLICATE_CLIENT_ORDER_ID"),
     "cryptocom": coded(400, "code", "message", {40801: "REQUEST_TIMEOUT", 50001: "ERR_INTERNAL"}),
     "gate": coded(400, "label", "message", {"TOO_BUSY": "", "REPEATED_CREATION": ""}),
     "htx": coded(200, "err-code", "err-msg", {"gateway-internal-error": "", "system-maintenance": ""}, status="error"),

@@ -16,7 +16,8 @@ from tests.support.gateway.ccxt_offline import KEYS, Heard, _market, form_of, of
 ccxt = pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 pytestmark = pytest.mark.slow
 
-SUPPORTED = [name for name in WAYS if name in ccxt.exchanges]
+NO_MARKETS = ("bitstamp", "coinbase")
+SUPPORTED = [*(name for name in WAYS if name in ccxt.exchanges), *NO_MARKETS]
 ALLOWED = {
     "binance": ["/exchangeInfo"],
     "bitget": ["/spot/public/symbols", "/account/settings", "/market/instruments?category=SPOT"],
@@ -38,16 +39,18 @@ ALLOWED = {
 
 @pytest.mark.parametrize("name", SUPPORTED)
 def test_a_supported_exchange_streams_its_bars_or_is_no_market(name):
+    market_id = "BTC-USDT" if name in NO_MARKETS else form_of(name).market_id()
+
     async def check():
         source = CcxtMarket(name, step="1h")
-        source.facts = {"markets": [_market(source._exchange, form_of(name).market_id())]}
+        source.facts = {"markets": [_market(source._exchange, market_id)]}
         source._exchange.timeout_on_exit = 0
         try:
             await source.check_streams()
         finally:
             await source.close()
 
-    if name in ("bitstamp", "coinbase"):
+    if name in NO_MARKETS:
         with pytest.raises(SourceError, match="can change after their end"):
             asyncio.run(check())
     else:

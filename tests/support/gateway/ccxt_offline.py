@@ -118,9 +118,9 @@ class Offline:
     async def fetch(self, url: str, method: str = "GET", headers: object = None, body: str | None = None) -> Any:
         """Replace ccxt's `fetch`."""
         path = urlsplit(url).path
-        if path.endswith(("websockets_token/", "websocket_token", "userDataStream")):  # bitstamp, whitebit and mexc
+        if path.endswith(("websocket_token", "userDataStream")):  # whitebit and mexc
             self.tokens += 1
-            return dict.fromkeys(("token", "websocket_token", "listenKey"), "token") | {"user_id": "5", "valid_sec": 60}
+            return dict.fromkeys(("websocket_token", "listenKey"), "token")
         self.sent.append((method, url, body or ""))
         fields = _fields(url, body or "")
         if method == "POST" and path.endswith(self.form.places):

@@ -1,6 +1,6 @@
 """How the stand-ins split an account's trades into pages.
 
-The fields are named in ccxt's source, except for the offset of `bitstamp`. What they select is assumed.
+The fields are named in ccxt's source. What they select is assumed.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import math
 from tests.support.gateway.ccxt_forms import EXCHANGES
 from tests.support.gateway.ccxt_forms.form import Fill
 
-_OFFSETS = {"bitstamp": "offset", "bybit": "cursor", "coinbase": "cursor", "kraken": "ofs", "whitebit": "offset"}
+_OFFSETS = {"bybit": "cursor", "kraken": "ofs", "whitebit": "offset"}
 _PAGE_NUMBERS = {"gate": "page", "kucoin": "currentPage"}
 _END_TIMES = {"bitvavo": "end", "cryptocom": "end_time", "mexc": "endTime"}
 

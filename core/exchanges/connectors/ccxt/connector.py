@@ -144,7 +144,7 @@ class CcxtConnector:
                 await self._read_fee_price(exchange)
                 symbols = self._markets.listed if self._ways.each_symbol else (None,)
                 watchers += [asyncio.create_task(self._watch(exchange, symbol)) for symbol in symbols]
-                await wait_until_subscribed(exchange, watchers, self._ways.stream)
+                await wait_until_subscribed(exchange, watchers)
         except BaseException as error:
             self._stop_watching()
             await exchange.close()

@@ -92,15 +92,6 @@ class _Bitget(Dialect):
         return {**trade, "fee": {**trade["fee"], "cost": f"{cost:f}"}}
 
 
-class _Bitstamp(Dialect):
-    def streamed(self, order: Row) -> Row:
-        """Have every change looked up: `amount_traded` may cover only the latest fill, so ccxt's status is a guess."""
-        info = order["info"]
-        status = "open" if info.get("event") == "order_created" else None
-        filled = info.get("amount_traded")
-        return {**order, "clientOrderId": info.get("client_order_id"), "status": status, "filled": filled}
-
-
 class _Bitvavo(Dialect):
     def trades_of(self, order: Row, trades: Sequence[Row]) -> list[Row]:
         """Select nothing until every trade has settled, because only a settled trade has its commission."""
@@ -197,10 +188,8 @@ class _Whitebit(Dialect):
 _DIALECTS: Final = {
     "binance": Dialect(open_statuses=("pending_new",)),
     "bitget": _Bitget(),
-    "bitstamp": _Bitstamp(final_statuses={"expired": "expired"}),
     "bitvavo": _Bitvavo(),
     "bybit": _Bybit(),
-    "coinbase": Dialect(open_statuses=("pending", "queued", "cancel_queued", "edit_queued")),
     "cryptocom": Dialect(open_statuses=("new", "pending")),
     "gate": _Gate(streamed_market=("result", "currency_pair")),
     "htx": Dialect(streamed_market=("data", "symbol")),

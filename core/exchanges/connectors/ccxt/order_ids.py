@@ -37,8 +37,6 @@ class Ways:
     """The ccxt method that lists ended orders."""
     narrows: str = ""
     """The parameter that filters the order lists by our id; empty if there is none."""
-    stream: str = "order"
-    """A substring that identifies, by name, ccxt's pending future for the order stream."""
     each_symbol: bool = False
     """Whether each symbol has its own order stream."""
     lists_each_symbol: bool = False
@@ -59,8 +57,8 @@ class Ways:
     fee_asset: str = ""
     """The exchange's own token, in which an account may pay commissions; empty if there is none."""
     places_stops: bool = False
-    """Whether stop orders may be sent (`stops.py`). ccxt's `features` are no guide: for bitstamp and mexc, it turns an
-    order with a trigger into a plain market order."""
+    """Whether stop orders may be sent (`stops.py`). ccxt's `features` are no guide: for mexc, it turns an order
+    with a trigger into a plain market order."""
     allows_bursts: bool = False
     """Whether the exchange counts requests per minute, so that an order need not wait after a costly query."""
 
@@ -68,17 +66,6 @@ class Ways:
 WAYS: Final[dict[str, Ways]] = {
     "binance": Ways(sandbox=True, enforces_deadlines=True, fee_asset="BNB", places_stops=True, allows_bursts=True),
     "bitget": Ways(sandbox=True, fee_asset="BGB"),
-    "bitstamp": Ways(
-        cancel="",
-        each_symbol=True,
-        in_force={
-            TimeInForce.GTC: {},
-            TimeInForce.IOC: {"ioc_order": True},
-            TimeInForce.FOK: {"fok_order": True},
-            TimeInForce.POST_ONLY: {"moc_order": True},
-        },
-        trades_together=False,  # ccxt 4.5.98 fails to find a trade's market unless the request names the market
-    ),
     "bitvavo": Ways("uuid", each_symbol=True, options={"operatorId": 1}),
     "bybit": Ways(
         cancel="orderLinkId",
@@ -88,15 +75,6 @@ WAYS: Final[dict[str, Ways]] = {
         sandbox=True,
         trades_together=True,
         fee_asset="MNT",
-    ),
-    "coinbase": Ways(
-        place="client_order_id",
-        cancel="",
-        query="",
-        ended="fetch_orders",
-        stream="user",
-        trades_together=True,
-        options={"fetchBalance": "v3PrivateGetBrokerageAccounts"},  # ccxt's default does not show what orders hold
     ),
     "cryptocom": Ways(
         place="client_oid",
@@ -132,6 +110,7 @@ SAME_API: Final = {"bybiteu": "bybit", "kucoineu": "kucoin", "myokx": "okx", "ok
 WAYS.update({name: WAYS[parent] for name, parent in SAME_API.items()})
 
 _NOT_FOUND: Final = "ccxt cannot look up its orders by client order id"
+_NO_MARKET: Final = "its prices cannot be traded, because its bars can change after their end"
 _REFUSED: Final = {
     "alpaca": _NOT_FOUND,
     "backpack": _NOT_FOUND,
@@ -139,8 +118,10 @@ _REFUSED: Final = {
     "binanceus": "ccxt opens its order stream at another exchange",
     "bitfinex": "it accepts only numeric client order ids",
     "bithumb": _NOT_FOUND,
+    "bitstamp": _NO_MARKET,
     "blockchaincom": _NOT_FOUND,
     "cex": _NOT_FOUND,
+    "coinbase": _NO_MARKET,
     "deepcoin": _NOT_FOUND,
     "exmo": "it accepts only numeric client order ids",
     "hitbtc": _NOT_FOUND,

@@ -58,11 +58,10 @@ def _next_page(api: str, pages: Sequence[Sequence[Row]]) -> dict[str, object]:
             return {"idLessThan": min(int(each["id"]) for each in page)}
         case "okx":
             return {"after": min(int(each["info"]["billId"]) for each in page)}
-        case "bybit" | "coinbase":
-            key = "nextPageCursor" if api == "bybit" else "cursor"
-            cursors = [each["info"][key] for each in page if each["info"].get(key)]
+        case "bybit":
+            cursors = [each["info"]["nextPageCursor"] for each in page if each["info"].get("nextPageCursor")]
             return {"cursor": cursors[0]} if cursors else {}
-        case "bitstamp" | "whitebit":
+        case "whitebit":
             return {"offset": sum(map(len, pages))}
         case "kraken":
             return {"ofs": sum(map(len, pages))}

@@ -32,7 +32,6 @@ _REFUSALS: Final = {
     "bitget": r'"code":\s*"(30008|41114|43115)"',
     "bitvavo": r'"errorCode":\s*(230|231|235)\b',
     "bybit": r'"retCode":\s*(170005|17011[567]|170121|170151|170157|170159|170210|170217|170241)\b',
-    "coinbase": r'"error":\s*"(INVALID_[A-Z_]+|INSUFFICIENT_FUNDS?|ORDER_ENTRY_DISABLED|INELIGIBLE_PAIR)"',
     "cryptocom": r'"code":\s*(325|43005)\b',
     "gate": r'"label":\s*"TOO_MANY_ORDERS"',
     "htx": r'"err-code":\s*"order-(value-min-error|holding-limit-failed)"',
@@ -44,7 +43,7 @@ _REFUSALS: Final = {
     "whitebit": r'"(Too many requests|Your nonce is more than|Nonce not provided)',
 }
 """By exchange, a pattern for the refusals that ccxt's class does not identify: a restricted market, too many orders, a
-broken order rule, or a bad nonce. Sources: ccxt's error tables, and those of Coinbase, Kraken and WhiteBIT."""
+broken order rule, or a bad nonce. Sources: ccxt's error tables, and those of Kraken and WhiteBIT."""
 _CODE: Final = re.compile(r'"code":\s*"?(-?\d{1,18})')
 _TOO_MANY_REQUESTS: Final = 429
 

@@ -41,12 +41,12 @@ def is_delivering(exchange: Any) -> bool:
     return getattr(exchange.orders, "delivers", False)
 
 
-async def wait_until_subscribed(exchange: Any, watchers: Sequence[asyncio.Task[None]], stream: str) -> None:
+async def wait_until_subscribed(exchange: Any, watchers: Sequence[asyncio.Task[None]]) -> None:
     """Wait until the order streams are subscribed, so that no later update is missed."""
 
     def waits() -> int:
         names = [str(name).lower() for client in exchange.clients.values() for name in client.futures]
-        return sum(stream in name for name in names)
+        return sum("order" in name for name in names)
 
     while waits() < len(watchers):
         if any(watcher.done() for watcher in watchers):

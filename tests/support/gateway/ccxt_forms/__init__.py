@@ -6,10 +6,8 @@ tables in the source of ccxt 4.5.64. Each module names its other sources, and wh
 
 from tests.support.gateway.ccxt_forms.binance import Binance
 from tests.support.gateway.ccxt_forms.bitget import Bitget
-from tests.support.gateway.ccxt_forms.bitstamp import Bitstamp
 from tests.support.gateway.ccxt_forms.bitvavo import Bitvavo
 from tests.support.gateway.ccxt_forms.bybit import Bybit
-from tests.support.gateway.ccxt_forms.coinbase import Coinbase
 from tests.support.gateway.ccxt_forms.cryptocom import Cryptocom
 from tests.support.gateway.ccxt_forms.form import Form
 from tests.support.gateway.ccxt_forms.gate import Gate
@@ -23,10 +21,8 @@ from tests.support.gateway.ccxt_forms.whitebit import Whitebit
 EXCHANGES: dict[str, Form] = {
     "binance": Binance(),
     "bitget": Bitget(),
-    "bitstamp": Bitstamp(),
     "bitvavo": Bitvavo(),
     "bybit": Bybit(),
-    "coinbase": Coinbase(),
     "cryptocom": Cryptocom(),
     "gate": Gate(),
     "htx": Htx(),

@@ -88,8 +88,6 @@ def test_trades_of_all_instruments_are_asked_for_once_where_one_question_tells_t
 @pytest.mark.parametrize(
     ("name", "in_force", "words"),
     [
-        ("bitstamp", TimeInForce.IOC, {"ioc_order": "true"}),
-        ("bitstamp", TimeInForce.POST_ONLY, {"moc_order": "true"}),
         ("kraken", TimeInForce.IOC, {"timeinforce": "IOC"}),
     ],
 )

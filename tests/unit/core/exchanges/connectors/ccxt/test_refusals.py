@@ -49,7 +49,6 @@ def placed(name: str, status: int, body: dict[str, Any]) -> Answer:
         ("bybit", 200, {"retCode": 170146, "retMsg": "Order creation timeout"}),
         ("bybit", 200, {"retCode": 170141, "retMsg": "Duplicate clientOrderId"}),
         ("bybit", 200, {"retCode": 5004, "retMsg": "Server Timeout"}),
-        ("coinbase", 500, {"error": "internal_server_error", "error_description": "Internal server error"}),
         ("kucoin", 504, {"code": "408000", "msg": "Network timeout, please try again later"}),
         ("mexc", 500, {"code": 20002, "msg": "Internal system error"}),
         ("okx", 200, {"code": "51149", "msg": "Order timed out", "data": []}),

@@ -50,7 +50,7 @@ async def connect_with_stops_listed(connector, handler):
         await connector.connect(handler)
 
 
-@pytest.mark.ci_cases("binance", "bitstamp", "mexc")
+@pytest.mark.ci_cases("binance", "mexc")
 @pytest.mark.parametrize("name", EXCHANGES)
 def test_nothing_is_sent_unless_both_our_list_and_the_symbol_allow_stops(name):
     async def work():
