@@ -1,6 +1,6 @@
 """Finds this user's supervised swarms by the command lines of their processes.
 
-This needs no file, so it also finds the swarms of earlier releases, and those whose folder or index entry is gone.
+This needs no file, so it also finds the swarms whose folder or index entry is gone.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ import psutil
 
 from core.session.home import home_directory
 
-_LAUNCH_PACKAGES: Final = ("core.commands.launch", "core.launch")
-"""The second is that of release 0.7, whose swarms may still be trading."""
+_LAUNCH_PACKAGE: Final = "core.commands.launch"
 _SUPERVISOR_MODULES: Final = ("processes", "early_supervisor", "supervisor")
 
 
@@ -40,7 +39,7 @@ def directory_run_by(pid: int) -> Path | None:
         return None
     module, *arguments = words[words.index("-m") + 1 :] or [""]
     package, _, name = module.rpartition(".")
-    if package not in _LAUNCH_PACKAGES:
+    if package != _LAUNCH_PACKAGE:
         return None
     match arguments:
         case [_, directory, *_] if name == "process" and os.path.isabs(directory):

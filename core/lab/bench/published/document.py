@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from core.lab.bench.published.gains import gains_of
-from core.lab.bench.published.medians import with_medians_marked
 from core.lab.bench.published.page import MixedRunsError, sections_of
 from core.lab.bench.rows import Row
 from net.bounded import MIB, LimitError, parse_json, read_bytes, shorten
@@ -27,8 +26,8 @@ _METHOD = """\
 - A variant and its baseline alternate, so a change in the machine's speed affects both alike. Ratios are therefore more
   reliable than absolute times.
 - A row with a number of cycles comes from one swarm, which runs blocks of cycles with each setting in turn (A B B A).
-  Its values are means, as in the monitor, unless its unit names the median cycle. The swarm has four nodes and trades
-  the shipped data, unless the row says otherwise.
+  Its values are means, as in the monitor. The swarm has four nodes and trades the shipped data, unless the row says
+  otherwise.
 - The other rows show medians over several repetitions. Their result is the median of the repetitions' ratios, so it can
   differ from the ratio of the two values.
 - Parentheses hold 95 % intervals. If the interval of a ratio contains 1, the result is *unclear*, or *no difference* if
@@ -124,7 +123,7 @@ def to_readme(document: Mapping[str, Any]) -> str:
 
 
 def _rows_of(document: Mapping[str, Any]) -> list[Row]:
-    return with_medians_marked([Row(**row) for row in document["rows"]])
+    return [Row(**row) for row in document["rows"]]
 
 
 def _latency_line(latency: Row) -> str:

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from core.lab.bench.published.medians import MEDIAN_UNIT
 from core.lab.bench.published.page import speed_up_text
 from core.lab.bench.published.plan import VENUE_LATENCY_MS
 from core.lab.bench.rows import Row
@@ -69,5 +68,4 @@ def gains_of(rows: Mapping[str, Row]) -> list[str]:
 def _cell(row: Row | None, figure: str = "") -> str:
     if row is None:
         return "not measured"
-    label = "median cycle" if row.unit == MEDIAN_UNIT else figure
-    return f"{speed_up_text(row)}, {label}" if label else speed_up_text(row)
+    return f"{speed_up_text(row)}, {figure}" if figure else speed_up_text(row)

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import inf
 
-from core.lab.bench.published.medians import MEDIAN_UNIT
 from core.lab.bench.published.plan import BACKTEST_BARS, RATE_UNIT, TIME_UNIT, VENUE_LATENCY_MS
 from core.lab.bench.rows import Row
 from core.model.toggles import BASELINE, FIELD_OF_KEY, differences, pressed
@@ -50,9 +49,7 @@ _STAGES = {
 _DELAYS = {"0ms": "no injected delay", r"([1-9]\d*)ms": "venue latency {} ms", r"link(\d+)ms": "link delay {} ms"}
 _MODES = {"raft": "Raft", "auto": "auto mode", "bft": "Byzantine"}
 _UNITS = {
-    "ms a cycle": "ms per cycle",
     TIME_UNIT: "ms per cycle",
-    MEDIAN_UNIT: "ms per median cycle",
     "decisions/s": "decisions per second",
 }
 _BASELINES = {
@@ -124,11 +121,7 @@ SECTIONS = (
         "Each row compares one optimisation on and off under "
         "[the condition that it is designed for](../internals/benchmarking.md#toggles-under-their-conditions), "
         "with all others on. `x` and `z` are measured on bare links, without trading.",
-        {
-            r"([a-z]): (.*)": "`{}`: {}",
-            r"9: (.*)": "`9`, all on: {}",
-            r"toggle\.(\w)\.others_on": "`{}`: cycle, venue latency 3 ms",  # Releases up to 0.6 measured these.
-        },
+        {r"([a-z]): (.*)": "`{}`: {}", r"9: (.*)": "`9`, all on: {}"},
     ),
     Section(
         "Message delays and the time to the fill",

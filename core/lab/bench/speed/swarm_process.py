@@ -1,6 +1,6 @@
 """Starts a swarm, and stops it once standard input closes.
 
-Comparisons also run this file in other releases, so it must use only what every release provides.
+Comparisons also run this file in other releases, so it must use only what every release from 1.0 on provides.
 """
 
 from __future__ import annotations
@@ -9,18 +9,11 @@ import asyncio
 import json
 import sys
 from pathlib import Path
-from pkgutil import resolve_name
 from typing import Any
 
-try:
-    from core.commands.launch.start import start_swarm
-    from core.session.settings import load_settings
-    from core.session.store import Session, create_session
-except ModuleNotFoundError:  # Release 0.7 is being measured.
-    start_swarm = resolve_name("core.launch.start:start_swarm")
-    load_settings = resolve_name("core.runtime.settings:load_settings")
-    Session = resolve_name("core.runtime.session:Session")  # type: ignore[misc]
-    create_session = resolve_name("core.runtime.session:create_session")
+from core.commands.launch.start import start_swarm
+from core.session.settings import load_settings
+from core.session.store import Session, create_session
 
 
 async def run_swarm(directory: Path, values: dict[str, Any] | None) -> None:

@@ -28,7 +28,6 @@ from core.lab.bench.published.document import (
     to_readme,
     write_readme,
 )
-from core.lab.bench.published.medians import with_medians_marked
 from core.lab.bench.published.plan import TIME_UNIT, Comparison, tasks_of
 from core.lab.bench.published.toggles import ALL_ON, IN_A_SWARM, KEYS, task_of
 from core.lab.bench.resampled import STEPS, write_library, write_market
@@ -252,17 +251,6 @@ def test_the_page_and_the_readme_use_the_monitors_words(tmp_path, ratio, text):
     assert f"| {text} |" in to_markdown(document)
 
 
-def test_an_earlier_releases_median_is_labelled_and_yields_to_a_mean(tmp_path):
-    document = read_document(document_of(tmp_path))
-    names = ("toggle.b", "toggle.b.others_on")
-    document["rows"] = [asdict(Row(name, "ms a cycle", 1.0, "off", 7.0, 7.0, 6.0, 8.0)) for name in names]
-    assert "| 7.0× faster (6.0–8.0), median cycle |" in to_readme(document)
-    assert to_markdown(document).count("| ms per median cycle |") == 2
-    document["rows"].append(asdict(Row(row_of_key("b"), "ms a cycle", 1.0, "off", 5.0, 5.0, 4.0, 6.0)))
-    assert ", median cycle | 5.0× faster (4.0–6.0) |" in to_readme(document)
-    assert to_markdown(document).count("| ms per median cycle |") == 1
-
-
 @pytest.mark.parametrize("key", IN_A_SWARM)
 def test_every_gain_under_a_condition_is_planned_and_published(tmp_path, key):
     assert f"toggle {key} under its condition" in parts_of(True, Mock())
@@ -335,7 +323,7 @@ def test_the_benchmark_page_is_generated_from_the_stored_results_with_a_title_fo
     page = (REPOSITORY / "docs" / "reference" / "bench.md").read_text(encoding="utf-8")
     assert page == to_markdown(document)
     assert "## Other results" not in page
-    rows = with_medians_marked([Row(**row) for row in document["rows"]])
+    rows = [Row(**row) for row in document["rows"]]
     shown = [row for row in rows if not row.name.endswith((".low", ".high"))]
     assert page.count("\n| ") - 2 * page.count("\n| case |") == len(shown)
 
