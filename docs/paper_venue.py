@@ -17,6 +17,7 @@ from core.exchanges.connectors.connector import (
     VenueTrade,
     VenueUpdate,
 )
+from core.model.book_ladder import Level
 from core.model.orders import OrderRequest
 from core.model.records import OrderState
 
@@ -91,6 +92,9 @@ class PaperConnector:
 
     async def balances(self) -> Balances:
         return Balances(self._cash_quanta, tuple(self._lots))
+
+    async def depth(self, instrument: int, levels: int) -> tuple[Sequence[Level], Sequence[Level]]:
+        return (), ()
 
     def advance(self, step: int) -> Future[int]:
         there: Future[int] = asyncio.get_running_loop().create_future()

@@ -11,7 +11,7 @@ from functools import lru_cache
 from itertools import takewhile
 from typing import Protocol, TypeVar
 
-from core.exchanges.connectors.connector import BookSource, ConnectorError
+from core.exchanges.connectors.connector import Connector, ConnectorError
 from core.market.live.quiet_period import QUIET
 from core.model.book_ladder import LEVELS_MAX, ladder
 from core.model.books import BooksCheck
@@ -311,7 +311,7 @@ class Ladders(MonitorAnswers):
 
     refusal = "no book"
 
-    def __init__(self, wire: Wire, connector: object, scale: MarketScale, ledger: OrderLedger) -> None:
+    def __init__(self, wire: Wire, connector: Connector, scale: MarketScale, ledger: OrderLedger) -> None:
         super().__init__(wire)
         self._connector = connector
         self._scale = scale
@@ -324,10 +324,6 @@ class Ladders(MonitorAnswers):
             raise ValueError(f"cannot show an order book: {symbol!r} is not traded in this session")
         if not 1 <= levels <= LEVELS_MAX:
             raise ValueError(f"cannot show an order book with {levels} levels: must be 1 to {LEVELS_MAX}")
-        if not isinstance(self._connector, BookSource):
-            raise ConnectorError(
-                "cannot show an order book: this session's gateway_protocol does not provide order books"
-            )
         instrument = self._scale.instruments.index(symbol)
         bids, asks = await self._connector.depth(instrument, levels)
         return ladder(self._scale, instrument, bids, asks, self._ledger.unfinished()).to_dict()

@@ -73,8 +73,7 @@ _FEE_ASSET: Final = "BNB"
 class BinanceConnector:
     """Connector for Binance.
 
-    Implements `Connector`, `BookSource`, `AccountHistory`, `VenueClock`, `RulesSource`, `PlacesStops` and
-    `KeepsStops`.
+    Implements `Connector`, `AccountHistory`, `VenueClock`, `RulesSource`, `PlacesStops` and `KeepsStops`.
     """
 
     enforces_deadlines = True

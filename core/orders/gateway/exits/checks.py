@@ -12,10 +12,9 @@ from net.messages import Committed
 class ExitChecks:
     """Checks the positions against what the gateway already knows. It sends no request to the venue."""
 
-    def __init__(self, context: GatewayContext, gateway: OrderGateway[Committed], *, can_request_books: bool) -> None:
+    def __init__(self, context: GatewayContext, gateway: OrderGateway[Committed]) -> None:
         self._context = context
         self._gateway = gateway
-        self._can_request_books = can_request_books
         self._grids = OrderGrids(context.spec, gateway.rules)
 
     def by_symbol(self) -> dict[str, ExitCheck]:
@@ -48,4 +47,4 @@ class ExitChecks:
         quotes = self._context.quotes
         if quotes is None or quotes.books.middle(at) is not None:
             return True
-        return self._can_request_books and quotes.books.is_quiet(at)
+        return quotes.books.is_quiet(at)

@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from core.exchanges.connectors.connector import BookSource, ConnectorError
+from core.exchanges.connectors.connector import Connector, ConnectorError
 from core.market.live.books import LiveBooks
 from core.market.live.source import Book, Level
 from core.model.records import Severity
@@ -50,7 +50,7 @@ class ExitQuotes:
         unchanged.sort(key=lambda at: self._requested_s.get(at, 0.0))
         return unchanged[:REQUESTS_MAX]
 
-    async def request(self, source: BookSource, instrument: int) -> Book:
+    async def request(self, source: Connector, instrument: int) -> Book:
         """Return the venue's book, or the stream's if the request fails."""
         self._requested_s[instrument] = time.monotonic()
         try:

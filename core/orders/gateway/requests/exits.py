@@ -124,10 +124,10 @@ class ExitDesk:
 
     async def _read_books(self, request: PriceExits, active: ActiveGateway) -> dict[int, Book]:
         """Return the venue's book of each instrument whose stream may have stalled."""
-        if self._quotes is None or active.book_source is None:
+        if self._quotes is None:
             return {}
         instruments = self._quotes.note_attempt({each.instrument for each in request.exits if self._is_confirmed(each)})
-        books = await asyncio.gather(*(self._quotes.request(active.book_source, at) for at in instruments))
+        books = await asyncio.gather(*(self._quotes.request(active.connector, at) for at in instruments))
         return dict(zip(instruments, books, strict=True))
 
     def _depends_on_balance(self, due: DueExit, active: ActiveGateway) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from core.exchanges.connectors.connector import BookSource, Connector, stop_terms_at, would_trigger
+from core.exchanges.connectors.connector import Connector, stop_terms_at, would_trigger
 from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, Order, OrderRequest
 from core.model.orders.ends import (
     FORGOTTEN,
@@ -68,8 +68,7 @@ class StopKeeper:
         self._band_binds_triggers = False
         """Whether the venue has refused a trigger outside its price band. Its documentation leaves that open."""
         self._checks = StopChecks(context.spec)
-        source = connector if isinstance(connector, BookSource) else None
-        self.watch = None if context.quotes is None else LevelWatch(context, source, self)
+        self.watch = None if context.quotes is None else LevelWatch(context, connector, self)
         self._verdicts: dict[int, Verdict] = {}
         self._touches: dict[int, WantedStop] = {}
         """By instrument, a touched level that is not in the journal yet."""

@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from core.exchanges.connectors.connector import BookSource
+from core.exchanges.connectors.connector import Connector
 from core.market.live.source import Level
 from core.model.state.limits import band_ticks
 from core.model.state.stops import WantedStop
@@ -44,12 +44,12 @@ def is_touched(stop: WantedStop, bid: int, ask: int, band_bps: int) -> bool:
 class LevelWatch:
     """Reports each usable quote that reaches a watched level to the keeper."""
 
-    def __init__(self, context: GatewayContext, source: BookSource | None, keeper: Keeper) -> None:
+    def __init__(self, context: GatewayContext, connector: Connector, keeper: Keeper) -> None:
         assert context.quotes is not None
         self._books = context.quotes.books
         self._has_heartbeat = context.quotes.has_heartbeat
         self._guard = context.guard
-        self._source = source
+        self._connector = connector
         self._keeper = keeper
         self._requests = ExitQuotes(self._books, context.feed)
         self._stops: dict[int, list[WantedStop]] = {}
@@ -98,15 +98,15 @@ class LevelWatch:
         return self._books.is_usable(instrument) or self._books.is_quiet(instrument)
 
     def _request_silent_book(self) -> None:
-        if self._source is None or (self._task is not None and not self._task.done()):
+        if self._task is not None and not self._task.done():
             return
         now_s = time.monotonic()
         silent = [at for at, quoted_s in self._quoted_s.items() if now_s - quoted_s >= SILENCE_S and self._is_open(at)]
         if silent:
             at = min(silent, key=lambda each: self._requested_s.get(each, -math.inf))
             self._requested_s[at] = now_s
-            self._task = asyncio.create_task(self._request(self._source, at))
+            self._task = asyncio.create_task(self._request(at))
 
-    async def _request(self, source: BookSource, instrument: int) -> None:
-        await self._requests.request(source, instrument)  # The book reaches `on_quote` like a streamed one.
+    async def _request(self, instrument: int) -> None:
+        await self._requests.request(self._connector, instrument)  # The book reaches `on_quote` like a streamed one.
         await asyncio.sleep(REQUEST_PAUSE_S)

@@ -92,10 +92,6 @@ def test_one_question_at_a_time_of_each_monitor_and_bad_ones_are_told_why() -> N
         ladders.answer(300, question(5))
         await until(lambda: wire.sent[-1][1] == 5)
         assert wire.sent[-1][:2] == (300, 5)
-        without = Ladders(wire, object(), SCALE, Mock(unfinished=list))
-        without.answer(300, question(6))
-        await until(lambda: wire.sent[-1][1] == 6)
-        assert "gateway_protocol does not provide order books" in str(wire.sent[-1][2]["text"])
         await ladders.close()
 
     asyncio.run(session())

@@ -36,7 +36,7 @@ def test_each_position_is_judged_alone(changes, middle, expected) -> None:
     gateway = Mock(rules=Mock(current=[Mock(**rules)] * 2))
     gateway.reconciler.is_partly_locked.return_value = False
     gateway.open_orders.return_value = [Mock(state=OrderState.UNKNOWN, request=Mock(instrument=0))]
-    found = ExitChecks(parts, gateway, can_request_books=False).by_symbol()
+    found = ExitChecks(parts, gateway).by_symbol()
     assert found[SPEC.symbols[0]] == ExitCheck("an order is in doubt")
     assert found.get(SPEC.symbols[1]) == expected
 
@@ -50,7 +50,7 @@ def test_a_quiet_stream_is_no_obstacle_because_its_book_is_requested_but_a_lost_
     parts.guard.portfolio.transfer(1, LOTS, 0, 100)
     gateway = Mock(rules=None, open_orders=list)
     gateway.reconciler.is_partly_locked.return_value = False
-    checks = ExitChecks(parts, gateway, can_request_books=True)
+    checks = ExitChecks(parts, gateway)
     assert checks.by_symbol() == {}
     assert ExitQuotes(books, Mock()).note_attempt([1]) == [1]
     books._lost("closed")

@@ -48,7 +48,7 @@ def respond(
     parts.quotes.since_close_ms.return_value = -1
     parts.settings.now_ms.return_value = 1
     active = Mock(
-        gateway=Mock(rules=None, reconciler=Mock(free_lots={})), book_source=Mock(depth=depth), desk=Mock(last_exits={})
+        gateway=Mock(rules=None, reconciler=Mock(free_lots={})), connector=Mock(depth=depth), desk=Mock(last_exits={})
     )
     parts.deadlines = Deadlines(8_000, 1_000)
     desk = ExitDesk(parts, Mock(active=active))
@@ -131,7 +131,7 @@ def test_only_a_recent_exit_that_came_on_time_counts_as_an_attempt() -> None:
     parts.spec = LIVE
     parts.settings.now_ms.return_value = 100_000
     parts.swarm.members.membership.voters = NODES
-    active = Mock(book_source=None)
+    active = Mock()
     parts.deadlines = Deadlines(8_000, 1_000)
     desk = ExitDesk(parts, Mock(active=active))
 
