@@ -30,6 +30,7 @@ def test_each_position_is_judged_alone(changes, middle, expected) -> None:
     parts = Mock(guard=make_guard())
     parts.spec = SPEC
     parts.quotes.books.middle.return_value = middle
+    parts.quotes.books.is_quiet.return_value = False
     for at in (0, 1):
         parts.guard.portfolio.transfer(at, LOTS, 0, 100)
     rules = {"tick_size": "0", "lot_size": "0", "quantity_min": "0", "value_min": "0", "status": ""} | changes

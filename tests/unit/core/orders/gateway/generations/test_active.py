@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 
-from core.exchanges.connectors.connector import Settlement, VenueTrade, VenueUpdate
+from core.exchanges.connectors.connector import Balances, Settlement, VenueTrade, VenueUpdate
 from core.exchanges.connectors.settings import GatewaySettings
 from core.model.messages import OrderKind, unpack
 from core.model.proposals import Side
@@ -41,6 +41,8 @@ from tests.support.state.validity import content_is_valid
 
 NOW_NS = 1_800_000_000 * 10**9
 TRADES = (VenueTrade(7, 4, PRICE_TICKS, 0, NOW_NS), VenueTrade(8, 6, PRICE_TICKS, 0, NOW_NS))
+CASH = Log().state.portfolio.cash
+AFTER_TRADES = Balances(CASH - 10 * PRICE_TICKS, (10, 0))
 
 
 class Appointed:
@@ -48,6 +50,7 @@ class Appointed:
 
     def __init__(self, log: Log, folder: Path, mode: Mode = Mode.BFT) -> None:
         self.log, self.connector, self.wire = log, FakeConnector(), FakeWire()
+        self.connector.shown_balances = Balances(CASH, (0, 0))
         self.events: list[str] = []
         settings = GatewaySettings(folder, synchronous="NORMAL")
         self.guard = make_guard(mode)
@@ -146,6 +149,7 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(tmp_path: Path
             shutil.copytree(tmp_path / "backup", folder)
         second = Appointed(log, folder)
         second.connector.at_venue[name] = VenueUpdate(name, 1, 0, OrderState.FILLED, 10, TRADES, "", NOW_NS)
+        second.connector.shown_balances = AFTER_TRADES
         await second.active.gateway.start()
         second.execute(name)
         refusal = second.wire.sent[-1][1]
@@ -173,6 +177,7 @@ def test_the_orders_that_a_log_of_version_2_left_open_are_settled_after_its_upgr
         log.state.rules = NEWEST_RULES
         gateway = Appointed(log, tmp_path)
         gateway.connector.at_venue[name] = VenueUpdate(name, 1, 0, OrderState.FILLED, 10, TRADES, "", NOW_NS)
+        gateway.connector.shown_balances = AFTER_TRADES
         await gateway.active.gateway.start()
         gateway.commit_reports()
         reports = gateway.active.gateway.reports_since(1)

@@ -84,6 +84,7 @@ class Bench:
         journal = open_journal(parts.settings, handover, parts.feed.event, on_error=print, on_damaged=print)
         self.active = ActiveGateway(parts, Mock(), connector=self.venue, journal=journal, handover=handover)
         parts.guard.portfolio.transfer(0, 100, 0, 10_000)
+        self.venue.shown_balances = Balances(parts.guard.portfolio.cash, (100, 0))
         self.desk = self.active.stops
         self._index = 10
         if self.desk.watch is not None:
