@@ -138,7 +138,7 @@ class Portfolio:
         `ORDERS_IN_FLIGHT_MAX`.
         """
         if not (0 <= instrument < len(self._lots) and side in (-1, 1) and quantity > 0 and price > 0):
-            self._refuse_bad(instrument, side, quantity, price)
+            self.validate(instrument, side, quantity, price)
         if client_order_id in self._reservations:
             raise ValueError(f"portfolio: cannot reserve exposure for order {client_order_id}: it is already reserved")
         if len(self._reservations) >= ORDERS_IN_FLIGHT_MAX:
@@ -181,7 +181,7 @@ class Portfolio:
         """
         batch = list(fills)
         for fill in batch:
-            self._refuse_bad(fill.instrument, fill.side, fill.quantity, fill.price)
+            self.validate(fill.instrument, fill.side, fill.quantity, fill.price)
         closed: list[ClosedTrade] = []
         for fill in batch:
             self.book(fill, closed)
@@ -200,7 +200,7 @@ class Portfolio:
             seen.difference_update(ordered[: TRADE_IDS_MAX // 2 + 1])
         self._apply_one(fill, closed)
 
-    def _refuse_bad(self, instrument: int, side: int, quantity: int, price: int) -> None:
+    def validate(self, instrument: int, side: int, quantity: int, price: int) -> None:
         if not 0 <= instrument < self.instruments:
             raise ValueError(f"portfolio: instrument {instrument} is unknown; there are {self.instruments} instruments")
         if side not in (-1, 1) or quantity < 1 or price < 1:
@@ -313,7 +313,7 @@ class Portfolio:
 
         Return its value in quanta at `price` ticks. Raises ValueError for an unknown instrument.
         """
-        self._refuse_bad(instrument, 1, 1, price)
+        self.validate(instrument, 1, 1, price)
         worth = cash + lots * price
         if lots:
             side = 1 if lots > 0 else -1

@@ -5,8 +5,9 @@ from __future__ import annotations
 from itertools import compress
 from typing import Any, Final, Protocol
 
-from core.model.orders import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER, is_result_by_hand, transfer_price_ticks
+from core.model.orders import FINAL, TRANSFER
 from core.model.orders.ends import LATE_VETO_REASONS
+from core.model.orders.reports import BookedByHand, ExternalEvent, Kept, Touch, Transfer, decode_event
 from core.model.orders.rules import OrderGrid
 from core.model.records import OrderState
 from core.model.rule_history import (
@@ -27,9 +28,13 @@ from core.model.state.stops import StopOrder
 from core.model.state.venue_rules import VenueRules
 from core.model.stops import Firing
 
-CLOSED_STATES: Final = frozenset(
-    {OrderState.FILLED, OrderState.CANCELLED, OrderState.REJECTED, OrderState.EXPIRED, OrderState.DENIED}
-)
+_FIRST_RULES: Final = {
+    Transfer: RULES_OF_OWN_UNITS,
+    Touch: 0,
+    BookedByHand: RULES_OF_PRICED_TRANSFERS,
+    Kept: RULES_OF_KEPT_COINS,
+}
+"""The first log version that books each kind of event."""
 
 
 class Books(StopBooks, Protocol):
@@ -65,8 +70,8 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
         return Applied(batch, problem=f"reports {first}… do not follow report {books.last_report}")
     if min(quantities) < 0 or min(compress(prices, quantities), default=1) < 1 or max(codes) >= len(REPORT_STATES):
         return Applied(batch, problem=f"reports {first}… are malformed")
-    booking = _Booking(books)
-    counted = tuple(map(booking.book, rows))
+    booking = Booking(books)
+    counted = tuple(map(booking.book_row, rows))
     books.results.traded(sum(fill.quantity * fill.price for fill in booking.fills), booking.closed_trades)
     books.last_report += len(rows)
     books.decisions_denied += len(booking.vetoed)
@@ -84,8 +89,8 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
     )
 
 
-class _Booking:
-    """Books the rows of one batch, and collects the fields of its `Applied`."""
+class Booking:
+    """Books reports, and collects the fields of their `Applied`. A takeover uses it for those that its log lacks."""
 
     def __init__(self, books: Books) -> None:
         self._books = books
@@ -97,42 +102,71 @@ class _Booking:
         self.firings: list[Firing] = []
         self.transfers: list[Fill] = []
 
-    def book(self, row: tuple[Any, ...]) -> tuple[Any, ...]:
+    def book_row(self, row: tuple[Any, ...]) -> tuple[Any, ...]:
         """Book a row of REPORT_DTYPE, and return it as it was counted."""
         books = self._books
-        sequence, trade_id, quantity, price, _, order, code = row
+        sequence, trade_id, quantity, price, fee, order, code = row
         name = order.decode(errors="replace")
         if name in books.stops.orders:
             self._book_stop(books.stops.orders[name], row)
         elif name in books.open_decisions:
             return self._book_order(books.open_decisions[name], row)
-        elif name == TRANSFER and books.rules >= RULES_OF_OWN_UNITS:
-            self._book_transfer(row)
-        elif quantity > 0:
-            self.strays.append(name)
-        elif name == TOUCH:
-            if (firing := firing_of_touch(books, trade_id, sequence, state=REPORT_STATES[code])) is not None:
-                self._fire(firing)
-        elif name == BOOKED_BY_HAND and books.rules >= RULES_OF_PRICED_TRANSFERS:
-            self._note_booked_by_hand(instrument=trade_id, last_trade_id=price)
-        elif name == KEPT and books.rules >= RULES_OF_KEPT_COINS:
-            self._note_kept(instrument=trade_id, lots=price)
+        else:
+            event = decode_event(name, REPORT_STATES[code], price, fee, instrument=trade_id, sequence=sequence)
+            if event is not None and books.rules < _FIRST_RULES[type(event)]:
+                event = None
+            if quantity > 0 and not isinstance(event, Transfer):
+                self.strays.append(name)
+            elif event is not None:
+                self.book_event(event)
         return row
 
-    def _note_booked_by_hand(self, *, instrument: int, last_trade_id: int) -> None:
-        if instrument < self._books.portfolio.instruments:
-            self._books.generations.booked_by_hand[instrument] = last_trade_id
-
-    def _note_kept(self, *, instrument: int, lots: int) -> None:
-        if instrument < self._books.portfolio.instruments and lots >= 0:
-            self._books.kept_lots[instrument] = lots
-
-    def _book_transfer(self, row: tuple[Any, ...]) -> None:
-        _, at, _, lots, fee, _, code = row
-        if at >= self._books.portfolio.instruments:
+    def book_event(self, event: ExternalEvent) -> None:
+        books = self._books
+        if event.instrument >= books.portfolio.instruments:
             return
-        if (transfer := book_transfer(self._books, at, lots=lots, fee=fee, state=REPORT_STATES[code])) is not None:
-            self.transfers.append(transfer)
+        match event:
+            case Transfer():
+                self._book_transfer(event)
+            case Touch() if firing := firing_of_touch(books, event):
+                self.fire(firing)
+            case BookedByHand():
+                books.generations.booked_by_hand[event.instrument] = event.last_trade_id
+            case Kept() if event.lots >= 0:
+                books.kept_lots[event.instrument] = event.lots
+
+    def book_fill(self, fill: Fill, reason: int | OpenDecision) -> None:
+        """Book a fill of an order with this `Reason`. A decision stands for its reason, which is slow to read."""
+        books = self._books
+        before_lots = books.portfolio.positions.item(fill.instrument)
+        books.portfolio.book(fill, self.closed_trades)
+        self.fills.append(fill)
+        if _has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=fill.price):
+            code = reason.reason if isinstance(reason, OpenDecision) else reason
+            _note_exit(books, fill.instrument, price_ticks=fill.price, reason=code)
+
+    def fire(self, firing: Firing) -> None:
+        fire(self._books, firing)
+        self.firings.append(firing)
+
+    def _book_transfer(self, transfer: Transfer) -> None:
+        books = self._books
+        at = transfer.instrument
+        lots = transfer.lots
+        step = books.decided_step.item(at)
+        knows_prices = books.rules >= RULES_OF_PRICED_TRANSFERS
+        if knows_prices and transfer.is_result:
+            books.portfolio.realise(at, transfer.cash_quanta)
+            self.transfers.append(Fill(TRANSFER, 0, at, 1, 0, 0, -transfer.cash_quanta, step))
+            return
+        _note_shortfall(books, at, lots)
+        price = transfer.price_ticks if knows_prices and transfer.price_ticks else _last_price(books, at)
+        before_lots = 0 if books.is_flat(at) else books.portfolio.positions.item(at)
+        books.results.transferred(books.portfolio.transfer(at, lots, transfer.cash_quanta, price))
+        if price > 1 and _has_ended(books, at, before_lots=before_lots, price_ticks=price):
+            _note_exit(books, at, price_ticks=price, reason=BY_TRANSFER)
+        if price > 1 and lots:
+            self.transfers.append(Fill(TRANSFER, 0, at, 1 if lots > 0 else -1, abs(lots), price, 0, step))
 
     def _book_order(self, decision: OpenDecision, row: tuple[Any, ...]) -> tuple[Any, ...]:
         books = self._books
@@ -146,13 +180,9 @@ class _Booking:
             row = (sequence, trade_id, 0, price, 0, order, code)
         if quantity > 0:
             fill = Fill(name, trade_id, decision.instrument, decision.side, quantity, price, fee, decision.step)
-            before_lots = books.portfolio.positions.item(fill.instrument)
-            books.portfolio.book(fill, self.closed_trades)
-            if has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=price):
-                note_exit(books, fill.instrument, price_ticks=price, reason=decision.reason)
-            self.fills.append(fill)
+            self.book_fill(fill, decision)
         state = REPORT_STATES[code]
-        if state in CLOSED_STATES:
+        if state in FINAL:
             unbooked_lots = books.portfolio.release(name)
             if state is OrderState.FILLED and (unbooked_lots or books.shortfalls) and books.logs_stops:
                 books.shortfalls.filled(decision.instrument, commission_lots=unbooked_lots if decision.side > 0 else 0)
@@ -179,24 +209,16 @@ class _Booking:
         sequence, trade_id, quantity, price, fee, _, code = row
         if quantity > 0:
             fill = stop_fill(books, stop, trade_id=trade_id, lots=quantity, price=price, fee=fee)
-            before_lots = books.portfolio.positions.item(fill.instrument)
-            books.portfolio.book(fill, self.closed_trades)
-            if has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=price):
-                note_exit(books, fill.instrument, price_ticks=price, reason=stop.reason)
-            self.fills.append(fill)
-            self._fire(Firing(fill.instrument, -fill.side, stop.reason, name, sequence))
+            self.book_fill(fill, stop.reason)
+            self.fire(Firing(fill.instrument, -fill.side, stop.reason, name, sequence))
         if trade_id:
             books.generations.count(name, trade_id, quantity, price)
         if REPORT_STATES[code] is OrderState.ACCEPTED and (at := stop.request.instrument) in books.kept_lots:
             books.rested_steps[at] = books.tracks.latest.steps[at]
         move_stop_order(books, stop, REPORT_STATES[code])
 
-    def _fire(self, firing: Firing) -> None:
-        fire(self._books, firing)
-        self.firings.append(firing)
 
-
-def has_ended(books: Books, at: int, *, before_lots: int, price_ticks: int) -> bool:
+def _has_ended(books: Books, at: int, *, before_lots: int, price_ticks: int) -> bool:
     """Return whether the trade that was just booked has ended a position, and the log version records that."""
     grids = books.venue_rules.grids
     return books.rules >= RULES_OF_EXIT_PRICES and ends_position(
@@ -207,29 +229,10 @@ def has_ended(books: Books, at: int, *, before_lots: int, price_ticks: int) -> b
     )
 
 
-def note_exit(books: Books, at: int, *, price_ticks: int, reason: int) -> None:
+def _note_exit(books: Books, at: int, *, price_ticks: int, reason: int) -> None:
     """Record an exit in the bar after the last decided step. Reports carry no time."""
     step = books.decided_step.item(at) + 1
     books.last_exits = {**books.last_exits, at: LastExit(step, price_ticks, reason)}
-
-
-def book_transfer(books: Books, at: int, *, lots: int, fee: int, state: str) -> Fill | None:
-    """Book a TRANSFER report, whose cash is minus its `fee`. Return it as a fill if it has a price or a result."""
-    step = books.decided_step.item(at)
-    if books.rules >= RULES_OF_PRICED_TRANSFERS and is_result_by_hand(state, lots=lots):
-        books.portfolio.realise(at, -fee)
-        return Fill(TRANSFER, 0, at, 1, 0, 0, fee, step)
-    _note_shortfall(books, at, lots)
-    price = _last_price(books, at)
-    if books.rules >= RULES_OF_PRICED_TRANSFERS:
-        price = transfer_price_ticks(state, lots=lots, fee_quanta=fee) or price
-    before_lots = 0 if books.is_flat(at) else books.portfolio.positions.item(at)
-    books.results.transferred(books.portfolio.transfer(at, lots, -fee, price))
-    if price > 1 and has_ended(books, at, before_lots=before_lots, price_ticks=price):
-        note_exit(books, at, price_ticks=price, reason=BY_TRANSFER)
-    if not lots or price <= 1:
-        return None
-    return Fill(TRANSFER, 0, at, 1 if lots > 0 else -1, abs(lots), price, 0, step)
 
 
 def _note_shortfall(books: Books, instrument: int, lots: int) -> None:

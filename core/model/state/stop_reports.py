@@ -10,7 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.market.spec import MarketSpec
-from core.model.orders import FINAL, TARGET_TOUCH, TOUCH
+from core.model.orders import FINAL, TOUCH
+from core.model.orders.reports import Touch
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.state.entries import Applied, OpenDecision
@@ -63,17 +64,18 @@ def move_stop_order(books: StopBooks, stop: StopOrder, state: OrderState) -> Non
         books.generations.in_doubt[name] = stop.request.instrument
 
 
-def firing_of_touch(books: StopBooks, at: int, report: int, *, state: str) -> Firing | None:
-    """Return the firing that a TOUCH report in `state` causes; None if the position or its level has gone meanwhile."""
-    if at >= books.portfolio.instruments or not books.tracks.latest.distances[at].within_bar:
+def firing_of_touch(books: StopBooks, touch: Touch) -> Firing | None:
+    """Return the firing that a touch causes; None if the position or its level has gone meanwhile."""
+    at = touch.instrument
+    if not books.tracks.latest.distances[at].within_bar:
         return None
     levels = books.stop_levels(at)
     if levels is None:
         return None
     reason = levels.stop_reason
-    if state == TARGET_TOUCH:
+    if touch.is_target:
         reason = Reason.TAKE_PROFIT.value if levels.take_profit_ticks else 0
-    return Firing(at, levels.side, reason, TOUCH, report) if reason else None
+    return Firing(at, levels.side, reason, TOUCH, touch.sequence) if reason else None
 
 
 def fire(books: StopBooks, firing: Firing) -> None:

@@ -21,7 +21,7 @@ from typing import Final, assert_never
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.orders import STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, OrderRequest
 from core.model.orders.ends import STOP_FIRED
 from core.model.proposals import ProposalRow, Veto, tally, unpack_proposals
 from core.model.rules import NEWEST_RULES
@@ -31,7 +31,6 @@ from core.model.state.handover import Handover
 from core.model.state.limits import Limits, MarkedArrays, assess_rows, is_reduction, marked, reduces_only
 from core.model.state.order_requests import order_name, order_request
 from core.model.state.portfolio import Fill, Portfolio
-from core.model.state.reports import CLOSED_STATES
 from core.model.state.signed_changes import TradingState
 from core.orders.gateway.sending.cancel_first import Objection
 from core.orders.gateway.sending.exit_offers import ExitOffers
@@ -423,7 +422,7 @@ class OrderGuard:
                 step,
             )
             self._portfolio.book(fill)
-        if report.state in CLOSED_STATES:
+        if report.state in FINAL:
             self._portfolio.release(report.client_order_id)
 
     def _refuse_denied(self, index: int, part: int, decisions: _Decisions, requests: list[OrderRequest]) -> None:

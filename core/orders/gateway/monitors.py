@@ -17,13 +17,12 @@ from core.model.book_ladder import LEVELS_MAX, ladder
 from core.model.books import BooksCheck
 from core.model.market.spec import MarketSpec
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
-from core.model.orders import Order, OrderRequest
+from core.model.orders import FINAL, Order, OrderRequest
 from core.model.orders.ends import Cause, cause_of, why_not_filled
 from core.model.protection import StopCheck
 from core.model.records import EventRow, ExitCheck, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
 from core.model.state.order_messages import Wire
-from core.model.state.reports import CLOSED_STATES
 from core.model.state.signed_changes import TradingState
 from core.model.text.masking import mask_text
 from core.model.trade_changes import TradeChanges
@@ -162,7 +161,7 @@ class MonitorFeed:
         name = order.request.client_order_id
         if order.request.trigger_ticks:
             self._count_stop(order)
-        elif order.state in CLOSED_STATES and name in self._sent:
+        elif order.state in FINAL and name in self._sent:
             self._sent.discard(name)
             if order.state is OrderState.FILLED:
                 self._totals["filled"] += 1
@@ -185,7 +184,7 @@ class MonitorFeed:
     def _count_stop(self, order: Order) -> None:
         """Count a stop order only once it is filled, as the log does. Resting or being cancelled is no failure."""
         name = order.request.client_order_id
-        if order.state in CLOSED_STATES and name in self._sent:
+        if order.state in FINAL and name in self._sent:
             self._sent.discard(name)
             if order.state is OrderState.FILLED:
                 self._totals["sent"] += 1

@@ -16,12 +16,11 @@ from typing import Any
 
 from core.exchanges.connectors.connector import Answer, NoAnswer, Refusal, VenueUpdate
 from core.model.order_times import Acknowledgement
-from core.model.orders import STOP_PREFIX, ExecutionReport, Order, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, ExecutionReport, Order, OrderRequest
 from core.model.orders.ends import UNBOOKED_TRADE, Cause, cause_of
 from core.model.records import OrderState, Severity
 from core.model.state.entries import DecisionBatch
 from core.model.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
-from core.model.state.reports import CLOSED_STATES
 from core.model.trade_changes import VETOED
 from core.orders.gateway.gateway import OrderGateway
 from core.orders.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
@@ -352,7 +351,7 @@ class OrderDesk:
         """Return the orders whose end is journalled. `reported` passes on a staged end after its commit."""
         staged = self._ledger.staged_states()
         orders = self._gateway.orders([name for name in names if name not in staged])
-        return [each.request.client_order_id for each in orders if each and each.state in CLOSED_STATES]
+        return [each.request.client_order_id for each in orders if each and each.state in FINAL]
 
     # The replay clock
 
@@ -382,7 +381,7 @@ class OrderDesk:
             self._track_round_trip(trip_ms)
         if request.trigger_ticks:
             return
-        if isinstance(answer, VenueUpdate) and answer.state in CLOSED_STATES:
+        if isinstance(answer, VenueUpdate) and answer.state in FINAL:
             self._end_times.ended(request.step, request.client_order_id)
         if self._quotes is None or request.step in self._acknowledged or request.index in self._exit_entries:
             return
@@ -417,7 +416,7 @@ class OrderDesk:
         """Pass an execution report to the guard's portfolio, the monitors, and the nodes that requested the order."""
         order = self._ledger.get(report.client_order_id)
         step = order.request.step if order is not None else 0
-        if report.state in CLOSED_STATES and not report.client_order_id.startswith(STOP_PREFIX):
+        if report.state in FINAL and not report.client_order_id.startswith(STOP_PREFIX):
             self._end_times.ended(step, report.client_order_id)
         self._guard.reported(report, step)
         if order is not None:
@@ -425,7 +424,7 @@ class OrderDesk:
         nodes = self._asked_by.get(report.client_order_id, frozenset())
         if (response := self._due.get(report.client_order_id)) is not None:
             nodes = nodes - {response.node}
-            if report.state in CLOSED_STATES:
+            if report.state in FINAL:
                 response.open_names.discard(report.client_order_id)
                 if not response.open_names:
                     self._respond_after(0.0, response)
@@ -443,10 +442,10 @@ class OrderDesk:
         outcomes, self._outcomes = self._outcomes, []
         for node in {node for node, _, _ in outcomes}:
             mine = {name: state for asked, name, state in outcomes if asked == node}
-            placed = [name for name, state in mine.items() if state not in CLOSED_STATES]
+            placed = [name for name, state in mine.items() if state not in FINAL]
             if placed:
                 self._tell_placed(node, placed)
-            closed = [name for name, state in mine.items() if state in CLOSED_STATES]
+            closed = [name for name, state in mine.items() if state in FINAL]
             if closed:
                 self._tell_closed(node, closed)
 

@@ -27,14 +27,10 @@ from core.model.market.errors import MarketDataError
 from core.model.market.symbols import plain_symbol
 from core.model.orders import (
     FINAL,
-    KEPT,
     STOP_PREFIX,
-    TOUCH,
-    TRANSFER,
     OrderRequest,
-    is_result_by_hand,
-    transfer_price_ticks,
 )
+from core.model.orders.reports import ExternalEvent, Transfer
 from core.model.phase import RunState
 from core.model.proposals import Reason, is_absent
 from core.model.records import OrderState
@@ -45,7 +41,7 @@ from core.model.state.machine import SwarmState
 from core.model.state.order_requests import request_of
 from core.model.state.portfolio import TRADE_IDS_MAX, Fill
 from core.model.state.remembered import RememberedValues
-from core.model.state.reports import book_transfer, has_ended, note_exit, value_deposits_at
+from core.model.state.reports import Booking, value_deposits_at
 from core.model.state.shortfalls import Shortfall
 from core.model.state.signed_changes import (
     MODE_OF,
@@ -57,6 +53,7 @@ from core.model.state.signed_changes import (
 )
 from core.model.state.stop_reports import keep_closing
 from core.model.state.venue_rules import RulesUpdate
+from core.model.stops import Firing
 from core.orders.accounting.node_book import NodeBook
 from core.orders.accounting.orders.sources import OrderSources, Report, order_sources, settled_reports, terms_of
 from core.orders.gateway.doubts import may_precede_sync
@@ -66,7 +63,7 @@ from core.orders.gateway.storage.rows import BALANCED_AT, Cost, cost_row, order_
 from core.orders.takeover.controls import Controls
 from core.orders.takeover.day_books import DayBooks, DayResult
 from core.orders.takeover.positions import PositionConverter
-from core.orders.takeover.stop_books import EndedStop, OpenStop, StopFirings
+from core.orders.takeover.stop_books import EndedStop, OpenStop, StopReasons
 from core.orders.takeover.unmarked import Unmarked, unmarked_payloads
 from core.session.genesis import genesis_state, session_genesis
 from core.session.store import Session, SessionError, gateway_name
@@ -116,7 +113,9 @@ class FinalBooks:
         """The stop orders whose end was given to `end_stop`."""
         self.settled_orders: list[SettledOrder] = []
         """The records to store for the ends that were given to `end_order` and `end_stop`."""
-        self._firings = StopFirings(self._state)
+        self._stop_reasons = StopReasons(self._state)
+        self._booking = Booking(self._state)
+        """Books the reports that the log lacks. No node has seen its firings, so no alert has reported them."""
         self._last_report = self._state.last_report
         self._last_fill_step = 0
         self._own_trades: defaultdict[int, deque[int]] = defaultdict(lambda: deque(maxlen=TRADE_IDS_MAX))
@@ -218,7 +217,7 @@ class FinalBooks:
         for report in reports:
             while unmarked and unmarked[0].after_report < report.sequence:
                 self._apply(unmarked.popleft())
-            self._read_report(report)
+            self._read_report(report.decode())
         for each in unmarked:
             self._apply(each)
 
@@ -240,31 +239,18 @@ class FinalBooks:
             case ParametersChange() if payload.signed_ns > state.parameters_signed_ns:
                 state.parameters |= dict(payload.values)
 
-    def _read_report(self, report: Report) -> None:
-        is_logged = report.sequence <= self._state.last_report
-        self._last_report = max(self._last_report, report.sequence)
-        if report.name == TRANSFER:
-            self._read_transfer(report, is_logged=is_logged)
-        elif report.name == KEPT:
-            if not is_logged:
-                self._state.kept_lots[report.instrument] = report.price_ticks
-        elif report.name != TOUCH:
-            self._read_order_report(report, is_logged=is_logged)
-        elif not is_logged:
-            self._firings.touched(report.instrument, report.sequence, state=report.state)
-
-    def _read_transfer(self, report: Report, *, is_logged: bool) -> None:
+    def _read_report(self, report: Report | ExternalEvent) -> None:
         state = self._state
-        at = report.instrument
-        lots = report.price_ticks
-        price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)
-        self._count_transfer(report, is_priced=price > 0 or is_result_by_hand(report.state, lots=lots))
-        if lots:
-            self._held_lots[at] += lots
-            if not state.logs_stops:  # Under these rules, the state counts no shortfall itself.
-                state.shortfalls.transferred(at, lots, held_after=self._held_lots[at])
+        is_logged = report.sequence <= state.last_report
+        self._last_report = max(self._last_report, report.sequence)
+        match report:
+            case Report():
+                self._read_order_report(report, is_logged=is_logged)
+                return
+            case Transfer():
+                self._count_transfer(report)
         if not is_logged:
-            book_transfer(state, at, lots=lots, fee=report.fee_quanta, state=report.state)
+            self._booking.book_event(report)
             state.exits.shrink(state.portfolio)
 
     def _read_order_report(self, report: Report, *, is_logged: bool) -> None:
@@ -286,9 +272,7 @@ class FinalBooks:
             )
             self._count(fill, report.ts_ns)
             if not is_logged:
-                if report.name.startswith(STOP_PREFIX):
-                    self._firings.filled(report.name, at=at, side=report.side, report=report.sequence)
-                self._book_fill(fill, reason=self._reason_of(report))
+                self._book_fill(fill, report)
         if report.state in FINAL:
             booked_lots = self._booked_lots.pop(report.name, 0)
             if not is_logged:
@@ -308,28 +292,31 @@ class FinalBooks:
         due = state.exits.due(state.trading_change.closing if state.trading_change else (), state.portfolio)
         return next((each.reason for each in due if each.instrument == report.instrument), Reason.OWN.value)
 
-    def _book_fill(self, fill: Fill, *, reason: int) -> None:
+    def _book_fill(self, fill: Fill, report: Report) -> None:
         state = self._state
         at = fill.instrument
+        state.portfolio.validate(at, fill.side, fill.quantity, fill.price)
+        if report.name.startswith(STOP_PREFIX):  # The reason depends on the position before the fill.
+            stop_reason = self._stop_reasons.reason_of(report.name, at)
+            self._booking.fire(Firing(at, -fill.side, stop_reason, report.name, report.sequence))
+        reason = self._reason_of(report)
         self._value_deposit(at)
-        before_lots = state.portfolio.positions.item(at)
-        state.portfolio.apply([fill])
+        self._booking.book_fill(fill, reason)
         state.exits.shrink(state.portfolio)
-        if has_ended(state, at, before_lots=before_lots, price_ticks=fill.price):
-            note_exit(state, at, price_ticks=fill.price, reason=reason)
 
     def _value_deposit(self, at: int) -> None:
         """Give a price to coins that were deposited before the session's first bar."""
         value_deposits_at(self._state, {at: self._mark(at)})
 
     def _step_of(self, report: Report) -> int:
-        """Return the last step that had closed before a report. A stop order may have been placed weeks earlier."""
+        """Return the last step that had closed before a fill. A stop order may have been placed weeks earlier."""
         decided = 0 if report.terms is None else report.terms[-1]
-        if report.name != TRANSFER and not report.name.startswith(STOP_PREFIX):
-            return decided
-        if self._market is None or not report.ts_ns:
-            return max(decided, self._last_fill_step)
-        return max(decided, self._market.step_at(report.ts_ns // 1_000_000) - 1)
+        return max(decided, self._step_before(report.ts_ns)) if report.name.startswith(STOP_PREFIX) else decided
+
+    def _step_before(self, ts_ns: int) -> int:
+        if self._market is None or not ts_ns:
+            return self._last_fill_step
+        return max(0, self._market.step_at(ts_ns // 1_000_000) - 1)
 
     def _read_settled(self, order: SettledOrder) -> None:
         self.open_orders.pop(order.name, None)
@@ -352,14 +339,19 @@ class FinalBooks:
         if self._day_books is not None:
             self._day_books.trade(fill.step, at, lots=lots, cash_quanta=-lots * fill.price - fill.fee)
 
-    def _count_transfer(self, report: Report, *, is_priced: bool) -> None:
+    def _count_transfer(self, transfer: Transfer) -> None:
+        at = transfer.instrument
+        self._held_lots[at] += transfer.lots
+        if transfer.lots and not self._state.logs_stops:  # Under these rules, the state counts no shortfall itself.
+            self._state.shortfalls.transferred(at, transfer.lots, held_after=self._held_lots[at])
         if self._day_books is None:
             return
-        step = self._step_of(report)
-        if report.price_ticks and not is_priced:  # The nodes valued the coins at their own last close.
-            step = min(step, self._last_steps[report.instrument])
+        step = self._step_before(transfer.ts_ns)
+        is_priced = transfer.price_ticks > 0 or transfer.is_result
+        if transfer.lots and not is_priced:  # The nodes valued the coins at their own last close.
+            step = min(step, self._last_steps[at])
         count = self._day_books.trade if is_priced else self._day_books.transfer
-        count(step, report.instrument, lots=report.price_ticks, cash_quanta=-report.fee_quanta)
+        count(step, at, lots=transfer.lots, cash_quanta=transfer.cash_quanta)
 
     def end_order(self, request: OrderRequest, update: VenueUpdate | None, *, reason: int = 0) -> SettledOrder:
         """Book an order's end, and those of its trades that neither the log nor the journal has.
@@ -380,9 +372,9 @@ class FinalBooks:
         """Return the `Reason` of each stop in `symbols` that has fired, and may have had no alert."""
         status = self.session.read_swarm()
         has_crashed = status is None or status.run_state is not RunState.STOPPED
-        firings = self._firings.latest() if has_crashed else {}
-        fired = {self._symbols[at]: reason for at, reason in (firings | self._firings.fired).items()}
-        return {symbol: reason for symbol, reason in fired.items() if symbol in symbols}
+        firings = self._stop_reasons.latest_firings() if has_crashed else {}
+        firings |= {each.instrument: each.reason for each in self._booking.firings}
+        return {self._symbols[at]: reason for at, reason in firings.items() if self._symbols[at] in symbols}
 
     def open_stops(self, symbols: Collection[str]) -> list[OpenStop]:
         """Return the stop orders in `symbols` that are not known to have ended."""
@@ -395,7 +387,7 @@ class FinalBooks:
             symbol=self._symbols[at],
             amount=request.quantity_lots * self.scale.lots[at].step,
             trigger=request.trigger_ticks * self.scale.ticks[at].step,
-            reason=self._firings.reason_of(request.client_order_id, at),
+            reason=self._stop_reasons.reason_of(request.client_order_id, at),
             request=request,
         )
 
@@ -468,7 +460,7 @@ class FinalBooks:
             shortfall = Shortfall()
         converter = PositionConverter(self.scale, self._market, state.portfolio)
         position = converter.to_position(at, tracks, shortfall=shortfall, mark_ticks=self._mark(at))
-        if not position.stop and (reason := self._firings.unfinished_reason(at)):
+        if not position.stop and (reason := self._stop_reasons.unfinished_reason(at)):
             position = replace(position, stop=reason, signal=1)
         for due in state.exits.due((), state.portfolio):
             if due.instrument == at:

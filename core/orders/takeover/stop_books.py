@@ -1,4 +1,4 @@
-"""The stop orders of a stopped session: which may still rest, and the firings that its log lacks."""
+"""The stop orders of a stopped session: which may still rest, and why they have fired."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from decimal import Decimal
 from core.model.orders import OrderRequest
 from core.model.proposals import STOP_REASONS, Reason
 from core.model.state.machine import SwarmState
-from core.model.state.stop_reports import fire, firing_of_touch
-from core.model.stops import Firing
 from core.session.store.takeover import StopSale
 
 
@@ -48,14 +46,12 @@ class EndedStop:
         )
 
 
-class StopFirings:
-    """Fires stops in a session's final state, as its log would have if the swarm had kept running."""
+class StopReasons:
+    """Finds the reasons of the stops in a session's final state."""
 
     def __init__(self, state: SwarmState) -> None:
         self._state = state
         self._reasons = {name: each.reason for name, each in state.stops.orders.items()}
-        self.fired: dict[int, int] = {}
-        """The `Reason` of each firing, by instrument. No node has seen these, so no alert has reported them."""
 
     def reason_of(self, name: str, at: int) -> int:
         """Return a stop order's `Reason`. A journal stores none, so without the log the position's levels decide."""
@@ -64,19 +60,7 @@ class StopFirings:
             self._reasons[name] = (0 if levels is None else levels.stop_reason) or Reason.STOP_LOSS.value
         return self._reasons[name]
 
-    def filled(self, name: str, *, at: int, side: int, report: int) -> None:
-        """Fire the stop of an order with this side. Call this before the fill is booked."""
-        self._fire(Firing(at, -side, self.reason_of(name, at), name, report))
-
-    def touched(self, at: int, report: int, *, state: str) -> None:
-        if (firing := firing_of_touch(self._state, at, report, state=state)) is not None:
-            self._fire(firing)
-
-    def _fire(self, firing: Firing) -> None:
-        self.fired[firing.instrument] = firing.reason
-        fire(self._state, firing)
-
-    def latest(self) -> dict[int, int]:
+    def latest_firings(self) -> dict[int, int]:
         """Return the `Reason` of each firing around the last close or after it. A crash may have preceded its alert."""
         state = self._state
         recent = (at for at, loss in state.stops.losses.items() if loss.after_step >= state.decided_step[at] - 1)

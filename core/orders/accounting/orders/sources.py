@@ -26,6 +26,7 @@ from msgspec.structs import asdict
 
 from core.model.market.spec import MarketSpec
 from core.model.orders import FINAL, STOP_PREFIX, WITHOUT_ORDER, OrderRequest
+from core.model.orders.reports import ExternalEvent, decode_event
 from core.model.records import OrderState
 from core.model.state.entries import REPORT_STATES
 from core.model.state.stops import StopOrders
@@ -77,6 +78,11 @@ class Report(NamedTuple):
     reason: str = ""
     ts_ns: int = 0
     cost: Row | None = None
+
+    def decode(self) -> Report | ExternalEvent:
+        """Return the event that this stored report holds, or the report itself if it is an order's."""
+        stored = (self.name, self.state, self.price_ticks, self.fee_quanta)
+        return decode_event(*stored, instrument=self.instrument, sequence=self.sequence, ts_ns=self.ts_ns) or self
 
 
 @dataclass(slots=True)
