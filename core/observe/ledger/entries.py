@@ -19,7 +19,8 @@ from core.market.feed import Feed
 from core.market.market_time import close_time_ns, is_date, step_time_ns
 from core.model.closed_trades import reason_word
 from core.model.market.symbols import plain_symbol
-from core.model.orders import STOP_PREFIX, TRANSFER, is_result_by_hand, transfer_price_ticks
+from core.model.orders import STOP_PREFIX
+from core.model.orders.reports import ExternalEvent, Transfer
 from core.model.orders.rules import OrderGrid
 from core.model.scale import scale_of
 from core.observe.ledger.records import BEFORE_ALL_STEPS, ZERO, Commission, Entry, Kind
@@ -148,38 +149,38 @@ class EntryWriter:
                 trade = _Trade(lots, event.price_ticks, cash_quanta, event.fee_quanta, event.is_maker)
                 self._add_fill(order, trade, after_step=after_step, unix_ns=event.time_ms * 1_000_000)
 
-    def add_reports(self, reports: Iterable[Report]) -> None:
+    def add_reports(self, reports: Iterable[Report | ExternalEvent]) -> None:
         """Enter the fills and transfers that the gateways of an outside venue have reported."""
-        priced: Report | None = None
+        priced: Transfer | None = None
         for report in reports:
-            if report.name != TRANSFER:
-                self._add_order_report(report)
-            elif transfer_price_ticks(report.state, lots=report.price_ticks, fee_quanta=report.fee_quanta):
-                priced = report  # The next report has the rest of the same transfer.
-            else:
-                self._add_transfer(report, priced)
-                priced = None
+            match report:
+                case Report():
+                    self._add_order_report(report)
+                case Transfer() if report.price_ticks:
+                    priced = report  # The next report has the rest of the same transfer.
+                case Transfer():
+                    self._add_transfer(report, priced)
+                    priced = None
         if priced is not None:
-            self._add_transfer(priced._replace(state="", price_ticks=0, fee_quanta=0), priced)
+            self._add_transfer(Transfer(priced.instrument, lots=0, cash_quanta=0, ts_ns=priced.ts_ns), priced)
 
-    def _add_transfer(self, report: Report, priced: Report | None) -> None:
-        """Enter a TRANSFER report, whose `price_ticks` are lots, and whose fee is the decrease in cash."""
+    def _add_transfer(self, report: Transfer, priced: Transfer | None) -> None:
+        """Enter a transfer, together with the `priced` part that has preceded it."""
         self.step = self._step_at(report.ts_ns, first=max(self.step, 0))
         at = report.instrument
-        lots = report.price_ticks
-        cash_quanta = -report.fee_quanta
+        lots = report.lots
+        cash_quanta = report.cash_quanta
         price_ticks = self._closes(self.step)[at]
-        is_result = is_result_by_hand(report.state, lots=lots)
         if priced is not None:
-            lots = priced.price_ticks
-            cash_quanta -= priced.fee_quanta
-            price_ticks = transfer_price_ticks(priced.state, lots=lots, fee_quanta=priced.fee_quanta)
+            lots = priced.lots
+            cash_quanta += priced.cash_quanta
+            price_ticks = priced.price_ticks
         entry = Entry(
-            kind=Kind.RESULT if is_result else Kind.TRANSFER,
+            kind=Kind.RESULT if report.is_result else Kind.TRANSFER,
             time_ns=self._time_ns(report.ts_ns, self.step),
             after_step=self.step,
             bar=self.step + 1 if self._is_live else self.step,
-            symbol=self.scale.instruments[at] if lots or is_result else "",
+            symbol=self.scale.instruments[at] if lots or report.is_result else "",
             quantity=lots * self.scale.lots[at].step,
             price=price_ticks * self.scale.ticks[at].step if lots else ZERO,
             cash=cash_quanta * self.scale.quantum.step,

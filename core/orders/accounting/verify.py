@@ -22,7 +22,8 @@ from typing import Final
 
 from core.exchanges.local.journal import TRADER, journal_path, read_events
 from core.model.market.errors import MarketDataError
-from core.model.orders import PRICED_TRANSFER, STOP_PREFIX, TOUCH, TRANSFER
+from core.model.orders import STOP_PREFIX
+from core.model.orders.reports import ExternalEvent, Touch, Transfer
 from core.model.rule_history import RULES_OF_OWN_UNITS
 from core.model.state.portfolio import Portfolio
 from core.orders.accounting.node_book import NodeBook
@@ -250,35 +251,36 @@ class _Comparison:
                 order.has_trigger = row[5] == STOP_ORDER
                 yield row[0], order
 
-    def _checked_reports(self) -> Iterator[Report]:
+    def _checked_reports(self) -> Iterator[Report | ExternalEvent]:
         """Yield all reports, and check that they have no gaps and add up to each node's positions and cash."""
         state = self._longest.state
         positions, cash = self._start.positions.tolist(), self._start.cash
         books = sorted(self._books, key=lambda book: -book.state.last_report)
         last = reports = fills = uncounted = transfers = unbooked = touches = 0
-        for report in self._sources.reports():
-            if report.sequence != last + 1:
-                self._reports_are_missing(last + 1, report.sequence - 1)
-            elif report.source == NODES and self._journal_with(report.sequence):
-                self._found("reports", f"report {report.sequence}", "the logs count it, but its journal lacks it")
-            while books and books[-1].state.last_report < report.sequence:
+        for stored in self._sources.stored_reports():
+            if stored.sequence != last + 1:
+                self._reports_are_missing(last + 1, stored.sequence - 1)
+            elif stored.source == NODES and self._journal_with(stored.sequence):
+                self._found("reports", f"report {stored.sequence}", "the logs count it, but its journal lacks it")
+            while books and books[-1].state.last_report < stored.sequence:
                 self._book_holds(books.pop(), positions, cash)
-            last, reports = report.sequence, reports + 1
-            if report.name == TOUCH:
-                touches += 1
-            elif report.name != TRANSFER:
-                positions[report.instrument] += report.side * report.lots
-                cash -= report.side * report.lots * report.price_ticks + report.fee_quanta
-            elif state.rules >= RULES_OF_OWN_UNITS:
-                positions[report.instrument] += report.price_ticks
-                cash -= report.fee_quanta
-                if report.state != PRICED_TRANSFER:
-                    transfers += 1
-                    unbooked += last > state.last_report
-            # after a failover, known trades are repeated with 0 lots
-            if report.trade_id and (report.lots or report.fee_quanta):
-                self._facts.add_trade(report.instrument, report.trade_id)
-                fills, uncounted = fills + 1, uncounted + (last > state.last_report)
+            last, reports = stored.sequence, reports + 1
+            match report := stored.decode():
+                case Report():
+                    positions[report.instrument] += report.side * report.lots
+                    cash -= report.side * report.lots * report.price_ticks + report.fee_quanta
+                    # after a failover, known trades are repeated with 0 lots
+                    if report.trade_id and (report.lots or report.fee_quanta):
+                        self._facts.add_trade(report.instrument, report.trade_id)
+                        fills, uncounted = fills + 1, uncounted + (last > state.last_report)
+                case Transfer() if state.rules >= RULES_OF_OWN_UNITS:
+                    positions[report.instrument] += report.lots
+                    cash += report.cash_quanta
+                    if not report.is_trade:
+                        transfers += 1
+                        unbooked += last > state.last_report
+                case Touch():
+                    touches += 1
             yield report
         if last < state.last_report:
             self._reports_are_missing(last + 1, state.last_report)

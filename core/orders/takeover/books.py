@@ -148,7 +148,7 @@ class FinalBooks:
             for name, each in self._state.stops.orders.items()
             if name in self.acknowledged or name not in self._state.open_decisions
         }
-        self._replay(sources.reports(), deque(unmarked))
+        self._replay(sources.stored_reports(), deque(unmarked))
         self._kept_lots = self._kept_in_journal(sources) | self._state.kept_lots
         for order in sources.settled:
             self._read_settled(order)

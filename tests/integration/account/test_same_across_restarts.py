@@ -21,7 +21,7 @@ from core.market.live.live_market import parse_step
 from core.model.orders import STOP_PREFIX
 from core.model.scale import scale_of
 from core.observe.ledger.chain import read_ledger
-from core.orders.accounting.orders.sources import complete_reports, order_sources
+from core.orders.accounting.orders.sources import Report, complete_reports, order_sources
 from core.session.store import Session
 from core.session.store.market import live_market
 from tests.support.tiers import sized
@@ -198,7 +198,7 @@ def outcome_of(sessions: Sequence[Session]) -> Outcome:
         market = live_market(session)
         scale = scale_of(market.spec)
         with order_sources(session) as sources:
-            reports = [each for each in complete_reports(sources) if each.terms is not None]
+            reports = [each for each in complete_reports(sources) if isinstance(each, Report) and each.terms]
         # A successor may place a resting stop again. Its fill is in the ledger.
         for report in {each.name: each for each in reports if not each.name.startswith(STOP_PREFIX)}.values():
             at, side, lots, limit, step = report.terms

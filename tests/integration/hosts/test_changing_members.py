@@ -14,7 +14,7 @@ from core.commands.hosts.founding import init_swarm
 from core.commands.swarm.limits import set_limits
 from core.exchanges.local.events import OrderAccepted
 from core.observe.client.client import attached
-from core.orders.accounting.orders.sources import complete_reports, order_sources
+from core.orders.accounting.orders.sources import Report, complete_reports, order_sources
 from core.session.process.consoles import PlainConsole
 from core.session.settings import load_settings
 from core.session.store import Session, SessionError
@@ -96,7 +96,7 @@ async def replace_everybody(folder: Path, toggles: str) -> None:
         summary = check_against_exchange(hosts["node-7"], 7, events := exchange.events())
         with order_sources(hosts["node-7"]) as sources:
             assert sources.longest.base_index > 0
-            on_record = {report.name for report in complete_reports(sources)}
+            on_record = {report.name for report in complete_reports(sources) if isinstance(report, Report)}
         assert {each.client_order_id for each in events if isinstance(each, OrderAccepted)} <= on_record
         print(f"{summary}; longest pause {longest_pause_s(events, began_s, ended_s):.1f} s")
 

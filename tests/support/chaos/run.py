@@ -18,7 +18,7 @@ import psutil
 
 from core.observe.client.alerts import alerts
 from core.observe.client.client import SwarmClient
-from core.orders.accounting.orders.sources import FINAL_STATES, complete_reports, order_sources
+from core.orders.accounting.orders.sources import FINAL_STATES, Report, complete_reports, order_sources
 from tests.support.chaos import account, judge
 from tests.support.chaos.faults import Faults
 from tests.support.chaos.schedule import Action, Deed, Fault, Kind, action, actions, schedule
@@ -242,8 +242,9 @@ class Run:
         filled, closed = Counter[str](), set()
         with order_sources(self._swarm.gather(Path("/run/gathered"))) as sources:
             for report in complete_reports(sources):
-                filled[report.name] += report.lots
-                closed.update([report.name] if report.state in FINAL_STATES else [])
+                if isinstance(report, Report):
+                    filled[report.name] += report.lots
+                    closed.update([report.name] if report.state in FINAL_STATES else [])
         return replace(books, filled_lots={name: filled[name] for name in closed})
 
     async def _act_during_halt(self) -> None:

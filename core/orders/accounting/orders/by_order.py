@@ -20,7 +20,8 @@ from core.exchanges.local.events import (
     Traded,
     VenueEvent,
 )
-from core.model.orders import STOP_PREFIX, WITHOUT_ORDER
+from core.model.orders import STOP_PREFIX
+from core.model.orders.reports import ExternalEvent
 from core.orders.accounting.orders.sources import FINAL_STATES, Report, Terms
 
 CACHE_KIB: Final = 8_000
@@ -124,11 +125,11 @@ class FactsByOrder:
             yield name, [decode(fact) for _, fact in rows]
 
 
-def reported_orders(reports: Iterable[Report]) -> Iterator[tuple[str, Reported]]:
+def reported_orders(reports: Iterable[Report | ExternalEvent]) -> Iterator[tuple[str, Reported]]:
     """Accumulate reports into one record per order. A late fill after the order's end yields a further record."""
     open_orders: dict[str, Reported] = {}
     for report in reports:
-        if report.name in WITHOUT_ORDER:
+        if not isinstance(report, Report):
             continue
         order = open_orders.pop(report.name, None) or Reported(report.terms, [], [])
         order.state, order.reason, order.sequence = report.state, report.reason, report.sequence

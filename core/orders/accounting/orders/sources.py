@@ -60,7 +60,7 @@ def terms_of(request: OrderRequest) -> Terms:
 
 
 class Report(NamedTuple):
-    """One execution report. Gateway journals and the log both store the first seven fields, so they can be compared."""
+    """The report of an order, or an event that is not decoded yet. Journals and logs share the first seven fields."""
 
     sequence: int
     name: str
@@ -74,7 +74,7 @@ class Report(NamedTuple):
     source: int
     """Index into `OrderSources.journals`, or `NODES` or `SETTLED`."""
     terms: Terms | None
-    """The order's terms; None for a transfer or a touch, or if the order's decision is not on record."""
+    """The order's terms; None if its decision is not on record."""
     reason: str = ""
     ts_ns: int = 0
     cost: Row | None = None
@@ -260,7 +260,7 @@ class OrderSources:
 
     # Reports
 
-    def reports(self) -> Iterator[Report]:
+    def stored_reports(self) -> Iterator[Report]:
         """Yield the execution reports of the log and the journals, each once, by sequence number.
         Valid reports that have not reached the log yet are included. Lost reports leave a gap in the numbers."""
         # Newer journals first: for equal keys, `merge` keeps the order of its arguments.
@@ -277,7 +277,7 @@ class OrderSources:
                 self._note(self.conflicts, f"report {report.sequence}", text)
 
     def reports_from_any_copy(self) -> Iterator[Report]:
-        """Yield the same as `reports`, but read the other copies only if the first journal lacks a report."""
+        """Yield the same as `stored_reports`, but read the other copies only if the first journal lacks a report."""
         last = 0
         if len(self.journals) == 1:
             for report in islice(self._journal_reports(0), 1, None):
@@ -288,7 +288,7 @@ class OrderSources:
             else:
                 if self.longest is not None and last >= self.longest.state.last_report:
                     return
-        yield from (report for report in self.reports() if report.sequence > last)
+        yield from (report for report in self.stored_reports() if report.sequence > last)
 
     def _journal_reports(self, source: int) -> Iterator[Report]:
         journal = self.journals[source]
@@ -354,7 +354,7 @@ def settled_reports(orders: Iterable[SettledOrder], last: int) -> Iterator[Repor
             yield report._replace(sequence=last)
 
 
-def complete_reports(sources: OrderSources) -> Iterator[Report]:
+def complete_reports(sources: OrderSources) -> Iterator[Report | ExternalEvent]:
     """Yield all execution reports in order, and then those of the orders that ended after the session.
 
     Raises ValueError if a report, or the order of a fill, is missing.
@@ -371,7 +371,7 @@ def complete_reports(sources: OrderSources) -> Iterator[Report]:
                 f"the order that the gateway's report {report.sequence} refers to is missing or damaged; {remedy}"
             )
         last = report.sequence
-        yield report
+        yield report.decode()
     counted = sources.longest.state.last_report if sources.longest is not None else 0
     expected = max(counted, sources.current.reader.last_sequence if sources.current is not None else 0)
     if last < expected and (last < counted or not sources.books):

@@ -35,7 +35,9 @@ def test_a_deposit_is_booked_once(tmp_path, is_logged):
         source=0,
         terms=None,
     )
-    sources = mock.Mock(longest=mock.Mock(state=state), current=None, books=[], settled=(), reports=lambda: [deposit])
+    sources = mock.Mock(
+        longest=mock.Mock(state=state), current=None, books=[], settled=(), stored_reports=lambda: [deposit]
+    )
     books = FinalBooks(session, sources)
     (position,) = books.positions().values()
     assert position.amount == 7 * books.scale.lots[0].step
@@ -52,7 +54,9 @@ def test_a_loss_by_hand_is_booked_once(tmp_path, is_logged):
         state.portfolio.realise(0, -500)
         state.last_report = 1
     loss = Report(1, TRANSFER, PRICED_TRANSFER, 0, 0, 0, 500, instrument=0, side=0, source=0, terms=None)
-    sources = mock.Mock(longest=mock.Mock(state=state), current=None, books=[], settled=(), reports=lambda: [loss])
+    sources = mock.Mock(
+        longest=mock.Mock(state=state), current=None, books=[], settled=(), stored_reports=lambda: [loss]
+    )
     books = FinalBooks(session, sources)
     assert books.cash == (cash_before - 500) * books.scale.quantum.step
     assert state.portfolio.starting_cash == cash_before

@@ -119,7 +119,7 @@ class Story(Log):
         orders, reports = self.journals[journalled]
         reader = SimpleNamespace(value=lambda name, default: default, orders=lambda: orders)
         journal = SimpleNamespace(reader=reader, first_generation=1)
-        sources = SimpleNamespace(longest=log, books=logs, current=journal, settled=(), reports=lambda: reports)
+        sources = SimpleNamespace(longest=log, books=logs, current=journal, settled=(), stored_reports=lambda: reports)
         return FinalBooks(session, sources)
 
 

@@ -40,7 +40,7 @@ def holding(session):
 
 def books_of(session, *reports: Report, settled=()) -> FinalBooks:
     reader = mock.Mock(value=lambda name, default: default, orders=lambda: [order_row(Order(STOP, OrderState.UNKNOWN))])
-    sources = mock.Mock(books=[], settled=settled, reports=lambda: reports)
+    sources = mock.Mock(books=[], settled=settled, stored_reports=lambda: reports)
     sources.longest.state = holding(session)
     sources.current.reader = reader
     return FinalBooks(session, sources)

@@ -75,5 +75,5 @@ def test_reports_of_a_replaced_generation_that_the_log_never_counted_are_left_ou
         values = {"reports_before": counted, "generations": [(1, "00", counted)]}
         journal.write(reports=[replace(fill, sequence=counted + 1, trade_id=2_000)], values=values)
     with order_sources(session) as sources:
-        assert [report.trade_id for report in sources.reports()][counted - 1 :] == [ORDERS, 2_000]
+        assert [report.trade_id for report in sources.stored_reports()][counted - 1 :] == [ORDERS, 2_000]
         assert not sources.conflicts
