@@ -89,7 +89,7 @@ class Firing(NamedTuple):
     reason: int
     """A `Reason`."""
     order: str
-    """The stop order's client order id, or `core.model.orders.TOUCH`."""
+    """The stop order's client order id, or `core.model.orders.reports.TOUCH`."""
     report: int
     """The sequence number of the execution report."""
 

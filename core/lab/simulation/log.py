@@ -12,7 +12,7 @@ from typing import Final
 from core.lab.simulation.exchange import PRICE
 from core.lab.simulation.scheduler import Process
 from core.lab.simulation.world import NODES, Key, World
-from core.model.orders import TRANSFER
+from core.model.orders.reports import TRANSFER
 from core.model.records import OrderState
 from core.model.state.entries import REPORT_STATES, Applied, LateOpinions, PayloadKind, payload_kind
 from core.model.state.generations import Candidacy

@@ -1,4 +1,4 @@
-"""Immutable types for orders (request, current state, execution reports), their life cycle and their ids."""
+"""Immutable types for orders (request and current state), their life cycle and their ids."""
 
 from __future__ import annotations
 
@@ -77,32 +77,6 @@ class Order:
     @property
     def leaves_quantity(self) -> int:
         return self.request.quantity_lots - self.cumulative_quantity
-
-
-@dataclass(frozen=True, slots=True)
-class ExecutionReport:
-    """One change of one order. `sequence` counts up from 1 without gaps over the gateway's whole life.
-
-    A report that carries a fill has `trade_id` > 0 (unique within an instrument), `last_quantity`, `last_price_ticks`
-    and `fee_quanta`; these are 0 in all others. `state` is the order's state after the report.
-    """
-
-    client_order_id: str
-    state: OrderState
-    trade_id: int
-    last_quantity: int
-    last_price_ticks: int
-    fee_quanta: int
-    cumulative_quantity: int
-    reason: str
-    ts_ns: int
-    """Unix time of the change, by the venue's clock."""
-    sequence: int
-    instrument: int
-    side: int
-    epoch: int
-    index: int
-    position: int
 
 
 # The life cycle of an order. A fill is accepted in every state in which the order may have been at the venue, even
@@ -245,41 +219,6 @@ PREFIX: Final = "tt-"
 
 STOP_PREFIX: Final = "ts-"
 """Replaces `PREFIX` in the id of a stop order, so that no release cancels it as the leftover of an earlier gateway."""
-
-TOUCH: Final = "touch"
-"""Used as the client order id in a report that the price reached a watched level at `last_price_ticks`."""
-
-TARGET_TOUCH: Final = S.PARTIALLY_FILLED
-"""The state of a TOUCH report whose level is a target. In any other state, the level is a stop."""
-
-TRANSFER: Final = "transfer"
-"""Used as the client order id in a report of a balance change that none of our orders caused. In such a report,
-`last_price_ticks` is the change in lots and `fee_quanta` is the decrease in cash."""
-
-BOOKED_BY_HAND: Final = "booked by hand"
-"""Used as the client order id in a report that the books have an instrument's trades by hand up to the trade id in
-`last_price_ticks`. A gateway with a new journal books only the later ones."""
-
-KEPT: Final = "kept"
-"""Used as the client order id in a report that the owner now keeps `last_price_ticks` lots of an instrument aside."""
-
-WITHOUT_ORDER: Final = frozenset({TOUCH, TRANSFER, BOOKED_BY_HAND, KEPT})
-"""The names of the reports that belong to no order."""
-
-PRICED_TRANSFER: Final = S.PARTIALLY_FILLED
-"""The state of a TRANSFER report that exchanges its lots for their value, and so states their price. The next report
-transfers the rest as cash. In any other state, the lots count at the last close. A report in this state without lots
-is no deposit or withdrawal: its cash is the profit or loss of trades by hand."""
-
-
-def is_result_by_hand(state: str, *, lots: int) -> bool:
-    """Return whether the cash of a TRANSFER report is a profit or loss."""
-    return not lots and state == PRICED_TRANSFER
-
-
-def transfer_price_ticks(state: str, *, lots: int, fee_quanta: int) -> int:
-    """Return the price that a TRANSFER report states; 0 if it states none."""
-    return max(0, fee_quanta // lots) if lots and state == PRICED_TRANSFER else 0
 
 
 def client_order_id(epoch: int, index: int, position: int, digest: bytes) -> str:

@@ -11,8 +11,40 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from core.model.orders import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER
 from core.model.records import OrderState
+from net.frozen import dataclass
+
+TRANSFER: Final = "transfer"
+KEPT: Final = "kept"
+TOUCH: Final = "touch"
+BOOKED_BY_HAND: Final = "booked by hand"
+EVENT_NAMES: Final = frozenset({TRANSFER, KEPT, TOUCH, BOOKED_BY_HAND})
+
+
+@dataclass(frozen=True, slots=True)
+class OrderUpdate:
+    """One change of one order.
+
+    A report that carries a fill has `trade_id` > 0 (unique within an instrument), `last_quantity`, `last_price_ticks`
+    and `fee_quanta`; these are 0 in all others. `state` is the order's state after the report.
+    """
+
+    client_order_id: str
+    state: OrderState
+    trade_id: int
+    last_quantity: int
+    last_price_ticks: int
+    fee_quanta: int
+    cumulative_quantity: int
+    reason: str
+    ts_ns: int
+    """Unix time of the change, by the venue's clock."""
+    sequence: int
+    instrument: int
+    side: int
+    epoch: int
+    index: int
+    position: int
 
 
 class _Event(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,9 +98,24 @@ class BookedByHand(_Event, frozen=True):
 
 
 ExternalEvent: TypeAlias = Transfer | Kept | Touch | BookedByHand
+ExecutionReport: TypeAlias = OrderUpdate | ExternalEvent
+"""A report's `sequence` counts up from 1 without gaps over the gateway's whole life."""
 
 _FLAG_SET: Final = OrderState.PARTIALLY_FILLED
 _FLAG_UNSET: Final = OrderState.INITIALISED
+
+
+def encode_event(event: ExternalEvent) -> tuple[str, OrderState, int, int]:
+    """Return the name, state, price and fee with which an event is stored."""
+    match event:
+        case Transfer():
+            return TRANSFER, _FLAG_SET if event.is_trade else _FLAG_UNSET, event.lots, -event.cash_quanta
+        case Touch():
+            return TOUCH, _FLAG_SET if event.is_target else _FLAG_UNSET, event.level_ticks, 0
+        case Kept():
+            return KEPT, _FLAG_UNSET, event.lots, 0
+        case BookedByHand():
+            return BOOKED_BY_HAND, _FLAG_UNSET, event.last_trade_id, 0
 
 
 def decode_event(

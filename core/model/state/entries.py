@@ -66,8 +66,8 @@ REPORT_DTYPE: Final = np.dtype(
         ("state", "u1"),  # index into REPORT_STATES
     ]
 )
-"""One execution report of the gateway (85 bytes). In those `WITHOUT_ORDER` (`core.model.orders`), `trade_id` is the
-instrument."""
+"""One execution report of the gateway (85 bytes). An event (`core.model.orders.reports`) has its instrument in
+`trade_id`."""
 
 register_layout(PROPOSAL_LAYOUT, PROPOSAL_DTYPE)
 register_layout(OPINION_LAYOUT, OPINION_DTYPE)

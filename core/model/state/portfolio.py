@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.orders import TRANSFER
+from core.model.orders.reports import TRANSFER
 from net.frozen import dataclass
 
 FORMAT: Final = 1

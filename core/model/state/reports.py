@@ -5,9 +5,20 @@ from __future__ import annotations
 from itertools import compress
 from typing import Any, Final, Protocol
 
-from core.model.orders import FINAL, TRANSFER
-from core.model.orders.ends import LATE_VETO_REASONS
-from core.model.orders.reports import BookedByHand, ExternalEvent, Kept, Touch, Transfer, decode_event
+from core.model.orders import FINAL
+from core.model.orders.ends import LATE_VETO_REASONS, LATE_VETOES
+from core.model.orders.reports import (
+    TRANSFER,
+    BookedByHand,
+    ExecutionReport,
+    ExternalEvent,
+    Kept,
+    OrderUpdate,
+    Touch,
+    Transfer,
+    decode_event,
+    encode_event,
+)
 from core.model.orders.rules import OrderGrid
 from core.model.records import OrderState
 from core.model.rule_history import (
@@ -54,6 +65,16 @@ class Books(StopBooks, Protocol):
     def logs_stops(self) -> bool: ...
 
     def is_flat(self, at: int) -> bool: ...
+
+
+def log_row(report: ExecutionReport) -> tuple[Any, ...]:
+    """Return a report as a row of REPORT_DTYPE, which `Booking.book_row` reads."""
+    if not isinstance(report, OrderUpdate):
+        name, state, price, fee = encode_event(report)
+        return report.sequence, report.instrument, 0, price, fee, name.encode(), REPORT_STATES.index(state)
+    price = report.last_price_ticks or LATE_VETOES.get(report.reason, 0)
+    fill = (report.trade_id, report.last_quantity, price, report.fee_quanta)
+    return report.sequence, *fill, report.client_order_id.encode(), REPORT_STATES.index(report.state)
 
 
 def apply_reports(books: Books, batch: ReportBatch) -> Applied:

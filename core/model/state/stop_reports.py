@@ -10,8 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.market.spec import MarketSpec
-from core.model.orders import FINAL, TOUCH
-from core.model.orders.reports import Touch
+from core.model.orders import FINAL
+from core.model.orders.reports import TOUCH, Touch
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.state.entries import Applied, OpenDecision

@@ -30,15 +30,8 @@ from typing import Final, Generic
 
 from core.exchanges.connectors.connector import Connector, EncodedOrder
 from core.exchanges.connectors.settings import GatewaySettings
-from core.model.orders import (
-    ExecutionReport,
-    InvalidOrder,
-    Order,
-    OrderRequest,
-    initialise,
-    is_client_order_id,
-    move,
-)
+from core.model.orders import InvalidOrder, Order, OrderRequest, initialise, is_client_order_id, move
+from core.model.orders.reports import ExecutionReport, Touch
 from core.model.records import OrderState, VenueState
 from core.orders.gateway.doubts import may_precede_sync
 from core.orders.gateway.ledger import OrderLedger
@@ -269,7 +262,7 @@ class OrderGateway(Generic[CertificateT]):
 
     def report_touch(self, instrument: int, level_ticks: int, *, is_target: bool = False) -> None:
         """Journal and report that the price has reached a watched level. On sqlite3.Error, it stays staged."""
-        self.ledger.touch(instrument, level_ticks, is_target=is_target)
+        self.ledger.stage_event(Touch(instrument, level_ticks, is_target))
         self._placement.commit()
 
     def halt(self, reason: str, *, cancels_stops: bool = False) -> None:

@@ -21,8 +21,9 @@ from typing import Final, assert_never
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, OrderRequest
 from core.model.orders.ends import STOP_FIRED
+from core.model.orders.reports import ExecutionReport, OrderUpdate, Touch, Transfer
 from core.model.proposals import ProposalRow, Veto, tally, unpack_proposals
 from core.model.rules import NEWEST_RULES
 from core.model.state.decisions import JUDGED_INDICES_MAX
@@ -401,29 +402,20 @@ class OrderGuard:
 
     def reported(self, report: ExecutionReport, step: int) -> None:
         """Update the gateway's own portfolio with the next execution report from its journal."""
-        if report.client_order_id == TRANSFER:
-            mark = max(int(self._marks[report.instrument]), 1)
-            self._portfolio.transfer(report.instrument, report.last_price_ticks, -report.fee_quanta, mark)
-            return
-        if report.client_order_id == TOUCH:
-            self.fired[report.instrument] = report.sequence
-            return
-        if report.last_quantity:
-            if report.client_order_id.startswith(STOP_PREFIX):
-                self.fired[report.instrument] = report.sequence
-            fill = Fill(
-                report.client_order_id,
-                report.trade_id,
-                report.instrument,
-                report.side,
-                report.last_quantity,
-                report.last_price_ticks,
-                report.fee_quanta,
-                step,
-            )
-            self._portfolio.book(fill)
-        if report.state in FINAL:
-            self._portfolio.release(report.client_order_id)
+        at = report.instrument
+        match report:
+            case OrderUpdate(client_order_id=name, last_quantity=lots, last_price_ticks=price):
+                if lots and name.startswith(STOP_PREFIX):
+                    self.fired[at] = report.sequence
+                if lots:
+                    fill = Fill(name, report.trade_id, at, report.side, lots, price, report.fee_quanta, step)
+                    self._portfolio.book(fill)
+                if report.state in FINAL:
+                    self._portfolio.release(name)
+            case Transfer():
+                self._portfolio.transfer(at, report.lots, report.cash_quanta, max(int(self._marks[at]), 1))
+            case Touch():
+                self.fired[at] = report.sequence
 
     def _refuse_denied(self, index: int, part: int, decisions: _Decisions, requests: list[OrderRequest]) -> None:
         """Raise GuardError if verified entries show that the state machine denied one of `requests`.

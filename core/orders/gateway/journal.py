@@ -26,7 +26,8 @@ from typing import Any, Final, Literal, NoReturn, TypeAlias, TypeVar
 import psutil
 
 from core.exchanges.connectors.connector import Balances
-from core.model.orders import FINAL, OPEN, ExecutionReport, Order
+from core.model.orders import FINAL, OPEN, Order
+from core.model.orders.reports import ExecutionReport, OrderUpdate
 from core.model.records import OrderState
 from core.orders.gateway.release import GatewayJournalError
 from core.orders.gateway.storage import rows
@@ -484,7 +485,7 @@ def set_aside(directory: Path, label: str = "damaged") -> Path:
     return folder
 
 
-def read_reports(file: Path, client_order_id: str) -> list[ExecutionReport]:
+def read_reports(file: Path, client_order_id: str) -> list[OrderUpdate]:
     """Return every report of one order, oldest first. Raises sqlite3.Error or JournalDamagedError.
 
     This uses connections of its own, so that the journal's writer does not wait for the search.
@@ -495,4 +496,4 @@ def read_reports(file: Path, client_order_id: str) -> list[ExecutionReport]:
     if (file.parent / ARCHIVE_FOLDER / INDEX_NAME).exists():
         with closing(JournalArchive(file.parent / ARCHIVE_FOLDER, read_only=True)) as archive:
             found += archive.reports_of(client_order_id)
-    return [rows.report_of(row) for row in sorted(set(found))]
+    return [each for each in map(rows.report_of, sorted(set(found))) if isinstance(each, OrderUpdate)]

@@ -5,7 +5,7 @@ without an order of the swarm follow one rule: those that our stop order locks c
 position goes before any kept coin, unless the owner's order is known to have offered kept coins. If that guess is
 wrong, a position stays in the account without its stop. The opposite guess would sell the owner's coins for good.
 
-The log has the kept amount (`KEPT`). Until its first report, the amount is what the journal expects of the account
+The log has the kept amount (`Kept`). Until its first report, the amount is what the journal expects of the account
 beyond the swarm's positions.
 """
 
@@ -19,8 +19,9 @@ from typing import Final, NamedTuple
 from core.exchanges.connectors.connector import HISTORY_LAG_MS_MAX, Balances, VenueUpdate
 from core.exchanges.connectors.settings import GatewaySettings
 from core.model.holdings import position_left
-from core.model.orders import FINAL, KEPT, STOP_PREFIX, ExecutionReport, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, OrderRequest
 from core.model.orders.ends import Cause, cause_of
+from core.model.orders.reports import ExecutionReport, Kept, OrderUpdate
 from core.model.records import OrderState
 from core.model.state.handover import KeptHolding
 from core.orders.gateway.guarded_account import GuardedAccount
@@ -107,7 +108,7 @@ class KeptCoins:
         for at, expected in enumerate(self._expected_lots()):
             lots = max(expected - self._held(at) - changes[at], 0)
             if lots != self._logged.get(at):
-                self._ledger.stage_kept(at, lots)
+                self._ledger.stage_event(Kept(at, lots))
 
     def is_at_stake(self, at: int) -> bool:
         """Return whether the account may have coins of the owner that a sale could reach."""
@@ -190,25 +191,26 @@ class KeptCoins:
     def reported(self, report: ExecutionReport) -> None:
         """Follow a journalled report, which the portfolio has already booked."""
         at = report.instrument
-        if report.client_order_id == KEPT:
-            self._logged[at] = report.last_price_ticks
-        elif report.client_order_id.startswith(STOP_PREFIX):
-            self._stop_reported(report)
-        elif report.last_quantity and report.side > 0:
-            self._bought(report)
-        elif report.last_quantity and (proof := self._proofs.get(at)) is not None:
-            self._proofs[at] = proof._replace(lots=proof.lots - report.last_quantity)
+        match report:
+            case Kept():
+                self._logged[at] = report.lots
+            case OrderUpdate() if report.client_order_id.startswith(STOP_PREFIX):
+                self._stop_reported(report)
+            case OrderUpdate() if report.last_quantity and report.side > 0:
+                self._bought(report)
+            case OrderUpdate() if report.last_quantity and (proof := self._proofs.get(at)) is not None:
+                self._proofs[at] = proof._replace(lots=proof.lots - report.last_quantity)
         if at in self._contested:
             self._contested[at] = min(self._contested[at], self._held(at))
 
-    def _bought(self, report: ExecutionReport) -> None:
+    def _bought(self, report: OrderUpdate) -> None:
         at = report.instrument
         self._prove(report, self.certain_lots(at) + report.last_quantity)
         is_entry = report.last_quantity > (1 - DUST_SHARE) * self._held(at)
         if is_entry and (order := self._ledger.get(report.client_order_id)) is not None:
             self._entry_steps[at] = order.request.step
 
-    def _stop_reported(self, report: ExecutionReport) -> None:
+    def _stop_reported(self, report: OrderUpdate) -> None:
         at = report.instrument
         if report.state is OrderState.ACCEPTED:
             self._never_rested.discard(at)
@@ -230,7 +232,7 @@ class KeptCoins:
         if has_left and self._resting.get(at) == report.client_order_id:
             del self._resting[at]
 
-    def _prove(self, report: ExecutionReport, lots: int) -> None:
+    def _prove(self, report: OrderUpdate, lots: int) -> None:
         # A report can be old, as after a downtime, so the time of its event counts.
         self._proofs[report.instrument] = _Proof(lots, report.ts_ns // 1_000_000 + HISTORY_LAG_MS_MAX)
 

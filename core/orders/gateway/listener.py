@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from core.exchanges.connectors.connector import Answer, VenueTrade
-from core.model.orders import ExecutionReport, Order, OrderRequest
+from core.model.orders import Order, OrderRequest
+from core.model.orders.reports import ExecutionReport
 from core.model.records import VenueState
 
 

@@ -16,8 +16,9 @@ from typing import Any
 
 from core.exchanges.connectors.connector import Answer, NoAnswer, Refusal, VenueUpdate
 from core.model.order_times import Acknowledgement
-from core.model.orders import FINAL, STOP_PREFIX, ExecutionReport, Order, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, Order, OrderRequest
 from core.model.orders.ends import UNBOOKED_TRADE, Cause, cause_of
+from core.model.orders.reports import ExecutionReport, OrderUpdate
 from core.model.records import OrderState, Severity
 from core.model.state.entries import DecisionBatch
 from core.model.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
@@ -414,6 +415,9 @@ class OrderDesk:
 
     def reported(self, report: ExecutionReport) -> None:
         """Pass an execution report to the guard's portfolio, the monitors, and the nodes that requested the order."""
+        if not isinstance(report, OrderUpdate):
+            self._guard.reported(report, step=0)
+            return
         order = self._ledger.get(report.client_order_id)
         step = order.request.step if order is not None else 0
         if report.state in FINAL and not report.client_order_id.startswith(STOP_PREFIX):

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from core.model.market.spec import MarketSpec
 from core.model.messages import unpack
-from core.model.orders import ExecutionReport, is_client_order_id
+from core.model.orders import is_client_order_id
 from core.model.orders.history import OrderChange, OrderHistory
+from core.model.orders.reports import OrderUpdate
 from core.model.state.order_messages import Wire
 from core.orders.gateway.journal import read_reports
 from core.orders.gateway.ledger import OrderLedger
@@ -57,7 +58,7 @@ class OrderHistories(MonitorAnswers):
             changes=tuple(map(self._change, reports)),
         ).to_dict()
 
-    def _change(self, report: ExecutionReport) -> OrderChange:
+    def _change(self, report: OrderUpdate) -> OrderChange:
         spec = self._spec
         return OrderChange(
             time_ns=report.ts_ns,

@@ -32,7 +32,7 @@ from core.exchanges.connectors.connector import (
     stop_terms_at,
 )
 from core.exchanges.connectors.settings import GatewaySettings
-from core.model.orders import FINAL, PREFIX, STOP_PREFIX, ExecutionReport, Order, OrderRequest, RefusedTransition, move
+from core.model.orders import FINAL, PREFIX, STOP_PREFIX, Order, OrderRequest, RefusedTransition, move
 from core.model.orders.ends import (
     CANCELLED_BY_GATEWAY,
     LACKS_CASH,
@@ -43,6 +43,7 @@ from core.model.orders.ends import (
     may_refuse_successor,
     refuses_every_reduction,
 )
+from core.model.orders.reports import ExecutionReport, OrderUpdate
 from core.model.records import OrderState
 from core.orders.gateway.books import SwarmBooks
 from core.orders.gateway.doubts import FIRST_PAUSE_S, DoubtWatch, Link
@@ -609,6 +610,9 @@ class Placement:
 
     def tell(self, reports: list[ExecutionReport]) -> None:
         for report in reports:
+            if not isinstance(report, OrderUpdate):
+                self._listener.reported(report)
+                continue
             if self._rules is not None:
                 self._rules.reported(report)
             self._listener.reported(report)

@@ -19,13 +19,14 @@ from core.exchanges.local.journal import SEGMENT_BYTES, TRADER, VenueJournal, jo
 from core.exchanges.local.recorded import ReplayedPrices
 from core.exchanges.local.state import ExchangeState
 from core.market.events import MarketData
-from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce, client_order_id
+from core.model.orders import Order, OrderRequest, TimeInForce, client_order_id
+from core.model.orders.reports import OrderUpdate
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.scale import scale_of
-from core.model.state.entries import REPORT_STATES
 from core.model.state.machine import SwarmState
 from core.model.state.portfolio import Fill
+from core.model.state.reports import log_row
 from core.model.state.signed_changes import MODE_OF
 from core.model.state.snapshot import take_snapshot
 from core.model.toggles import parse_toggles
@@ -61,7 +62,7 @@ def write_past(session: Session, orders: int, file_scale: float = 1.0) -> None:
         stack.enter_context(closing(journal))
         journal.write(baseline=Balances(state.portfolio.cash, (0,) * state.portfolio.instruments))
         venue = stack.enter_context(closing(_PastVenue(session, state, int(SEGMENT_BYTES * file_scale))))
-        unwritten: tuple[list[Order], list[ExecutionReport]] = ([], [])
+        unwritten: tuple[list[Order], list[OrderUpdate]] = ([], [])
         for step, closes, filled in _steps(data, orders):
             reports = _reports(filled, state.last_report)
             unwritten[0].extend(filled)
@@ -98,16 +99,16 @@ def _steps(data: MarketData, orders: int) -> Iterator[tuple[int, tuple[int, ...]
         yield step, closes, filled
 
 
-def _reports(orders: list[Order], last_report: int) -> list[ExecutionReport]:
+def _reports(orders: list[Order], last_report: int) -> list[OrderUpdate]:
     """Return two reports per order: its acceptance and its fill."""
-    reports: list[ExecutionReport] = []
+    reports: list[OrderUpdate] = []
     for order in orders:
         r, lots = order.request, order.cumulative_quantity
         time_ns = (START_MS + 1_000 * r.step + r.position) * 1_000_000
         fill = (OrderState.FILLED, order.venue_order_id, lots, order.value_quanta // lots, order.fee_quanta, lots)
         for change in ((OrderState.ACCEPTED, 0, 0, 0, 0, 0), fill):
             key = (last_report + len(reports) + 1, r.instrument, r.side, r.epoch, r.index, r.position)
-            reports.append(ExecutionReport(r.client_order_id, *change, "", time_ns, *key))
+            reports.append(OrderUpdate(r.client_order_id, *change, "", time_ns, *key))
     return reports
 
 
@@ -125,7 +126,7 @@ def _book(state: SwarmState, orders: list[Order]) -> None:
     state.orders_closed[OrderState.FILLED] = state.last_report // 2
 
 
-def _entry(state: SwarmState, orders: list[Order], reports: list[ExecutionReport]) -> EntryOrders:
+def _entry(state: SwarmState, orders: list[Order], reports: list[OrderUpdate]) -> EntryOrders:
     requests = (order.request for order in orders)
     decisions = [
         DecisionRow(
@@ -133,13 +134,7 @@ def _entry(state: SwarmState, orders: list[Order], reports: list[ExecutionReport
         )
         for r in requests
     ]
-    rows = [
-        (
-            *(r.sequence, r.trade_id, r.last_quantity, r.last_price_ticks, r.fee_quanta),
-            *(r.client_order_id.encode(), REPORT_STATES.index(r.state)),
-        )
-        for r in reports
-    ]
+    rows = list(map(log_row, reports))
     return EntryOrders(state.applied_index, 0, state.last_report, decisions, rows)
 
 

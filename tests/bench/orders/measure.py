@@ -26,7 +26,8 @@ from core.exchanges.local.settings import FeeSchedule
 from core.lab.bench.harness import Rows, Run, alternate, scratch, timed
 from core.lab.bench.rows import DisagreementError, Figure, Row, row_of_pairs
 from core.lab.bench.worker import running_worker
-from core.model.orders import ExecutionReport, OrderRequest, TimeInForce, client_order_id
+from core.model.orders import OrderRequest, TimeInForce, client_order_id
+from core.model.orders.reports import ExecutionReport, OrderUpdate
 from core.model.records import OrderState
 from core.model.state.limits import Limits
 from core.model.state.portfolio import Portfolio
@@ -126,7 +127,7 @@ class OrderPath:
 
     def reported(self, report: ExecutionReport) -> None:
         self._guard.reported(report, 0)
-        if report.state is OrderState.FILLED:
+        if isinstance(report, OrderUpdate) and report.state is OrderState.FILLED:
             self._unconfirmed -= 1
             if self._unconfirmed == 0:
                 self._confirmed.set()

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from core.model.orders import TRANSFER, initialise
+from core.model.orders import initialise
+from core.model.orders.reports import Transfer
 from core.model.records import OrderState as S
 from tests.support.gateway.acceptance import both, run, state_of
 from tests.support.gateway.sending import send
@@ -42,7 +43,7 @@ def test_a_successor_books_the_fills_of_sent_orders_and_expires_the_others(tmp_p
                 assert second.gateway.orders_sent == 0
                 assert state_of(second, sent) is S.FILLED
                 assert fills(second) == fills(first)
-                assert TRANSFER not in [report.client_order_id for report in second.reports]
+                assert Transfer not in map(type, second.reports)
                 assert {difference.kind for difference in second.differences} == {"order"}
                 (outcome,) = await send(second.gateway, [request(3, 1)], authority()).answered()
                 assert outcome.state is S.FILLED

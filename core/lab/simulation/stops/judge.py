@@ -10,7 +10,8 @@ import math
 from core.lab.simulation.exchange import SYMBOLS, Json, Trade
 from core.lab.simulation.stop_exchange import Stop, StopExchange
 from core.lab.simulation.world import World
-from core.model.orders import STOP_PREFIX, TOUCH
+from core.model.orders import STOP_PREFIX
+from core.model.orders.reports import TOUCH
 from core.model.state.entries import Applied, OpenDecision
 from core.model.state.generations import Candidacy
 from core.model.state.machine import SwarmState

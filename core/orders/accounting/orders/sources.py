@@ -25,8 +25,8 @@ from typing import Final, NamedTuple
 from msgspec.structs import asdict
 
 from core.model.market.spec import MarketSpec
-from core.model.orders import FINAL, STOP_PREFIX, WITHOUT_ORDER, OrderRequest
-from core.model.orders.reports import ExternalEvent, decode_event
+from core.model.orders import FINAL, STOP_PREFIX, OrderRequest
+from core.model.orders.reports import EVENT_NAMES, ExternalEvent, decode_event
 from core.model.records import OrderState
 from core.model.state.entries import REPORT_STATES
 from core.model.state.stops import StopOrders
@@ -312,7 +312,7 @@ class OrderSources:
                 name, state = encoded.decode(errors="replace"), _STATE_NAMES[code]
                 terms = open_orders.pop(name, None) if state in FINAL_STATES else open_orders.get(name)
                 instrument, side = (0, 0) if terms is None else terms[:2]
-                if name in WITHOUT_ORDER:
+                if name in EVENT_NAMES:
                     instrument, trade_id = trade_id, 0
                 yield Report(sequence, name, state, trade_id, lots, price, fee, instrument, side, NODES, terms)
 

@@ -33,7 +33,8 @@ from core.exchanges.connectors.connector import (
     ConnectorError,
 )
 from core.exchanges.connectors.settings import GatewaySettings
-from core.model.orders import STOP_PREFIX, TOUCH, ExecutionReport, Order
+from core.model.orders import STOP_PREFIX, Order
+from core.model.orders.reports import ExecutionReport, OrderUpdate, Touch
 from core.orders.gateway.books import SwarmBooks, is_rounding
 from core.orders.gateway.doubts import DoubtWatch, Sender
 from core.orders.gateway.kept_coins import KeptCoins
@@ -298,8 +299,13 @@ class Reconciler:
 
     def _may_have_traded(self) -> bool:
         """Return whether the session has a report, other than those that an inherited stop causes without a fill."""
-        unfilled = [each for each in self._journal.reports_since(0, _REPORTS_MAX) if not each.last_quantity]
-        of_stops = sum(each.client_order_id.startswith((STOP_PREFIX, TOUCH)) for each in unfilled)
+        of_stops = 0
+        for report in self._journal.reports_since(0, _REPORTS_MAX):
+            match report:
+                case Touch():
+                    of_stops += 1
+                case OrderUpdate(last_quantity=0) if report.client_order_id.startswith(STOP_PREFIX):
+                    of_stops += 1
         return of_stops < self._journal.last_sequence()
 
     def _adopt_first(self, venue: Balances) -> None:
@@ -443,7 +449,7 @@ def _is_explained(gap: Balances, reports: Sequence[ExecutionReport]) -> bool:
     cash = gap.cash_quanta
     base = list(gap.base_lots)
     for report in (None, *reversed(reports)):
-        if report is not None and report.trade_id:
+        if isinstance(report, OrderUpdate) and report.trade_id:
             base[report.instrument] += report.side * report.last_quantity
             cash -= report.side * report.last_quantity * report.last_price_ticks + report.fee_quanta
         if not cash and not any(base):

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from core.exchanges.connectors.connector import Balances
-from core.model.orders import ExecutionReport
+from core.model.orders.reports import ExecutionReport, OrderUpdate
 
 
 class _FillKind(NamedTuple):
@@ -39,7 +39,8 @@ class Suspicion:
 
         `reports` are those after `sequence`.
         """
-        kinds = {_FillKind(each.instrument, each.side, each.last_price_ticks) for each in reports if each.last_quantity}
+        fills = [each for each in reports if isinstance(each, OrderUpdate) and each.last_quantity]
+        kinds = {_FillKind(each.instrument, each.side, each.last_price_ticks) for each in fills}
         self._recurring = kinds if self._recurring is None else kinds & self._recurring
         self.period_began_s = now_s
         self.sequence += len(reports)

@@ -15,6 +15,7 @@ from typing import Final
 
 from core.exchanges.connectors.connector import LATEST_TRADES, AccountHistory, AccountTrade, Connector
 from core.model.orders import Order
+from core.model.orders.reports import Transfer
 from core.orders.gateway.books import SwarmBooks
 from core.orders.gateway.doubts import Sender
 from core.orders.gateway.ledger import OrderLedger
@@ -217,7 +218,7 @@ class TradesByHand:
             profit = books.share_of(self.prices.result_quanta(at), cash_quanta)
             fits_reports = abs(profit) + abs(cash_quanta) < 2**63
             if profit and fits_reports:
-                self._ledger.stage_result(at, profit)
+                self._ledger.stage_event(Transfer(at, lots=0, cash_quanta=profit, is_trade=True))
                 cash_quanta -= profit
         return cash_quanta
 

@@ -9,8 +9,8 @@ from typing import Final
 from core.exchanges.connectors.connector import Connector, ConnectorError, RulesSource
 from core.market.live.quiet_period import QUIET
 from core.model.market.symbol_rules import TRADING, SymbolRules
-from core.model.orders import ExecutionReport
 from core.model.orders.ends import may_follow_rule_change
+from core.model.orders.reports import OrderUpdate
 from core.model.orders.rules import STATUS_CHARACTERS_MAX, InstrumentRules
 from core.model.records import OrderState
 from core.orders.gateway.listener import GatewayListener
@@ -65,7 +65,7 @@ class RulesWatch:
     def is_halted(self, instrument: int) -> bool:
         return instrument in self._unchecked_halts or bool(self.current and self.current[instrument].status)
 
-    def reported(self, report: ExecutionReport) -> None:
+    def reported(self, report: OrderUpdate) -> None:
         """Read the rules soon if the venue rejected an order in a way that outdated rules would explain."""
         if report.state is OrderState.REJECTED and may_follow_rule_change(report.reason):
             self.read_soon()

@@ -11,7 +11,8 @@ from typing import Final
 
 from core.exchanges.connectors.settings import GatewaySettings
 from core.model.market.spec import MarketSpec
-from core.model.orders import FINAL, ExecutionReport, OrderRequest
+from core.model.orders import FINAL, OrderRequest
+from core.model.orders.reports import OrderUpdate
 from core.model.orders.rules import OrderGrid, grid_of
 from core.model.state.cash import affordable_lots, cost_quanta
 from core.orders.gateway.guarded_account import GuardedAccount
@@ -80,7 +81,7 @@ class Funds:
             self._at_venue[request.client_order_id] = request
             self._reserved_quanta += self._cost(request)
 
-    def reported(self, report: ExecutionReport) -> None:
+    def reported(self, report: OrderUpdate) -> None:
         """Free the cash of an order that has ended. Call this after the guard has booked the report."""
         if report.client_order_id in self._at_venue and report.state in FINAL:
             self._reserved_quanta -= self._cost(self._at_venue.pop(report.client_order_id))

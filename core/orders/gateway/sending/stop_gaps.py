@@ -6,8 +6,9 @@ sale until the next stop rests. A halt that began in such a gap would keep it op
 
 from __future__ import annotations
 
-from core.model.orders import STOP_PREFIX, ExecutionReport
+from core.model.orders import STOP_PREFIX
 from core.model.orders.ends import Cause, cause_of
+from core.model.orders.reports import OrderUpdate
 from core.model.records import OrderState
 from core.model.state.signed_changes import TradingState
 
@@ -28,7 +29,7 @@ class StopGaps:
         elif state is not TradingState.HALTED:
             self._are_stops_wanted = True
 
-    def reported(self, report: ExecutionReport, held_lots: int) -> None:
+    def reported(self, report: OrderUpdate, held_lots: int) -> None:
         """Follow a report of a fill or of a stop order. `held_lots` is the position once it is booked."""
         at = report.instrument
         if not report.client_order_id.startswith(STOP_PREFIX):

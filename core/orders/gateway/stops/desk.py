@@ -13,7 +13,8 @@ from typing import Final
 
 from core.exchanges.connectors.connector import Connector
 from core.market.live.quiet_period import QUIET
-from core.model.orders import STOP_PREFIX, TOUCH, ExecutionReport
+from core.model.orders import STOP_PREFIX
+from core.model.orders.reports import ExecutionReport, OrderUpdate, Touch
 from core.model.protection import StopCheck
 from core.model.records import OrderState, Severity
 from core.model.state.order_messages import SignStops, StopsDue, StopsSigned
@@ -60,13 +61,14 @@ class StopDesk:
 
     def reported(self, report: ExecutionReport) -> None:
         self._last_report = report.sequence
-        is_stop = report.client_order_id.startswith(STOP_PREFIX)
         has_level = report.instrument in self._wanted.stops or report.instrument in self._wanted.targets
-        if is_stop or report.client_order_id == TOUCH or has_level:
+        if has_level or isinstance(report, Touch):
             self._owed_report = report.sequence
-        if is_stop and report.state is OrderState.ACCEPTED:
-            self._acknowledged_s[report.instrument] = time.monotonic()
-        self.date_fill(report, is_new=True)
+        if isinstance(report, OrderUpdate) and report.client_order_id.startswith(STOP_PREFIX):
+            self._owed_report = report.sequence
+            if report.state is OrderState.ACCEPTED:
+                self._acknowledged_s[report.instrument] = time.monotonic()
+            self.date_fill(report, is_new=True)
         self._keeper.reported(report)
         self.review_soon()
 
@@ -101,7 +103,7 @@ class StopDesk:
             self._checks = self._keeper.checks()
         return self._checks
 
-    def date_fill(self, report: ExecutionReport, *, is_new: bool) -> None:
+    def date_fill(self, report: OrderUpdate, *, is_new: bool) -> None:
         """Have the monitors show a stop order at the step of its fill. On a recording, only a new fill's is known."""
         if not (report.last_quantity and report.client_order_id.startswith(STOP_PREFIX)):
             return

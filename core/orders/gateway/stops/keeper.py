@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from core.exchanges.connectors.connector import Connector, stop_terms_at, would_trigger
-from core.model.orders import FINAL, STOP_PREFIX, TOUCH, TRANSFER, ExecutionReport, Order, OrderRequest
+from core.model.orders import FINAL, STOP_PREFIX, Order, OrderRequest
 from core.model.orders.ends import (
     FORGOTTEN,
     Cause,
@@ -22,6 +22,7 @@ from core.model.orders.ends import (
     was_not_journalled,
     was_overtaken_by_stop,
 )
+from core.model.orders.reports import ExecutionReport, OrderUpdate, Touch, Transfer
 from core.model.protection import CAUSES, ROUTINE_CAUSES, StopCause, StopCheck
 from core.model.records import OrderState, Severity, VenueState
 from core.model.state.signed_changes import TradingState
@@ -101,21 +102,30 @@ class StopKeeper:
 
     def reported(self, report: ExecutionReport) -> None:
         """Follow a journalled report, which the guard's portfolio has already booked."""
-        at = report.instrument
-        name = report.client_order_id
-        is_stop = name.startswith(STOP_PREFIX)
+        match report:
+            case OrderUpdate():
+                self._order_reported(report)
+            case Touch(level_ticks=value) | Transfer(lots=value) if value:
+                self._position_changed(report)
+
+    def _order_reported(self, report: OrderUpdate) -> None:
+        is_stop = report.client_order_id.startswith(STOP_PREFIX)
         if is_stop or report.last_quantity:
             guard = self._context.guard
-            guard.stop_gaps.reported(report, guard.portfolio.positions.item(at))
-        if report.last_quantity or (name in (TOUCH, TRANSFER) and report.last_price_ticks):
-            self._wanted.position_changed(at, report.sequence)
-            self._coins.forget(at)
-            stop = self._wanted.stops.get(at)
-            if stop is not None and (is_stop or name == TOUCH or self._has_closed(report, stop.side)):
-                self._wanted.drop(at)
-                self._touches.pop(at, None)
-        if is_stop and (order := self._gateway.order(name)) is not None:
+            guard.stop_gaps.reported(report, guard.portfolio.positions.item(report.instrument))
+        if report.last_quantity:
+            self._position_changed(report)
+        if is_stop and (order := self._gateway.order(report.client_order_id)) is not None:
             self._stop_reported(order, report)
+
+    def _position_changed(self, report: ExecutionReport) -> None:
+        at = report.instrument
+        self._wanted.position_changed(at, report.sequence)
+        self._coins.forget(at)
+        stop = self._wanted.stops.get(at)
+        if stop is not None and self._ends_stop(report, stop.side):
+            self._wanted.drop(at)
+            self._touches.pop(at, None)
 
     def review(self) -> None:
         """Bring `due`, the cancels and the watched levels up to date. Raises sqlite3.Error."""
@@ -241,7 +251,7 @@ class StopKeeper:
                 names.append(request.client_order_id)
         return names
 
-    def _stop_reported(self, order: Order, report: ExecutionReport) -> None:
+    def _stop_reported(self, order: Order, report: OrderUpdate) -> None:
         request = order.request
         at = request.instrument
         if report.state is OrderState.ACCEPTED:
@@ -328,15 +338,17 @@ class StopKeeper:
     def _has_position(self, instrument: int, order_side: int) -> bool:
         return self._context.guard.portfolio.positions.item(instrument) * order_side < 0
 
-    def _has_closed(self, report: ExecutionReport, order_side: int) -> bool:
-        """Return whether a report has left no position, or is of an exit that has left only dust."""
+    def _ends_stop(self, report: ExecutionReport, order_side: int) -> bool:
+        """Return whether a report fires a stop, leaves no position, or is of an exit that has left only dust."""
         at = report.instrument
-        if not self._has_position(at, order_side):
+        if isinstance(report, Touch) or not self._has_position(at, order_side):
             return True
+        if not isinstance(report, OrderUpdate):
+            return False
         grid = self._grids.of(at)
         lots = abs(self._context.guard.portfolio.positions.item(at))
-        is_exit = report.side == order_side and report.client_order_id != TRANSFER
-        return is_exit and not grid.reaches_minimums(lots - lots % grid.order_lots, report.last_price_ticks)
+        is_dust = not grid.reaches_minimums(lots - lots % grid.order_lots, report.last_price_ticks)
+        return report.client_order_id.startswith(STOP_PREFIX) or (report.side == order_side and is_dust)
 
     def _is_closing(self, instrument: int) -> bool:
         stop = self._wanted.stops.get(instrument)

@@ -17,7 +17,8 @@ from typing import Any, Final
 import msgspec
 
 from core.exchanges.connectors.connector import Settlement
-from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce
+from core.model.orders import Order, OrderRequest, TimeInForce
+from core.model.orders.reports import ExecutionReport, OrderUpdate, decode_event, encode_event
 from core.model.records import OrderState
 from core.orders.gateway.release import GatewayJournalError
 from net.storage.files import DamageError
@@ -195,7 +196,7 @@ _order_fields: Final = attrgetter(
     *("state._value_", "cumulative_quantity", "value_quanta", "fee_quanta", "venue_order_id", "reason"),
     "request.deadline_ms",
 )
-report_row: Final = attrgetter(
+_update_fields: Final = attrgetter(
     *("sequence", "client_order_id", "state._value_", "trade_id", "last_quantity", "last_price_ticks", "fee_quanta"),
     *("cumulative_quantity", "reason", "ts_ns", "instrument", "side", "epoch", "index", "position"),
 )
@@ -207,6 +208,13 @@ def order_row(order: Order) -> Row:
     if order.request.trigger_ticks:
         return (*row[:4], order.request.trigger_ticks, STOP_ORDER, *row[6:])
     return row
+
+
+def report_row(report: ExecutionReport) -> Row:
+    if isinstance(report, OrderUpdate):
+        return _update_fields(report)
+    name, state, price, fee = encode_event(report)
+    return (report.sequence, name, state.value, 0, 0, price, fee, 0, "", report.ts_ns, report.instrument, 0, 0, 0, 0)
 
 
 def cost_row(cost: Cost) -> Row:
@@ -226,8 +234,9 @@ def order_of(row: Row, trade_ids: Iterable[int]) -> Order:
 
 
 def report_of(row: Row) -> ExecutionReport:
-    sequence, name, state, *rest = row
-    return ExecutionReport(name, OrderState(state), *(*rest[:7], sequence, *rest[7:]))
+    sequence, name, state, _, _, price, fee, _, _, ts_ns, instrument, *_ = row
+    event = decode_event(name, state, price, fee, instrument=instrument, sequence=sequence, ts_ns=ts_ns)
+    return event or OrderUpdate(name, OrderState(state), *(*row[3:10], sequence, *row[10:]))
 
 
 def cost_of(row: Row) -> Cost:

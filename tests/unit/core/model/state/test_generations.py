@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.orders import TRANSFER
+from core.model.orders.reports import TRANSFER
 from core.model.proposals import Side, Veto
 from core.model.records import OrderState
 from core.model.rule_history import RULES_OF_GENERATIONS

@@ -10,7 +10,8 @@ import msgpack
 import numpy as np
 import pytest
 
-from core.model.orders import TRANSFER, client_order_id
+from core.model.orders import client_order_id
+from core.model.orders.reports import TRANSFER
 from core.model.proposals import Side, Veto
 from core.model.records import OrderState
 from core.model.state.decisions import JUDGED_INDICES_MAX

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from core.model.orders import TRANSFER
+from core.model.orders.reports import TRANSFER
 from core.model.records import OrderState
 from core.model.state.entries import REPORT_DTYPE, REPORT_STATES, ReportBatch
 from core.model.state.reports import apply_reports

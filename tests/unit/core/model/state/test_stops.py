@@ -7,7 +7,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.model.orders import BOOKED_BY_HAND, KEPT, PRICED_TRANSFER, TOUCH, TRANSFER, InvalidOrder, initialise
+from core.model.orders import InvalidOrder, initialise
+from core.model.orders.reports import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER
 from core.model.proposals import Reason, Side, bar_rows
 from core.model.records import OrderState
 from core.model.state.entries import (
@@ -170,7 +171,7 @@ def test_a_loss_by_hand_belongs_to_its_bar_and_leaves_the_position_alone(rules, 
     portfolio = state.portfolio
     cash = portfolio.cash
     paid_in = portfolio.starting_cash
-    row = (state.last_report + 1, 0, 0, 0, 1_500, TRANSFER, REPORT_STATES.index(PRICED_TRANSFER))
+    row = (state.last_report + 1, 0, 0, 0, 1_500, TRANSFER, REPORT_STATES.index(OrderState.PARTIALLY_FILLED))
     current = state.generations.current
     reports = ReportBatch(np.array([row], REPORT_DTYPE), b"", generation=current.number, gateway=current.gateway)
     assert not state._apply_reports(reports).problem

@@ -8,7 +8,7 @@ from unittest.mock import ANY, AsyncMock, Mock
 import numpy as np
 import pytest
 
-from core.model.orders import TRANSFER
+from core.model.orders.reports import TRANSFER
 from core.model.records import VenueState
 from core.model.state.entries import REPORT_DTYPE, ReportBatch, decode
 from core.model.state.signed_changes import TradingState

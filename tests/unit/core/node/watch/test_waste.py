@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from core.model.orders import TOUCH
+from core.model.orders.reports import TOUCH
 from core.model.proposals import Reason, Veto
 from core.model.records import OrderState
 from core.model.state.entries import Applied, decode

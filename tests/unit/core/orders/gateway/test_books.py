@@ -16,7 +16,7 @@ import pytest
 from core.exchanges.connectors.connector import AccountTrade, Balances, VenueUpdate
 from core.exchanges.connectors.settings import GatewaySettings
 from core.model.books import BooksCheck, BooksState
-from core.model.orders import TRANSFER
+from core.model.orders.reports import Transfer
 from core.model.scale import MarketScale
 from core.model.state.handover import KeptHolding
 from core.model.state.portfolio import Portfolio
@@ -58,8 +58,8 @@ def reconcile(journal: OrderJournal, account: Any, books: SwarmBooks, log: Portf
 
     def commit() -> None:
         for report in ledger.commit():
-            if report.client_order_id == TRANSFER:
-                log.transfer(report.instrument, report.last_price_ticks, -report.fee_quanta, 1)
+            if isinstance(report, Transfer):
+                log.transfer(report.instrument, report.lots, report.cash_quanta, 1)
 
     reconciler = make_reconciler(account, ledger, books, listener=Listener(found_difference=told.append), commit=commit)
     asyncio.run(reconciler.run())
@@ -86,10 +86,10 @@ def test_a_withdrawal_is_reported_once_after_a_crash_at_any_transaction(tmp_path
         log = books_of(1_000, 500)
         books = make_books(log, SCALE, SETTINGS)
         for report in journal.reports_since(0, 9):  # as a new generation does with the reports that the log lacks
-            log.transfer(0, report.last_price_ticks, 0, 1)
+            log.transfer(0, report.lots, 0, 1)
         reconcile(journal, Account(1_000, 400), books, log)
         reports = journal.reports_since(0, 9)
-    assert [(each.client_order_id, each.last_price_ticks) for each in reports] == [(TRANSFER, -100)]
+    assert [(type(each), each.lots) for each in reports] == [(Transfer, -100)]
 
 
 @pytest.mark.parametrize(

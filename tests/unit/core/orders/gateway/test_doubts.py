@@ -13,8 +13,9 @@ import pytest
 
 from core.exchanges.connectors.connector import DEADLINE_PASSED, NoAnswer
 from core.exchanges.connectors.settings import GatewaySettings
-from core.model.orders import TRANSFER, Order, OrderRequest, initialise
+from core.model.orders import Order, OrderRequest, initialise
 from core.model.orders.ends import NEVER_REACHED
+from core.model.orders.reports import Transfer
 from core.model.records import OrderState as S
 from core.orders.gateway.doubts import SETTLE_MS
 from tests.support.gateway.fake_connector import FakeTrader, authority, request
@@ -174,7 +175,7 @@ def test_a_fill_that_shows_in_the_balances_before_the_lookup_counts_once(
         for _ in range(5):
             await trader.gateway.reconciler.run(frozenset)
         assert [report.last_quantity for report in trader.reports if report.trade_id] == [5, 5]
-        assert TRANSFER not in [report.client_order_id for report in trader.reports]
+        assert Transfer not in map(type, trader.reports)
         assert trader.gateway.ledger.expected(5).base_lots[0] == 10
 
     trade(tmp_path, work)
@@ -201,7 +202,7 @@ def test_a_fill_that_shows_in_the_balances_late_counts_once(
         exchange.methods["account.status"] = exchange.account
         exchange.balances |= {"S0": "10", "USD": "999990"}
         await compare(trader, 0)
-        assert TRANSFER not in [report.client_order_id for report in trader.reports]
+        assert Transfer not in map(type, trader.reports)
         assert trader.gateway.ledger.expected(5).base_lots[0] == 10
 
     trade(tmp_path, work)

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from nacl.signing import SigningKey
 
-from core.model.orders import ExecutionReport
+from core.model.orders.reports import OrderUpdate
 from core.model.proposals import Side, Veto
 from core.model.records import OrderState
 from core.model.state.decisions import JUDGED_INDICES_MAX
@@ -112,7 +112,7 @@ def test_orders_in_flight_count_against_the_limits_until_they_end() -> None:
     guard.reserve([first])
     (second,) = guard.requests(2, 9, committed.entry.payload)
     assert "position limit" in guard.check(committed, [second])[second.client_order_id]
-    ended = ExecutionReport(first.client_order_id, OrderState.EXPIRED, 0, 0, 0, 0, 0, "", 0, 1, 0, 1, 1, 1, 0)
+    ended = OrderUpdate(first.client_order_id, OrderState.EXPIRED, 0, 0, 0, 0, 0, "", 0, 1, 0, 1, 1, 1, 0)
     guard.reported(ended, step=0)
     assert guard.check(committed, [second]) == {}
 

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from core.exchanges.connectors.connector import Balances
-from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce
+from core.model.orders import Order, OrderRequest, TimeInForce
+from core.model.orders.reports import OrderUpdate
 from core.model.records import OrderState as S
 from core.orders.gateway.journal import OrderJournal, set_aside
 from core.orders.gateway.release import GatewayJournalError
@@ -19,7 +20,7 @@ from core.orders.gateway.storage.rows import JOURNAL_NAME, JournalDamagedError
 
 REQUEST = OrderRequest("tt-a", 1, -1, 10, 100, TimeInForce.FOK, step=4, epoch=2, index=3, position=5)
 ORDER = Order(REQUEST, S.PARTIALLY_FILLED, 4, 400, 2, frozenset({7}), venue_order_id=9, reason="because")
-REPORT = ExecutionReport("tt-a", S.PARTIALLY_FILLED, 7, 4, 100, 2, 4, "", 55, 1, 1, -1, 2, 3, 5)
+REPORT = OrderUpdate("tt-a", S.PARTIALLY_FILLED, 7, 4, 100, 2, 4, "", 55, 1, 1, -1, 2, 3, 5)
 
 
 @pytest.mark.parametrize("synchronous", ["FULL", "NORMAL"])

@@ -10,8 +10,9 @@ from dataclasses import replace
 import pytest
 
 from core.model.books import BooksState
-from core.model.orders import TOUCH, TRANSFER, Order, OrderRequest, TimeInForce
+from core.model.orders import Order, OrderRequest, TimeInForce
 from core.model.orders.ends import CANCELLED_BY_OWNER, FORGOTTEN
+from core.model.orders.reports import OrderUpdate, Touch, Transfer
 from core.model.records import OrderState
 from core.orders.gateway.journal import OrderJournal
 from tests.support.gateway.sending import make_ledger
@@ -84,8 +85,8 @@ def test_the_fill_of_an_inherited_stop_is_booked_once_and_is_no_transfer(tmp_pat
         desk.venue.hidden_from = set()
         await asyncio.sleep(100)
         reports = desk.gateway.reports_since(0)
-        assert sum(each.last_quantity for each in reports) == 100
-        assert TRANSFER not in {each.client_order_id for each in reports}
+        assert Transfer not in map(type, reports)
+        assert sum(each.last_quantity for each in reports if isinstance(each, OrderUpdate)) == 100
         assert desk.gateway.reconciler.books.check.state is BooksState.EQUAL
 
     run(tmp_path, work, start=False)
@@ -120,7 +121,7 @@ def test_a_withdrawal_is_booked_while_a_stop_rests(tmp_path):
         desk.venue.held[1] -= 25
         await asyncio.sleep(40)
         last = desk.gateway.reports_since(0)[-1]
-        assert (last.client_order_id, last.instrument, last.last_price_ticks) == (TRANSFER, 1, -25)
+        assert (type(last), last.instrument, last.lots) == (Transfer, 1, -25)
 
     run(tmp_path, work)
 
@@ -161,11 +162,11 @@ def test_triggers_and_touches_survive_archiving_and_a_restart(tmp_path):
         resting = ledger.mark(Order(ADOPTED, OrderState.SUBMITTED), OrderState.ACCEPTED, "")
         cancelled = ledger.mark(Order(ended, OrderState.ACCEPTED), OrderState.CANCELLED, "")
         for _ in range(10):
-            ledger.touch(3, 95)
+            ledger.stage_event(Touch(3, 95))
         ledger.commit()
         journal.finish_archiving()
     with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
         assert make_ledger(journal).stops.orders() == [resting]
         assert journal.order("ts-ended") == cancelled
         (touch,) = journal.reports_since(2, 1)
-        assert (touch.client_order_id, touch.instrument, touch.last_price_ticks) == (TOUCH, 3, 95)
+        assert touch == Touch(3, 95, sequence=3, ts_ns=touch.ts_ns)

@@ -12,7 +12,7 @@ import pytest
 
 from core.exchanges.connectors.connector import ConnectorError, NoAnswer, VenueTrade, VenueUpdate
 from core.exchanges.connectors.settings import GatewaySettings
-from core.model.orders import TRANSFER, initialise
+from core.model.orders import initialise
 from core.model.records import OrderState as S
 from core.model.resolution import Resolution
 from core.orders.gateway.doubts import SETTLE_MS
@@ -83,8 +83,8 @@ def test_a_typed_fill_is_needed_where_the_lookup_fails_and_becomes_a_transfer(tm
             await resolve()
         await resolve(filled="4", price="0.995", fee="0.02")
         *transfers, end = trader.reports[1:]
-        booked = [(each.client_order_id, each.last_price_ticks, each.fee_quanta) for each in transfers]
-        assert booked == [(TRANSFER, 4, 400), (TRANSFER, 0, 0)], "the lots at their price, and no other cash"
+        booked = [(each.lots, each.cash_quanta, each.price_ticks) for each in transfers]
+        assert booked == [(4, -400, 100), (0, 0, 0)], "the lots at their price, and no other cash"
         assert end.state is S.EXPIRED
         expected = trader.gateway.ledger.expected(5)
         assert (expected.cash_quanta, expected.base_lots[0]) == (-400, 4), "the balances will not book it again"

@@ -4,7 +4,8 @@ from unittest import mock
 
 import pytest
 
-from core.model.orders import PRICED_TRANSFER, TRANSFER
+from core.model.orders.reports import TRANSFER
+from core.model.records import OrderState
 from core.orders.accounting.orders.sources import Report
 from core.orders.takeover.books import FinalBooks
 from core.session.genesis import session_genesis
@@ -53,7 +54,7 @@ def test_a_loss_by_hand_is_booked_once(tmp_path, is_logged):
     if is_logged:
         state.portfolio.realise(0, -500)
         state.last_report = 1
-    loss = Report(1, TRANSFER, PRICED_TRANSFER, 0, 0, 0, 500, instrument=0, side=0, source=0, terms=None)
+    loss = Report(1, TRANSFER, OrderState.PARTIALLY_FILLED, 0, 0, 0, 500, instrument=0, side=0, source=0, terms=None)
     sources = mock.Mock(
         longest=mock.Mock(state=state), current=None, books=[], settled=(), stored_reports=lambda: [loss]
     )

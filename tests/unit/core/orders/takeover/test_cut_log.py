@@ -13,7 +13,8 @@ import pytest
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import OpenedMarket
 from core.model.market.spec import Instruments
-from core.model.orders import FINAL, PRICED_TRANSFER, TOUCH, TRANSFER, Order
+from core.model.orders import FINAL, Order
+from core.model.orders.reports import TOUCH, TRANSFER
 from core.model.proposals import Reason, Side, Veto, bar_rows
 from core.model.records import OrderState
 from core.model.state.entries import (
@@ -148,8 +149,8 @@ def coins_come_and_go(story):
     story.trade(close=1_000, target=110, lots=100, filled=99)
     story.transfer(-30)
     story.decide(close=1_050, target=110, missed=(1_300, 800))
-    story.transfer(-5, state=PRICED_TRANSFER, cash=5 * 1_070)
-    story.transfer(0, state=PRICED_TRANSFER, cash=-40)
+    story.transfer(-5, state=OrderState.PARTIALLY_FILLED, cash=5 * 1_070)
+    story.transfer(0, state=OrderState.PARTIALLY_FILLED, cash=-40)
     assert story.state.shortfalls.drained == {0: 35}
     story.decide(close=1_020, target=0)
 

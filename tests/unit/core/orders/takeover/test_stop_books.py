@@ -6,7 +6,8 @@ import pytest
 
 from core.exchanges.connectors.connector import VenueTrade, VenueUpdate
 from core.model.market.symbols import plain_symbol
-from core.model.orders import TOUCH, Order, OrderRequest, TimeInForce
+from core.model.orders import Order, OrderRequest, TimeInForce
+from core.model.orders.reports import TOUCH
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.stops import Distances

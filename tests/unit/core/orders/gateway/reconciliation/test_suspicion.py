@@ -8,7 +8,8 @@ import pytest
 
 from core.exchanges.connectors.connector import Balances, VenueTrade, VenueUpdate
 from core.exchanges.connectors.settings import GatewaySettings
-from core.model.orders import TRANSFER, OrderRequest, TimeInForce, initialise, move
+from core.model.orders import OrderRequest, TimeInForce, initialise, move
+from core.model.orders.reports import OrderUpdate, Transfer
 from core.model.records import OrderState
 from core.model.scale import MarketScale
 from core.model.state.portfolio import Portfolio
@@ -61,10 +62,10 @@ class Gateway:
 
     def _commit(self):
         for report in self._ledger.commit():
-            if report.client_order_id == TRANSFER:
+            if isinstance(report, Transfer):
                 self.transfers += 1
-                self.log.transfer(0, report.last_price_ticks, -report.fee_quanta, 100)
-            elif report.last_quantity:
+                self.log.transfer(0, report.lots, report.cash_quanta, 100)
+            elif isinstance(report, OrderUpdate) and report.last_quantity:
                 lots = report.last_quantity
                 self.log.transfer(0, lots, -lots * report.last_price_ticks, report.last_price_ticks)
 

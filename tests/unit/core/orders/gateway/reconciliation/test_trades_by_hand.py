@@ -12,15 +12,8 @@ import pytest
 
 from core.exchanges.connectors.connector import AccountTrade, Balances, VenueTrade, VenueUpdate
 from core.exchanges.connectors.settings import GatewaySettings
-from core.model.orders import (
-    TRANSFER,
-    OrderRequest,
-    TimeInForce,
-    initialise,
-    is_result_by_hand,
-    move,
-    transfer_price_ticks,
-)
+from core.model.orders import OrderRequest, TimeInForce, initialise, move
+from core.model.orders.reports import OrderUpdate, Transfer
 from core.model.records import OrderState
 from core.model.scale import MarketScale
 from core.model.state.handover import BookedTrades
@@ -100,15 +93,14 @@ class Gateway:
         books = Portfolio(1, CASH)
         books.transfer(0, 10, 0, 100)
         for report in self.reports():
-            lots = report.last_price_ticks
-            if report.client_order_id != TRANSFER:
-                books.cash -= report.last_quantity * report.last_price_ticks + report.fee_quanta
-                books.positions[0] += report.last_quantity
-            elif is_result_by_hand(report.state, lots=lots):
-                books.realise(0, -report.fee_quanta)
-            else:
-                price = transfer_price_ticks(report.state, lots=lots, fee_quanta=report.fee_quanta)
-                books.transfer(0, lots, -report.fee_quanta, price or 100)
+            match report:
+                case OrderUpdate():
+                    books.cash -= report.last_quantity * report.last_price_ticks + report.fee_quanta
+                    books.positions[0] += report.last_quantity
+                case Transfer(is_result=True):
+                    books.realise(0, report.cash_quanta)
+                case Transfer():
+                    books.transfer(0, report.lots, report.cash_quanta, report.price_ticks or 100)
         return books
 
     def buy(self, account, listed_order_id=77):

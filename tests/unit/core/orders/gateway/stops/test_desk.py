@@ -17,7 +17,8 @@ from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live.books import LiveBooks
 from core.market.live.source import Book
 from core.model.messages import OrderKind
-from core.model.orders import TOUCH, Order, OrderRequest
+from core.model.orders import Order, OrderRequest
+from core.model.orders.reports import Touch
 from core.model.proposals import Reason
 from core.model.protection import Cover, StopCause, StopCheck
 from core.model.records import OrderState
@@ -135,7 +136,7 @@ class Bench:
         return audit_result(Audit([]), self.active, [])
 
     def touches(self) -> list[int]:
-        return [each.last_price_ticks for each in self.active.gateway.reports_since(0) if each.client_order_id == TOUCH]
+        return [each.level_ticks for each in self.active.gateway.reports_since(0) if isinstance(each, Touch)]
 
     @property
     def check(self) -> StopCheck:

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from core.exchanges.connectors.connector import Settlement
-from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce
+from core.model.orders import Order, OrderRequest, TimeInForce
+from core.model.orders.reports import OrderUpdate
 from core.model.records import OrderState as S
 from core.orders.gateway.journal import OrderJournal, read_reports
 from core.orders.gateway.storage.archive import ARCHIVE_FOLDER, INDEX_NAME, JournalArchive, segment_files
@@ -32,7 +33,7 @@ def trade(journal: OrderJournal) -> None:
         lots, ids = order.cumulative_quantity + 1, order.trade_ids | {trade_id}
         order = orders[number] = replace(order, cumulative_quantity=lots, trade_ids=ids, venue_order_id=number + 1)
         key = (journal.last_sequence() + 1, request.instrument, 1, 1, number, 0)
-        fill = ExecutionReport(request.client_order_id, order.state, trade_id, 1, 100, 2, lots, "", 5, *key)
+        fill = OrderUpdate(request.client_order_id, order.state, trade_id, 1, 100, 2, lots, "", 5, *key)
         end = replace(fill, sequence=fill.sequence + 1, trade_id=0, last_quantity=0, last_price_ticks=0, fee_quanta=0)
         cost = Cost(request.instrument, trade_id, 2, Settlement(Decimal(), Decimal(), "BNB", Decimal("0.1"), 2, True))
         journal.write([order], [fill, end], costs=[cost])
@@ -111,7 +112,7 @@ def test_instruments_may_share_a_venue_order_id(tmp_path: Path, segment_reports:
     with closing(OrderJournal(tmp_path, "NORMAL", segment_reports)) as journal:
         for at in range(4):
             request = OrderRequest(f"tt-{at}", at, 1, 9, 100, TimeInForce.IOC, at, 1, at, 0)
-            report = ExecutionReport(f"tt-{at}", S.EXPIRED, 0, 0, 0, 0, 0, "", 5, at + 1, at, 1, 1, at, 0)
+            report = OrderUpdate(f"tt-{at}", S.EXPIRED, 0, 0, 0, 0, 0, "", 5, at + 1, at, 1, 1, at, 0)
             journal.write([Order(request, S.EXPIRED, venue_order_id=77)], [report])
             journal.finish_archiving()
         found = [journal.order_at_venue(at, 77) for at in range(5)]
