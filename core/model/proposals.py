@@ -7,12 +7,13 @@ one tick is worth one quantum of cash, whatever the instrument, so that cash is 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
 from functools import lru_cache
-from itertools import compress
-from typing import Any, Final, NamedTuple, TypeAlias
+from itertools import compress, starmap
+from typing import Any, Final, NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -121,8 +122,20 @@ PROPOSAL_DTYPE: Final = np.dtype(
 )
 """One proposal (40 bytes): buy, sell or hold one instrument at one market step."""
 
-ProposalRow: TypeAlias = tuple[int, int, int, int, float, int, int, int]
-"""The fields of one PROPOSAL_DTYPE row as Python numbers."""
+
+class ProposalRow(msgspec.Struct, frozen=True, gc=False):
+    """One PROPOSAL_DTYPE row as Python numbers. A backtest creates and reads a named tuple more slowly."""
+
+    step: int
+    quantity: int
+    limit_price: int
+    target: int
+    confidence: float
+    instrument: int
+    side: int
+    reason: int
+
+
 _PROPOSAL_ROW: Final = struct.Struct("<QqqqfHbB")
 
 OPINION_DTYPE: Final = np.dtype(
@@ -180,7 +193,11 @@ def unpack_proposals(proposals: NDArray[Any]) -> UnpackedProposals:
 @lru_cache(maxsize=4)
 def _unpack_proposals(content: bytes) -> UnpackedProposals:
     rows = tuple(_PROPOSAL_ROW.iter_unpack(content))
-    return UnpackedProposals(rows, *zip(*rows, strict=True))
+    return UnpackedProposals(tuple(starmap(ProposalRow, rows)), *zip(*rows, strict=True))
+
+
+def pack_proposals(rows: Iterable[ProposalRow]) -> NDArray[np.void]:
+    return np.array(list(map(msgspec.structs.astuple, rows)), PROPOSAL_DTYPE)
 
 
 def bar_rows(steps: NDArray[np.int64], instruments: NDArray[Any], bars: NDArray[np.int64]) -> NDArray[np.void]:

@@ -17,7 +17,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, ProposalRow, Veto
+from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, ProposalRow, Veto, unpack_proposals
 from core.model.state.day_equity import scaled_opening_equity
 from core.model.state.limits import Limits, check, is_reduction
 from core.model.state.portfolio import Portfolio
@@ -206,7 +206,8 @@ class PreTradeRisk:
             self._day, self._day_equity = now_ns // _DAY_NS, portfolio.equity(marks)
         room = self._room(now_ns if market_ns is None else market_ns)
         books = books_at(0, marks.tolist(), portfolio, with_history=False)
-        veto[orders] = self._check_orders(proposals.take(orders).tolist(), books, returns, math.inf, room)
+        rows = [row for row in unpack_proposals(proposals).rows if row.side]
+        veto[orders] = self._check_orders(rows, books, returns, math.inf, room)
         return veto
 
     def check_step(
@@ -234,13 +235,16 @@ class PreTradeRisk:
     ) -> list[int]:
         vetoes, adds = [0] * len(orders), {}
         held, buying, selling = books.held_lots, books.buying_lots, books.selling_lots
-        for row, (_, quantity, _, _, _, at, side, _) in enumerate(orders):
-            if held[at] * side < 0 and is_reduction(side, quantity, held[at], buying[at], selling[at]):
+        for row, order in enumerate(orders):
+            at = order.instrument
+            if held[at] * order.side < 0 and is_reduction(
+                order.side, order.quantity, held[at], buying[at], selling[at]
+            ):
                 continue
             if row >= room:
                 vetoes[row] = Veto.ORDER_RATE.value
             else:
-                adds[row] = at, side * quantity
+                adds[row] = at, order.side * order.quantity
         if adds:
             loss = 1.0 - books.equity / self._day_equity if self._day_equity > 0 else 1.0
             if loss > self.limits.daily_loss_fraction_max:

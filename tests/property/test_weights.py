@@ -64,10 +64,12 @@ def test_each_position_is_within_a_lot_of_its_weight(
         said = Said(answer.signals[:, None], np.ones(1), answer.sizes[:, None], None, False, answer.options)
         books = books_at(step, closes.tolist(), portfolio, tracks)
         plan = planner.plan(books, said, limits, np.ones((N, 30)))
-        tracks.decided(plan.proposals.tolist(), books.closes, books.held_lots)
-        for _, lots, _, _, _, at, side, _ in plan.orders:
+        tracks.decided(plan.proposals, books.closes, books.held_lots)
+        for order in plan.orders:
+            at = order.instrument
+            lots = order.quantity
             fee = math.floor(lots * books.closes[at] * fee_bps / 10_000)
-            portfolio.apply([Fill(f"{step}-{at}", step + 1, at, side, lots, books.closes[at], fee, step)])
+            portfolio.apply([Fill(f"{step}-{at}", step + 1, at, order.side, lots, books.closes[at], fee, step)])
         if (weights == previous).all():
             assert not any(side and held for side, held in zip(plan.sides, books.held_lots, strict=True))
             continue

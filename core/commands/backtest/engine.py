@@ -389,12 +389,13 @@ class _Run:
         follows_stop = self._stops.latest_row > self._period.first + step
         purchases: list[tuple[Order, int]] = []  # on a spot account they follow the sales; each has its `Reason`
         for proposal, veto in zip(plan.orders, vetoes, strict=True):
-            _, lots, limit, _, _, at, side, reason = proposal
+            at = proposal.instrument
+            reason = proposal.reason
             if veto and not is_final:
                 self._changes.add_vetoes((veto,))
                 continue
             is_market = is_final or (at_open and not _has_own_limit(said, at, reason))
-            order = Order(step, at, side, lots, 0 if is_market else limit)
+            order = Order(step, at, proposal.side, proposal.quantity, 0 if is_market else proposal.limit_price)
             if follows_stop:
                 rest = self._stops.rest_of(order)
                 if rest is None:
@@ -408,7 +409,7 @@ class _Run:
                     continue
                 self._changes.add(DENIED, "venue: market closed")
                 self._ledger.book(order, reason, step + at_open, OrderState.REJECTED, [])
-            elif side > 0 and not self._limits.short_max_bps and not is_final:
+            elif proposal.side > 0 and not self._limits.short_max_bps and not is_final:
                 purchases.append((order, reason))
             else:
                 self._send(order, reason, prices, sent=order, at_open=at_open, is_final=is_final)

@@ -19,7 +19,7 @@ from core.lab.simulation.scheduler import PollingProcess
 from core.lab.simulation.strategy import Appetite, OfferedBars, Planner
 from core.lab.simulation.world import NODES, Key, World
 from core.model.messages import OrderKind
-from core.model.proposals import OPINION_DTYPE, Veto
+from core.model.proposals import OPINION_DTYPE, Veto, unpack_proposals
 from core.model.records import Severity, VenueState
 from core.model.state.entries import (
     Applied,
@@ -334,6 +334,7 @@ class SimulatedNode:
         error_s = self._log.followers[peer][0].clock_error_s - self.process.clock_error_s
         is_too_far = self._deadlines.is_too_far(deadline_ms, time.time_ns() // 1_000_000 + round(error_s * 1e3))
         veto = Veto.CLOCK_SKEW if is_too_far else Veto.NONE
-        opinions = np.array([(row[0], 1.0, row[5], row[6], veto) for row in rows.tolist()], OPINION_DTYPE)
+        values = [(row.step, 1.0, row.instrument, row.side, veto) for row in unpack_proposals(rows).rows]
+        opinions = np.array(values, OPINION_DTYPE)
         signed = opinion_bytes(peer, rows, opinions, batch.bars, deadline_ms, terms=batch.terms)
         return SignedOpinions(peer, opinions, Key(peer).sign(signed))

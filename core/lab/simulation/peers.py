@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from core.lab.simulation.network import Port
 from core.lab.simulation.world import NODES, Key, World
 from core.model.messages import OrderKind
-from core.model.proposals import OPINION_DTYPE, Veto
+from core.model.proposals import OPINION_DTYPE, Veto, unpack_proposals
 from core.model.state.deadlines import Deadlines
 from core.model.state.entries import LateOpinions, SignedOpinions, decode, encode_late_opinions
 from core.model.state.order_messages import Execute
@@ -95,7 +95,8 @@ class Peer(Opinions):
 
     def _toss(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void]:
         noise, chance = self._world.noise, self._network.veto_chance
-        rows = [(step, 1.0, row[5], row[6], Veto.MEMORY * (noise.random() < chance)) for row in proposals.tolist()]
+        orders = unpack_proposals(proposals).rows
+        rows = [(step, 1.0, each.instrument, each.side, Veto.MEMORY * (noise.random() < chance)) for each in orders]
         if not self.judges_again:
             return np.array(rows, OPINION_DTYPE)
         self._world.counts["batches judged again"] += proposals.tobytes() in self._verdicts

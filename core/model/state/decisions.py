@@ -123,7 +123,7 @@ def _take_step(
     if batch.bars is None:
         books.marks = marked(books.marks, rows)
         if books.shortfalls:
-            books.shortfalls.decided(rows.tolist())
+            books.shortfalls.decided(unpack_proposals(rows).rows)
     else:
         _take_bars(books, batch, vetoes, denied_by_peers)
     value_deposits(books, unpriced)
@@ -171,7 +171,7 @@ def _keep_firings(books: DecisionBooks, last_report: int, instruments: Sequence[
 def _track(books: DecisionBooks, batch: DecisionBatch, is_priced: NDArray[np.bool_]) -> None:
     """Record the targets, extremes and stops of the rows that were decided on an agreed close."""
     assert batch.bars is not None
-    rows = batch.proposals[is_priced].tolist()
+    rows = batch.proposals[is_priced]
     closes = batch.bars["close"][is_priced].tolist()
     held = books.portfolio.positions.tolist()
     if books.rules >= RULES_OF_REMAINDERS:
@@ -179,7 +179,7 @@ def _track(books: DecisionBooks, batch: DecisionBatch, is_priced: NDArray[np.boo
             held[at] = 0
     books.tracks.decided(rows, closes, held, books.rules)
     if books.shortfalls:
-        books.shortfalls.decided(rows)
+        books.shortfalls.decided(unpack_proposals(rows).rows)
     if not (batch.missed or batch.distances):
         return
     instruments = batch.proposals["instrument"].tolist()
@@ -273,13 +273,13 @@ def _open(
         if len(books.open_decisions) >= OPEN_DECISIONS_MAX:
             vetoes[at] = Veto.ORDER_RATE.value
             continue
-        step, lots, price, _, _, instrument, side, reason = row
         name = order_name(batch, committed.epoch, committed.entry.index, at, digest)
-        decision = OpenDecision(name, committed, part, at, step, instrument, side, lots, price, *sending)
+        terms = (row.instrument, row.side, row.quantity, row.limit_price)
+        decision = OpenDecision(name, committed, part, at, row.step, *terms, *sending)
         if batch.places_stops:
-            books.stops.orders[name] = StopOrder(request_of(decision), reason)
+            books.stops.orders[name] = StopOrder(request_of(decision), row.reason)
         else:
-            books.portfolio.reserve(name, instrument, side, lots, price)
+            books.portfolio.reserve(name, *terms)
         books.open_decisions[name] = decision
         opened.append(decision)
     return tuple(opened)

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from core.model.proposals import STOP_REASONS, Reason, Veto
+from core.model.proposals import STOP_REASONS, Reason, Veto, unpack_proposals
 from core.model.state.entries import Applied, DecisionBatch
 from core.model.state.portfolio import Portfolio
 from core.model.stops import Levels
@@ -85,22 +85,25 @@ class UnfinishedExits:
         """
         assert batch.bars is not None
         closes = batch.bars["close"].tolist()
-        rows = zip(batch.proposals.tolist(), closes, vetoes, by_peers, strict=True)
+        rows = zip(unpack_proposals(batch.proposals).rows, closes, vetoes, by_peers, strict=True)
         own_limits = set(batch.own_limits or ())
         for index, (row, close, veto, peer_veto) in enumerate(rows):
-            _, lots, price, target, _, at, side, reason = row
+            at = row.instrument
+            side = row.side
+            lots = row.quantity
+            reason = row.reason
             is_disputed = veto in PRICE_VETOES or peer_veto in PRICE_VETOES
             if not close or veto == Veto.DUPLICATE or is_disputed:
                 continue
             follows_quote = batch.own_limits is not None and at not in own_limits
             position = portfolio.positions.item(at)
-            if not side and follows_quote and at in halted and self._is_leaving(at, position, target, halted[at]):
+            if not side and follows_quote and at in halted and self._is_leaving(at, position, row.target, halted[at]):
                 side = -1 if position > 0 else 1  # The halt may end long before the next close.
                 lots = abs(position)
             if reason in STOP_REASONS and not side:  # the stop's earlier order is still open, and may fail
                 continue
             # No row names a stop once its signal has ended. Only a new signal ends that stop's exit.
-            is_still_leaving = self._is_closed_by_stop(at) and target * position <= 0
+            is_still_leaving = self._is_closed_by_stop(at) and row.target * position <= 0
             if is_still_leaving and (at in fired or _has_logged_stop(levels(at))):
                 continue
             if follows_quote and not side and self._is_under_way(at, portfolio):  # The plan counts on that order.
@@ -109,7 +112,7 @@ class UnfinishedExits:
             held = -side * position
             if held <= 0 or lots <= 0 or abs(side) != 1:
                 continue
-            leaves_position = target * side >= 0
+            leaves_position = row.target * side >= 0
             if leaves_position and reason not in (*STOP_REASONS, Reason.FLATTEN) and (own := levels(at)) is not None:
                 # If this close or a missed one has also passed the stop, no limit price may hold the sale up.
                 missed = batch.missed[2 * index : 2 * index + 2]
@@ -126,10 +129,10 @@ class UnfinishedExits:
                 self._exits[at] = _Unfinished(order, kept_lots=held - order.lots)
                 continue
             # Before log version 8, a batch named no own limits, and its state hash covers these orders instead.
-            was_recorded = leaves_position and side * (price - close) > 0 and step_ms >= LONG_BAR_MS
+            was_recorded = leaves_position and side * (row.limit_price - close) > 0 and step_ms >= LONG_BAR_MS
             if at in own_limits or was_recorded:
                 order = DueExit(at, side, min(lots, held), reason)
-                self._exits[at] = _Unfinished(order, kept_lots=held - order.lots, limit_ticks=price)
+                self._exits[at] = _Unfinished(order, kept_lots=held - order.lots, limit_ticks=row.limit_price)
 
     def _is_leaving(self, at: int, position: int, target: int, last_target: int) -> bool:
         """Return whether a target ends a position. A strategy that has failed only repeats its last target."""

@@ -260,8 +260,12 @@ def assess_rows(
     instruments, bps = holdings.instruments, limits.price_band_bps
     short_max = limits.position_notional_max * limits.short_max_bps // 10_000
     named: set[int] = set()
-    for row, (_, quantity, price, _, confidence, instrument, side, _) in enumerate(rows):
-        is_readable = instrument < instruments and 0.0 <= confidence <= 1.0  # False for NaN
+    for row, proposal in enumerate(rows):
+        instrument = proposal.instrument
+        side = proposal.side
+        quantity = proposal.quantity
+        price = proposal.limit_price
+        is_readable = instrument < instruments and 0.0 <= proposal.confidence <= 1.0  # False for NaN
         if not side:
             if quantity or not is_readable:
                 vetoes[row], critical[row] = _NOTIONAL_LIMIT, True
@@ -319,11 +323,11 @@ def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.boo
     `proposals` are PROPOSAL_DTYPE rows of known instruments, at most one per instrument.
     """
     held, buying, selling = portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
-    instruments, sides = proposals["instrument"], proposals["side"]
-    reduces: NDArray[np.bool_] = np.sign(held[instruments]) * sides < 0
+    reduces: NDArray[np.bool_] = np.sign(held[proposals["instrument"]]) * proposals["side"] < 0
     for row in reduces.nonzero()[0].tolist():
-        _, quantity, _, _, _, at, side, _ = proposals.item(row)
-        reduces[row] = is_reduction(side, quantity, held.item(at), buying.item(at), selling.item(at))
+        order = ProposalRow(*proposals.item(row))
+        at = order.instrument
+        reduces[row] = is_reduction(order.side, order.quantity, held.item(at), buying.item(at), selling.item(at))
     return reduces
 
 

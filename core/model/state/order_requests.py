@@ -17,27 +17,28 @@ def order_name(batch: DecisionBatch, epoch: int, index: int, position: int, dige
 
 def order_request(name: str, row: ProposalRow, epoch: int, index: int, position: int, deadline_ms: int) -> OrderRequest:
     """Return the order of a row. If `name` is that of a stop order, the row's price is its trigger."""
-    step, lots, price_ticks, _, _, instrument, side, reason = row
     is_stop = name.startswith(STOP_PREFIX)
     return OrderRequest(
         client_order_id=name,
-        instrument=instrument,
-        side=side,
-        quantity_lots=lots,
-        limit_ticks=0 if is_stop else price_ticks,
+        instrument=row.instrument,
+        side=row.side,
+        quantity_lots=row.quantity,
+        limit_ticks=0 if is_stop else row.limit_price,
         time_in_force=TimeInForce.IOC,
-        step=step,
+        step=row.step,
         epoch=epoch,
         index=index,
         position=position,
         deadline_ms=deadline_ms,
-        trigger_ticks=price_ticks if is_stop else 0,
-        is_target=True if is_stop and reason == Reason.TAKE_PROFIT else UNSET,
+        trigger_ticks=row.limit_price if is_stop else 0,
+        is_target=True if is_stop and row.reason == Reason.TAKE_PROFIT else UNSET,
     )
 
 
 def request_of(decision: OpenDecision) -> OrderRequest:
-    row = (decision.step, decision.quantity, decision.limit_price, 0, 0.0, decision.instrument, decision.side, 0)
+    row = ProposalRow(
+        decision.step, decision.quantity, decision.limit_price, 0, 0.0, decision.instrument, decision.side, 0
+    )
     return order_request(
         decision.client_order_id,
         row,

@@ -6,12 +6,15 @@ continues where the previous one stopped.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
 
 from core.model.orders.rules import OrderGrid
 from core.model.orders.weights import REBALANCE_REASONS, recorded_weight_ppm
-from core.model.proposals import STOP_REASONS, ProposalRow, Reason
+from core.model.proposals import STOP_REASONS, Reason, unpack_proposals
 from core.model.rule_history import RULES_OF_WEIGHTS
 from core.model.rules import NEWEST_RULES
 from core.model.stops import NO_DISTANCES, Distances
@@ -93,7 +96,7 @@ class Tracks(NamedTuple):
         steps: list[int],
         closes: list[int],
         targets: list[int],
-        order_sides: list[int],
+        order_sides: Sequence[int],
         reasons: Sequence[int],
         held: Sequence[int],
         confidences: Sequence[float] = (),
@@ -251,25 +254,24 @@ class PositionTracks:
         return self._previous.distances[at].strength if self._latest.sides[at] else 0
 
     def decided(
-        self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int], rules: int = NEWEST_RULES
+        self, rows: NDArray[np.void], closes: Sequence[int], positions: Sequence[int], rules: int = NEWEST_RULES
     ) -> None:
-        """Record decisions, including denied ones. `closes` has a price per row, and `positions` lots per
-        instrument."""
+        """Record PROPOSAL_DTYPE rows, including denied ones, each with its close. `positions` are in lots."""
         self._is_used = True
-        rows = list(rows)
-        if not rows:
+        if not rows.size:
             return
-        columns: Iterable[list[Any]] = map(list, zip(*rows, strict=True))
-        steps, _, _, targets, confidences, instruments, sides, reasons = columns
-        if len(set(instruments)) < len(rows):  # only from a faulty leader; each row builds on those before it
-            for row, close in zip(rows, closes, strict=True):
-                self.decided([row], [close], positions, rules)
+        columns = unpack_proposals(rows)
+        instruments = list(columns.instruments)
+        if len(set(instruments)) < rows.size:  # only from a faulty leader; each row builds on those before it
+            for at, close in enumerate(closes):
+                self.decided(rows[at : at + 1], [close], positions, rules)
             return
         is_whole_step = instruments == list(range(len(self._latest.steps)))
         then = self._latest if is_whole_step else self._latest.of(instruments)
         held = [positions[at] for at in instruments]
-        recorded = confidences if rules >= RULES_OF_WEIGHTS else []
-        now = then.after(steps, list(closes), targets, sides, reasons, held, recorded)
+        recorded = columns.confidences if rules >= RULES_OF_WEIGHTS else ()
+        steps = list(columns.steps)
+        now = then.after(steps, list(closes), list(columns.targets), columns.sides, columns.reasons, held, recorded)
         if is_whole_step:
             self._previous = then
             self._latest = now.copy()  # `widen` and `set_distances` change it in place.

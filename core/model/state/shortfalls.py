@@ -66,9 +66,9 @@ class Shortfalls:
 
     def decided(self, rows: Iterable[ProposalRow]) -> None:
         """Forget the instruments of which these decisions no longer want a long position."""
-        for _, _, _, target, _, at, _, reason in rows:
-            if target <= 0 and reason not in STOP_REASONS:
-                self._set(at, _NONE)
+        for row in rows:
+            if row.target <= 0 and row.reason not in STOP_REASONS:
+                self._set(row.instrument, _NONE)
 
     def allow_purchases(self) -> None:
         """Let whatever was withdrawn be bought again."""

@@ -131,12 +131,13 @@ def exits_are_valid(batch: ExitBatch, spec: MarketSpec, gateway_keys: Mapping[in
     if not (spec.is_live or batch.are_stops) or not all(0 < middle < PRICE_MAX for middle in batch.middles):
         return False
     unused = set(range(len(spec.instruments)))
-    for step, lots, price, _, _, at, side, reason in batch.proposals.tolist():
-        is_order = side in (-1, 1) and 0 < price < PRICE_MAX and 0 < lots * price < _VALUE_MAX
-        has_reason = reason in STOP_REASONS or not batch.are_stops
-        if not (is_order and has_reason and at in unused and step == batch.step <= STEP_MAX):
+    for row in unpack_proposals(batch.proposals).rows:
+        price = row.limit_price
+        is_order = row.side in (-1, 1) and 0 < price < PRICE_MAX and 0 < row.quantity * price < _VALUE_MAX
+        has_reason = row.reason in STOP_REASONS or not batch.are_stops
+        if not (is_order and has_reason and row.instrument in unused and row.step == batch.step <= STEP_MAX):
             return False
-        unused.remove(at)
+        unused.remove(row.instrument)
     return batch.proposals.size > 0
 
 

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.market.spec import MarketSpec
-from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, veto_quorum
+from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, unpack_proposals, veto_quorum
 from core.model.records import Severity
 from core.model.state.plan_messages import Claim, Objection, Poll, Refusal, StepPlan
 from core.model.text.formats import format_amount
@@ -233,14 +233,15 @@ class PlanCheck:
 
 def describe_difference(proposed: NDArray[np.void], own: NDArray[np.void], spec: MarketSpec) -> str:
     """Name the first order in which a leader's rows differ from this node's, PROPOSAL_DTYPE[n]."""
-    for theirs, ours in zip(proposed.tolist(), own.take(proposed["instrument"]).tolist(), strict=True):
+    for theirs in unpack_proposals(proposed).rows:
+        ours = unpack_proposals(own).rows[theirs.instrument]
         if _action(theirs, spec) != _action(ours, spec):
             return f"the leader would {_action(theirs, spec)}, but the strategy says to {_action(ours, spec)}"
     return "the leader's signals, targets, prices or stops are not the strategy's"
 
 
 def _action(row: ProposalRow, spec: MarketSpec) -> str:
-    _, lots, _, _, _, at, side, _ = row
-    if not side:
+    at = row.instrument
+    if not row.side:
         return f"leave {spec.symbols[at]} alone"
-    return f"{'buy' if side > 0 else 'sell'} {format_amount(lots * spec.lot_sizes[at])} {spec.symbols[at]}"
+    return f"{'buy' if row.side > 0 else 'sell'} {format_amount(row.quantity * spec.lot_sizes[at])} {spec.symbols[at]}"

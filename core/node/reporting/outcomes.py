@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from core.model.closed_trades import reason_word
 from core.model.cuts import Cut, cuts_in
-from core.model.proposals import ProposalRow, Reason, Veto
+from core.model.proposals import ProposalRow, Reason, Veto, unpack_proposals
 from core.model.protection import Weakening
 from core.model.records import PositionRow, StopState, Unheld
 from core.model.signals.reasons import why
@@ -120,9 +120,9 @@ class PositionOutcomes(LogFollower):
 
     def _follow_decisions(self, batch: DecisionBatch, vetoes: tuple[int, ...]) -> None:
         tracks = self._state.tracks.latest
-        instruments = batch.proposals["instrument"].tolist()
-        masks = batch.cuts or (0,) * len(instruments)
-        for at, row, mask, veto in zip(instruments, batch.proposals.tolist(), masks, vetoes, strict=True):
+        proposals = unpack_proposals(batch.proposals)
+        masks = batch.cuts or (0,) * len(proposals.rows)
+        for at, row, mask, veto in zip(proposals.instruments, proposals.rows, masks, vetoes, strict=True):
             if veto == Veto.DUPLICATE or tracks.steps[at] != batch.step:  # The second means that it had no bar.
                 continue
             side = tracks.sides[at]
@@ -137,22 +137,21 @@ class PositionOutcomes(LogFollower):
                 self._follow_entry(at, row, cut_mask=mask, veto=veto)
 
     def _follow_entry(self, at: int, row: ProposalRow, *, cut_mask: int, veto: int) -> None:
-        _, _, _, target, _, _, side, reason = row
         earlier = self._failures.pop(at, None)
-        if side and veto:
+        if row.side and veto:
             obstacle = why(Veto(veto)).meaning or f"its orders are denied: {why(Veto(veto)).name}"
-        elif side:
-            obstacle = _NOT_FILLED if target else ""
+        elif row.side:
+            obstacle = _NOT_FILLED if row.target else ""
         else:
             cuts = set(cuts_in(cut_mask))
-            if not target:
+            if not row.target:
                 cuts -= _ORDER_CUTS
-            obstacle = _preventing_cut(cuts, has_no_target=not target and reason >= Reason.OWN)
-        if not obstacle and earlier is not None and reason == Reason.KEPT_WEIGHT:
+            obstacle = _preventing_cut(cuts, has_no_target=not row.target and row.reason >= Reason.OWN)
+        if not obstacle and earlier is not None and row.reason == Reason.KEPT_WEIGHT:
             obstacle = earlier.reason  # Only the rebalance itself reports why a weight got no target.
         if obstacle:
             bars = 1 if earlier is None else earlier.bars + 1
-            self._failures[at] = _Failures(bars, obstacle, is_ordered=bool(side) and not veto)
+            self._failures[at] = _Failures(bars, obstacle, is_ordered=bool(row.side) and not veto)
 
     def _unheld(self, at: int) -> Unheld | None:
         if reason := self._state.tracks.latest.stops[at]:

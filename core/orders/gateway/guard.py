@@ -508,8 +508,7 @@ def requests_in(epoch: int, index: int, payload: bytes) -> Mapping[int, OrderReq
     digest = hashlib.sha256(payload).digest()
     requests = {}
     for position, row in enumerate(decisions.rows):
-        _, _, _, _, _, _, side, _ = row
-        if side:
+        if row.side:
             name = order_name(batch, epoch=epoch, index=index, position=position, digest=digest)
             requests[position] = order_request(
                 name, row, epoch=epoch, index=index, position=position, deadline_ms=batch.deadline_ms

@@ -32,7 +32,7 @@ from core.model.orders import (
 )
 from core.model.orders.reports import ExternalEvent, Transfer
 from core.model.phase import RunState
-from core.model.proposals import Reason, is_absent
+from core.model.proposals import Reason, is_absent, unpack_proposals
 from core.model.records import OrderState
 from core.model.scale import scale_of
 from core.model.state.decisions import apply_withdrawal, apply_without_orders
@@ -228,8 +228,8 @@ class FinalBooks:
         match payload:
             case DecisionBatch() if payload.decides_step:
                 apply_without_orders(state, payload, entry.index)
-                for step, lots, price, _, _, at, side, reason in payload.proposals.tolist():
-                    self._reasons[at, side, lots, price, step] = reason
+                for row in unpack_proposals(payload.proposals).rows:
+                    self._reasons[row.instrument, row.side, row.quantity, row.limit_price, row.step] = row.reason
             case Withdrawal():
                 apply_withdrawal(state, payload, mode=MODE_OF[state.toggles.consensus], epoch=epoch, term=entry.term)
             case RulesUpdate():

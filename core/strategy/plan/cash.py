@@ -35,14 +35,14 @@ def cut_purchases(
     purchases = {}
     prices = {}
     cost = 0
-    for _, lots, limit, _, _, at, side, _ in orders:
-        close = books.closes[at]
-        prices[at] = close if rules.at_close else limit
-        value = lots * prices[at]
-        if side > 0:
-            purchases[at] = lots
+    for order in orders:
+        at = order.instrument
+        prices[at] = books.closes[at] if rules.at_close else order.limit_price
+        value = order.quantity * prices[at]
+        if order.side > 0:
+            purchases[at] = order.quantity
             cost += cost_quanta(value, rules.fee_ppm)
-        elif limit <= close:  # a sale above the close is unlikely to fill
+        elif order.limit_price <= books.closes[at]:  # a sale above the close is unlikely to fill
             free_quanta += value - fee_quanta(value, rules.fee_ppm)
     if cost <= free_quanta:
         return {}

@@ -6,10 +6,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from msgspec import structs
+
 from core.model.cuts import Cut
 from core.model.node_status import ExitObstacle
 from core.model.orders.rules import OrderGrid
-from core.model.proposals import ProposalRow, Veto
+from core.model.proposals import Veto
 from core.model.records import OrderState
 from core.model.state.entries import REPORT_STATES, Applied, DecisionBatch
 from core.model.state.machine import SwarmState
@@ -25,19 +27,20 @@ def closing_parts(plan: Plan, books: Books, order_lots: Sequence[int], grids: Se
     """Return, by instrument, the closing lots of each order that goes beyond closing its position.
     A part that the venue would not accept on its own is left out."""
     parts = {}
-    for _, lots, price, _, _, at, side, _ in plan.orders:
-        closing = -side * books.held_lots[at] - (books.buying_lots if side > 0 else books.selling_lots)[at]
-        if 0 < closing < lots:
+    for order in plan.orders:
+        at = order.instrument
+        closing = -order.side * books.held_lots[at] - (books.buying_lots if order.side > 0 else books.selling_lots)[at]
+        if 0 < closing < order.quantity:
             grid = grids[at] if grids else OrderGrid(order_lots[at])
             closing -= closing % grid.order_lots
-            if grid.reaches_minimums(closing, price):
+            if grid.reaches_minimums(closing, order.limit_price):
                 parts[at] = closing
     return parts
 
 
 def cut_to(plan: Plan, parts: dict[int, int]) -> Plan:
     """Return the plan with the orders of the instruments in `parts` cut to those lots."""
-    orders: list[ProposalRow] = [(row[0], parts.get(row[5], row[1]), *row[2:]) for row in plan.orders]
+    orders = [structs.replace(order, quantity=parts.get(order.instrument, order.quantity)) for order in plan.orders]
     cut = plan.cut_instruments.get(Cut.CLOSING_ONLY, set()).union(parts)
     return replace(plan, orders=orders, cut_instruments={**plan.cut_instruments, Cut.CLOSING_ONLY: cut})
 

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from core.model.cuts import Cut
 from core.model.orders.rules import OrderGrid
-from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
+from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason, pack_proposals
 from core.model.state.cash import cost_quanta
 from core.model.state.limits import Limits
 from core.strategy.plan.books import Books
@@ -71,7 +71,7 @@ class Plan:
         rows["limit_price"], rows["target"] = np.maximum(self.closes, 1), self.targets
         rows["confidence"], rows["reason"] = np.minimum(np.abs(self.signals), 1.0), self.reasons
         if self.orders:
-            orders = np.array(self.orders, PROPOSAL_DTYPE)
+            orders = pack_proposals(self.orders)
             rows.put(orders["instrument"], orders)
         return rows
 
@@ -448,7 +448,7 @@ class Orders:
             price, confidence = max(close + side * offset, 1), min(abs(signals[at]), 1.0)
             if self._grids and not (price := self._venue_price(at, change, price, reach, furthest)):
                 continue
-            plan.orders.append((step, abs(change), price, self.targets[at], confidence, at, side, reason))
+            plan.orders.append(ProposalRow(step, abs(change), price, self.targets[at], confidence, at, side, reason))
             plan.sides[at] = side
         return plan
 

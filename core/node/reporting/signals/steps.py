@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from core.market.events import MarketData
-from core.model.proposals import Veto
+from core.model.proposals import Veto, unpack_proposals
 from core.model.records import OrderState
 from core.model.signals.stored import Decision, InstrumentDecisions
 from core.model.state.entries import REPORT_STATES, Applied, DecisionBatch
@@ -126,21 +126,21 @@ class KeptSteps:
         step.decided_ns = step.decided_ns or time.time_ns()
         step.is_led_here |= batch.proposer == self._node
         names = {order.position: order.client_order_id for order in part.accepted}
-        proposals = batch.proposals.tolist()
+        proposals = unpack_proposals(batch.proposals).rows
         causes = self._causes_of(batch)
         for row in rows:
-            _, lots, _, target, _, instrument, side, reason = proposals[row]
+            proposal = proposals[row]
             decision = Decision(
                 proposer=batch.proposer,
-                target_lots=target,
-                ordered_lots=side * lots,
-                reason=reason,
+                target_lots=proposal.target,
+                ordered_lots=proposal.side * proposal.quantity,
+                reason=proposal.reason,
                 cut_mask=batch.cuts[row] if batch.cuts else 0,
                 veto=part.vetoes[row],
                 cause=causes[row],
                 client_order_id=names.get(row, ""),
             )
-            step.instruments[instrument].decision = decision
+            step.instruments[proposal.instrument].decision = decision
             if decision.client_order_id:
                 self._orders[decision.client_order_id] = (step, decision)
         self._advance(step, len(rows))

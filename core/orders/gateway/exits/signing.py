@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-import numpy as np
-
-from core.model.proposals import PROPOSAL_DTYPE, ProposalRow
+from core.model.proposals import ProposalRow, pack_proposals
 from core.model.state.entries import ExitBatch, encode_exits, exit_bytes
 from core.orders.gateway.context import GatewayContext
 
@@ -28,11 +26,10 @@ def sign_orders(
     are_stops: bool = False,
 ) -> bytes:
     """Return the rows, which must share one step, as a signed `ExitBatch` that `node` may propose."""
-    proposals = np.array(rows, PROPOSAL_DTYPE)
     batch = ExitBatch(
-        step=proposals["step"].item(0),
+        step=rows[0].step,
         proposer=node,
-        proposals=proposals,
+        proposals=pack_proposals(rows),
         opinions=(),
         judged_index=applied_index,
         generation=context.guard.generation,

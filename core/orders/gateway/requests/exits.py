@@ -10,6 +10,7 @@ from core.market.live.source import Book
 from core.model.node_status import ExitObstacle
 from core.model.orders.ends import awaited_rate_limit, expired_outside_range, is_outside_band
 from core.model.orders.exit_pauses import PAUSE_MAX_S, longest_pause_s
+from core.model.proposals import ProposalRow
 from core.model.records import Severity
 from core.model.state.exits import DueExit
 from core.model.state.order_messages import ExitsDue, ExitsPriced, PriceExits
@@ -164,7 +165,7 @@ class ExitDesk:
         context = self._context
         step = last_closed_step(context)
         rows = [
-            (step, order.lots, order.limit_ticks, 0, 1.0, due.instrument, due.side, due.reason)
+            ProposalRow(step, order.lots, order.limit_ticks, 0, 1.0, due.instrument, due.side, due.reason)
             for due, order in priced.items()
         ]
         middles = tuple(order.middle_ticks for order in priced.values())

@@ -15,6 +15,7 @@ from core.exchanges.connectors.connector import Connector
 from core.market.live.quiet_period import QUIET
 from core.model.orders import STOP_PREFIX
 from core.model.orders.reports import ExecutionReport, OrderUpdate, Touch
+from core.model.proposals import ProposalRow
 from core.model.protection import StopCheck
 from core.model.records import OrderState, Severity
 from core.model.state.order_messages import SignStops, StopsDue, StopsSigned
@@ -180,7 +181,7 @@ class StopDesk:
         context = self._context
         step = self._wanted.step if context.quotes is None else last_closed_step(context)
         rows = [
-            (step, each.lots, each.trigger_ticks, 0, 1.0, each.instrument, each.side, each.reason)
+            ProposalRow(step, each.lots, each.trigger_ticks, 0, 1.0, each.instrument, each.side, each.reason)
             for each in self._keeper.due
         ]
         payload = sign_orders(context, rows, node=node, applied_index=applied_index, are_stops=True)

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from core.model.cuts import Cut, cuts_in
-from core.model.proposals import Reason, Veto
+from core.model.proposals import ProposalRow, Reason, Veto, pack_proposals
 from core.model.state.limits import check
 from core.model.state.portfolio import ClosedTrade
 from tests.support.state.desk import DAY_NS, Desk
@@ -239,5 +239,6 @@ def test_the_memory_vetoes_only_on_request(desk_of: MakeDesk, memory_veto: bool,
 def test_the_state_hash_covers_the_tracks(desk_of: MakeDesk) -> None:
     state = desk_of(fixed("1"), [100]).state
     before = state.state_hash()
-    state.tracks.decided([(0, 0, 100, 5, 1.0, 0, 0, Reason.OWN)], [100], [0])
+    hold = ProposalRow(0, 0, 100, 5, 1.0, 0, 0, Reason.OWN)
+    state.tracks.decided(pack_proposals([hold]), [100], [0])
     assert state.state_hash() != before

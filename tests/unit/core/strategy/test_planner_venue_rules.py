@@ -109,7 +109,8 @@ def test_the_built_in_agents_respect_each_minimum() -> None:
     wanted = Combined(np.ones(4), np.ones(4, np.uint8)), Sizing(np.full(4, 0.01), 1.0)
     account = Portfolio(4, 10**8), limits_for_equity(10**8)
     plan = plan_of_agents(0, np.full(4, 10_000), *wanted, *account, False, grids=grids)
-    assert [(row[5], row[1], row[2]) for row in plan.orders] == [(0, 85, 10_020), (3, 80, 10_025)]
+    orders = [(row.instrument, row.quantity, row.limit_price) for row in plan.orders]
+    assert orders == [(0, 85, 10_020), (3, 80, 10_025)]
     assert plan.cut_instruments[Cut.VENUE_RULE] == {1, 2}
 
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from core.model.proposals import PROPOSAL_DTYPE, Veto
+from core.model.proposals import PROPOSAL_DTYPE, Veto, unpack_proposals
 from core.model.state.limits import (
     Limits,
     MarkedArrays,
@@ -202,5 +202,5 @@ def test_what_a_price_makes_of_a_position_never_wraps_round() -> None:
 @pytest.mark.parametrize(("lots", "veto"), [(30, Veto.NONE), (50, Veto.NONE), (51, Veto.POSITION_LIMIT)])
 def test_a_position_above_the_limit_reverses_only_as_far_as_the_limit(lots: int, veto: Veto) -> None:
     limits, portfolio, sale = replace(LIMITS, order_notional_max=10_000), holding(30), rows((0, -1, lots, 100))
-    assert assess_rows(sale.tolist(), MarkedArrays(portfolio, MARKS), limits)[0] == [veto]
+    assert assess_rows(unpack_proposals(sale).rows, MarkedArrays(portfolio, MARKS), limits)[0] == [veto]
     assert check(sale, portfolio, MARKS, limits).tolist() == [Veto.NONE]  # Stored logs must replay unchanged.

@@ -8,7 +8,7 @@ from core.exchanges.connectors.connector import VenueTrade, VenueUpdate
 from core.model.market.symbols import plain_symbol
 from core.model.orders import Order, OrderRequest, TimeInForce
 from core.model.orders.reports import TOUCH
-from core.model.proposals import Reason
+from core.model.proposals import ProposalRow, Reason, pack_proposals
 from core.model.records import OrderState
 from core.model.stops import Distances
 from core.orders.accounting.orders.sources import Report, terms_of
@@ -28,7 +28,8 @@ def session(tmp_path_factory):
 
 
 def decide_to_hold(state) -> None:
-    state.tracks.decided([(0, 0, 100, 100, 1.0, 0, 0, Reason.OWN)], [100], state.portfolio.positions.tolist())
+    hold = ProposalRow(0, 0, 100, 100, 1.0, 0, 0, Reason.OWN)
+    state.tracks.decided(pack_proposals([hold]), [100], state.portfolio.positions.tolist())
 
 
 def holding(session):
