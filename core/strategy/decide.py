@@ -123,32 +123,6 @@ def unchanged(proposals: NDArray[Any], marks: NDArray[np.int64], portfolio: Port
     return rows
 
 
-def close_ticks(close: NDArray[np.float64], tick_size: float) -> NDArray[np.int64]:
-    """Convert prices, float64[n], to marks: whole ticks, int64[n], each at least 1."""
-    ticks: NDArray[np.int64] = np.maximum(np.rint(close / tick_size), 1).astype(np.int64)
-    return ticks
-
-
-def propose(
-    step: int,
-    marks: NDArray[np.int64],
-    combined: Combined,
-    sizing: Sizing,
-    portfolio: Portfolio,
-    limits: Limits,
-    last_of_lap: bool,
-    config: DecisionConfig | None = None,
-    order_lots: Sequence[int] = (1,),
-    limit_prices: NDArray[np.float64] | None = None,
-) -> NDArray[Any]:
-    """Return the proposals of `plan_of_agents`: PROPOSAL_DTYPE[n], one row per instrument, in order.
-
-    The swarm does not call this wrapper. To change its orders, edit `plan_of_agents`.
-    """
-    terms = (step, marks, combined, sizing, portfolio, limits, last_of_lap, config, order_lots, limit_prices)
-    return plan_of_agents(*terms).proposals
-
-
 def plan_of_agents(
     step: int,
     marks: NDArray[np.int64],

@@ -220,38 +220,20 @@ def check(proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64]
     return np.frombuffer(bytearray(vetoes), np.uint8)
 
 
-def is_critical(
-    proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits
-) -> NDArray[np.bool_]:
-    """Return which proposals need the Byzantine vote in auto mode, bool[rows].
-
-    An order is critical if it exceeds `critical_notional`, or if it adds exposure and the gross exposure, including all
-    earlier rows, then exceeds the soft limit. A malformed row is critical too; a well-formed HOLD never is.
-
-    The swarm does not call this wrapper. To change which orders are critical, start at `assess_rows`.
-    """
-    return assess(proposals, portfolio, marks, limits)[1]
-
-
-def assess(
-    proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits
-) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-    """Return the results of `check` and `is_critical`, computed in one pass."""
-    vetoes, critical = assess_proposals(proposals, portfolio, marks, limits)
-    return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
-
-
 def assess_proposals(
     proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits
 ) -> tuple[list[int], list[bool]]:
-    """Return the results of `assess` as lists."""
+    """Apply `assess_rows` to PROPOSAL_DTYPE rows, as the replicated state does."""
     return assess_rows(unpack_proposals(proposals).rows, MarkedArrays(portfolio, marks), limits, is_replicated=True)
 
 
 def assess_rows(
     rows: Sequence[ProposalRow], holdings: MarkedHoldings, limits: Limits, *, is_replicated: bool = False
 ) -> tuple[list[int], list[bool]]:
-    """Return the `Veto` code of each row, and whether it is critical.
+    """Return the `Veto` code of each row, and whether it is critical: whether auto mode needs the Byzantine vote.
+
+    An order is critical if it exceeds `critical_notional`, or if it adds exposure and the gross exposure, including all
+    earlier rows, then exceeds the soft limit. A malformed row is critical too; a well-formed HOLD never is.
 
     If the check `is_replicated`, a position above the limit may reverse to the same size, because stored logs and older
     nodes allow that. The planner and the gateway refuse it.

@@ -522,7 +522,7 @@ class SwarmState:
     def payload_is_critical(self, payload: bytes) -> bool:
         """Return whether a payload needs Byzantine consensus in auto mode, given the current state.
 
-        Decisions do if any of them is critical (`core.model.state.limits.is_critical`). Execution reports, late
+        Decisions do if any of them is critical (`core.model.state.limits.assess_rows`). Execution reports, late
         opinions and withdrawals never do. Every other kind, such as an operator's change, always does.
         """
         try:

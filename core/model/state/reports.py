@@ -34,7 +34,7 @@ from core.model.state.entries import REPORT_STATES, Applied, OpenDecision, Repor
 from core.model.state.last_exits import BY_TRANSFER, LastExit, LastExits, ends_position
 from core.model.state.portfolio import ClosedTrade, Fill, TradingResults
 from core.model.state.shortfalls import Shortfalls
-from core.model.state.stop_reports import StopBooks, fire, firing_of_touch, move_stop_order, stop_fill
+from core.model.state.stop_reports import StopBooks, fire, firing_of_touch, move_stop_order
 from core.model.state.stops import StopOrder
 from core.model.state.venue_rules import VenueRules
 from core.model.stops import Firing
@@ -227,14 +227,16 @@ class Booking:
     def _book_stop(self, stop: StopOrder, row: tuple[Any, ...]) -> None:
         books = self._books
         name = stop.request.client_order_id
+        at = stop.request.instrument
         sequence, trade_id, quantity, price, fee, _, code = row
         if quantity > 0:
-            fill = stop_fill(books, stop, trade_id=trade_id, lots=quantity, price=price, fee=fee)
-            self.book_fill(fill, stop.reason)
-            self.fire(Firing(fill.instrument, -fill.side, stop.reason, name, sequence))
+            # The fill is dated now, since the order may have been placed weeks ago.
+            step = max(books.decided_step.item(at), 0) if books.spec.is_live else books.decided_step.item(at) + 1
+            self.book_fill(Fill(name, trade_id, at, stop.request.side, quantity, price, fee, step), stop.reason)
+            self.fire(Firing(at, -stop.request.side, stop.reason, name, sequence))
         if trade_id:
             books.generations.count(name, trade_id, quantity, price)
-        if REPORT_STATES[code] is OrderState.ACCEPTED and (at := stop.request.instrument) in books.kept_lots:
+        if REPORT_STATES[code] is OrderState.ACCEPTED and at in books.kept_lots:
             books.rested_steps[at] = books.tracks.latest.steps[at]
         move_stop_order(books, stop, REPORT_STATES[code])
 

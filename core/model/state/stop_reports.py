@@ -17,7 +17,7 @@ from core.model.records import OrderState
 from core.model.state.entries import Applied, OpenDecision
 from core.model.state.exits import UnfinishedExits
 from core.model.state.generations import Generations
-from core.model.state.portfolio import Fill, Portfolio
+from core.model.state.portfolio import Portfolio
 from core.model.state.position_tracks import PositionTracks
 from core.model.state.stops import BarLoss, StopOrder, StopOrders
 from core.model.stops import Firing, Levels
@@ -38,14 +38,6 @@ class StopBooks(Protocol):
     stops: StopOrders
 
     def stop_levels(self, at: int) -> Levels | None: ...
-
-
-def stop_fill(books: StopBooks, stop: StopOrder, *, trade_id: int, lots: int, price: int, fee: int) -> Fill:
-    """Return a stop order's fill. It is dated now, since the order may have been placed weeks ago."""
-    request = stop.request
-    decided: int = books.decided_step.item(request.instrument)
-    step = max(decided, 0) if books.spec.is_live else decided + 1
-    return Fill(request.client_order_id, trade_id, request.instrument, request.side, lots, price, fee, step)
 
 
 def move_stop_order(books: StopBooks, stop: StopOrder, state: OrderState) -> None:

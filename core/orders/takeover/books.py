@@ -25,11 +25,7 @@ from core.market.live.live_market import Continuation
 from core.market.live.market_file import NAME, read_steps
 from core.model.market.errors import MarketDataError
 from core.model.market.symbols import plain_symbol
-from core.model.orders import (
-    FINAL,
-    STOP_PREFIX,
-    OrderRequest,
-)
+from core.model.orders import FINAL, STOP_PREFIX, OrderRequest
 from core.model.orders.reports import ExternalEvent, Transfer
 from core.model.phase import RunState
 from core.model.proposals import Reason, is_absent, unpack_proposals

@@ -16,9 +16,10 @@ from pathlib import Path
 
 import psutil
 
+from core.model.orders import FINAL
 from core.observe.client.alerts import alerts
 from core.observe.client.client import SwarmClient
-from core.orders.accounting.orders.sources import FINAL_STATES, Report, complete_reports, order_sources
+from core.orders.accounting.orders.sources import Report, complete_reports, order_sources
 from tests.support.chaos import account, judge
 from tests.support.chaos.faults import Faults
 from tests.support.chaos.schedule import Action, Deed, Fault, Kind, action, actions, schedule
@@ -244,7 +245,7 @@ class Run:
             for report in complete_reports(sources):
                 if isinstance(report, Report):
                     filled[report.name] += report.lots
-                    closed.update([report.name] if report.state in FINAL_STATES else [])
+                    closed.update([report.name] if report.state in FINAL else [])
         return replace(books, filled_lots={name: filled[name] for name in closed})
 
     async def _act_during_halt(self) -> None:

@@ -20,9 +20,9 @@ from core.exchanges.local.events import (
     Traded,
     VenueEvent,
 )
-from core.model.orders import STOP_PREFIX
+from core.model.orders import FINAL, STOP_PREFIX
 from core.model.orders.reports import ExternalEvent
-from core.orders.accounting.orders.sources import FINAL_STATES, Report, Terms
+from core.orders.accounting.orders.sources import Report, Terms
 
 CACHE_KIB: Final = 8_000
 """Memory for SQLite's page cache, and as much for its sort."""
@@ -140,7 +140,7 @@ def reported_orders(reports: Iterable[Report | ExternalEvent]) -> Iterator[tuple
             order.filled = (lots + report.lots, value + report.lots * report.price_ticks, fee + report.fee_quanta)
             order.trade_ids.append(report.trade_id)
             order.filled_ns = report.ts_ns
-        if report.state in FINAL_STATES:
+        if report.state in FINAL:
             yield report.name, order
         else:
             open_orders[report.name] = order

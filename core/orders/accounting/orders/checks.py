@@ -9,13 +9,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from core.exchanges.local.events import OrderStatus
-from core.model.orders import PREFIX, STOP_PREFIX, OrderRequest, TimeInForce
+from core.model.orders import FINAL, PREFIX, STOP_PREFIX, OrderRequest, TimeInForce
 from core.model.orders.ends import NEVER_REACHED, Cause, cash_cut, cause_of, has_unbooked_fill
 from core.model.records import OrderState as S
 from core.model.rule_history import RULES_OF_OWN_UNITS
 from core.orders.accounting.node_book import NodeBook
 from core.orders.accounting.orders.by_order import AtVenue, Decided, Fact, Journalled, Reported, summed
-from core.orders.accounting.orders.sources import FINAL_STATES, NEWEST, NODES, OrderSources, terms_of
+from core.orders.accounting.orders.sources import NEWEST, NODES, OrderSources, terms_of
 from net.consensus.membership import majority
 
 STATE_OF: Final = {
@@ -127,7 +127,7 @@ class OrderChecks:
 
     def _count_end(self, parts: list[Reported], is_stop: bool) -> None:
         for part in parts:
-            if part.state in FINAL_STATES and (part.state, cause_of(part.reason)) != (S.DENIED, Cause.NEVER_COMMITTED):
+            if part.state in FINAL and (part.state, cause_of(part.reason)) != (S.DENIED, Cause.NEVER_COMMITTED):
                 if part.state == S.FILLED or not is_stop:
                     self.ended[part.state] += part.sequence <= self._state.last_report
                 return
@@ -158,7 +158,7 @@ class OrderChecks:
         """
         journals = self._sources.journals
         source = max(rows, default=NODES) if reported is None else reported.sources[0]
-        is_counted = reported is not None and reported.state in FINAL_STATES
+        is_counted = reported is not None and reported.state in FINAL
         if (
             source != NODES
             and (reported is None or len(reported.sources) == 1)
@@ -239,7 +239,7 @@ class OrderChecks:
             self._in_doubt(name, ours, theirs)
         elif theirs is None:
             self._is_not_at_venue(name, ours)
-        elif not self._running or (ours.state in FINAL_STATES and STATE_OF[OrderStatus(theirs.status)] not in _WORKING):
+        elif not self._running or (ours.state in FINAL and STATE_OF[OrderStatus(theirs.status)] not in _WORKING):
             is_cut = self._accept_cash_cut(decision, ours, theirs)
             self._compare(name, ours, theirs, reported=reported or (0, 0, 0), is_cut=is_cut)
 

@@ -17,10 +17,10 @@ import duckdb
 
 from core.market import sql
 from core.model.market.spec import Instruments, scaled_one
-from core.model.orders import STOP_PREFIX
+from core.model.orders import FINAL, STOP_PREFIX
 from core.model.proposals import EXIT_NAMES
 from core.orders.accounting.orders.by_order import FactsByOrder, Reported, StopReason, reported_orders, summed
-from core.orders.accounting.orders.sources import FINAL_STATES, complete_reports, order_sources
+from core.orders.accounting.orders.sources import complete_reports, order_sources
 from core.session.store import Session
 
 FILE_NAME: Final = "settled_orders.parquet"
@@ -75,7 +75,7 @@ def _rows(session: Session, traded: Instruments) -> Iterator[tuple[object, ...]]
             if not reported:
                 continue
             order = summed(reported)
-            if order.state not in FINAL_STATES or order.terms is None:
+            if order.state not in FINAL or order.terms is None:
                 continue
             at, side, lots, limit_ticks, step = order.terms
             tick, lot = traded.tick_sizes[at], traded.lot_sizes[at]

@@ -43,7 +43,6 @@ NODES: Final = -1
 """The `source` of a report that is in no journal, only in the nodes' order history."""
 SETTLED: Final = -3
 """The `source` of a report on an order that ended after the session, as a takeover found."""
-FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
 NEWEST: Final = sys.maxsize
 NOTES_MAX: Final = 1_000
 
@@ -310,7 +309,7 @@ class OrderSources:
                 open_orders[decision[0]] = decision[1:6]
             for sequence, trade_id, lots, price, fee, encoded, code in entry.reports:
                 name, state = encoded.decode(errors="replace"), _STATE_NAMES[code]
-                terms = open_orders.pop(name, None) if state in FINAL_STATES else open_orders.get(name)
+                terms = open_orders.pop(name, None) if state in FINAL else open_orders.get(name)
                 instrument, side = (0, 0) if terms is None else terms[:2]
                 if name in EVENT_NAMES:
                     instrument, trade_id = trade_id, 0

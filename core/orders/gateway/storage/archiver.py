@@ -49,7 +49,6 @@ DELETE_PAUSE_S: Final = 0.001
 """How long the archiver's thread leaves the journal's lock to the event loop between two deletions."""
 
 _DELETE: Final = "DELETE FROM orders WHERE entry = ? AND client_order_id = ? AND checksum = ?"
-_FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
 
 
 def archived_totals(db: sqlite3.Connection) -> Totals:
@@ -135,7 +134,7 @@ class Archiver:
         settled = sorted(
             (row[ORDER_ENTRY], name, checksum(row[:TRADE_IDS]))
             for name, row in segment.orders.items()
-            if row[ORDER_STATE] in _FINAL_STATES
+            if row[ORDER_STATE] in FINAL
         )
         needed: set[str] = set()
         seen = self._note_orders_after(segment.reports[-1][0], needed)

@@ -13,9 +13,9 @@ from core.model.proposals import PROPOSAL_DTYPE, Veto, unpack_proposals
 from core.model.state.limits import (
     Limits,
     MarkedArrays,
+    assess_proposals,
     assess_rows,
     check,
-    is_critical,
     limits_for_equity,
     total,
     worst_exposure,
@@ -51,6 +51,11 @@ def holding(*positions: int) -> Portfolio:
 
 def codes(portfolio: Portfolio, *orders: tuple[int, int, int, int]) -> list[int]:
     return check(rows(*orders), portfolio, MARKS, LIMITS).tolist()
+
+
+def is_critical(proposals, portfolio, marks, limits):
+    _, critical = assess_proposals(proposals, portfolio, marks, limits)
+    return np.array(critical)
 
 
 def test_a_spot_account_sells_what_it_holds() -> None:
