@@ -13,20 +13,15 @@ from tests.support.profiling.overlapping import generate
 pytestmark = pytest.mark.slow
 
 BESIDE = """
-import asyncio, sys, threading, time
-from concurrent.futures import ThreadPoolExecutor
-
-has_ended = threading.Event()
+import asyncio, time
 
 def short():
-    has_ended.set()
+    pass
 
 def long():
-    has_ended.wait()
-    time.sleep(0.05)
+    time.sleep(0.2)
 
 async def tick():
-    has_ended.clear()
     await asyncio.gather(asyncio.to_thread(long), asyncio.to_thread(short))
 
 async def main():
