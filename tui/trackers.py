@@ -308,7 +308,7 @@ class Rates:
         leader = snapshot.leader_status
         told = () if leader is None else leader.strategies
         asked, answered = min((each.steps for each in told), default=0), sum(each.steps - each.silent for each in told)
-        if asked != self._asked:
+        if (asked, answered) != (self._asked, self._answered):
             self.strategies_silent = asked > 0 and answered in (0, self._answered)
             self._asked, self._answered = asked, answered
         failures = sum(each.silent for node in snapshot.nodes for each in node.strategies)

@@ -1,4 +1,4 @@
-"""Reports a strategy's first faults and printed lines as events."""
+"""Counts a strategy's steps, and reports its first faults and printed lines as events."""
 
 from __future__ import annotations
 
@@ -23,6 +23,20 @@ class StrategyNotices:
         self.fault = ""
         """The latest fault."""
         self.printed_lines = 0
+        self.steps = 0
+        self.silent_steps = 0
+        """The number of steps at which the strategy failed."""
+        self._silent_at: int | None = None
+        """The step of the latest call, if that failed."""
+
+    def note_call(self, step: int, *, has_failed: bool) -> None:
+        """Count a call. The repetition of a failed call replaces it, so that a step that recovers is no failure."""
+        if step == self._silent_at:
+            self.silent_steps -= 1
+        else:
+            self.steps += 1
+        self.silent_steps += has_failed
+        self._silent_at = step if has_failed else None
 
     def note_fault(self, fault: str, *, tell: bool) -> None:
         self.fault = fault
@@ -30,8 +44,7 @@ class StrategyNotices:
             self._told.add(fault)
             self._event(
                 Severity.ERROR,
-                f"{fault}; whenever this happens, the strategy gives no signals for that step and positions stay "
-                "unchanged",
+                f"{fault}; whenever this happens, the strategy gives no signals and positions stay unchanged",
             )
 
     def note_prints(self, first_lines: Sequence[str], count: int, *, tell: bool) -> None:

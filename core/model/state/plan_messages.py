@@ -43,6 +43,8 @@ class StepPlan(msgspec.Struct, frozen=True, array_like=True):
     """`DecisionBatch.own_limits` for `rows`."""
     remembered: bytes | None = None
     """`DecisionBatch.remembered` for the batches that carry the values."""
+    follows_failure: bool = False
+    """Whether the strategy has failed at this step before it gave this result, so that a peer repeats its call too."""
 
     @property
     def proposals(self) -> NDArray[np.void]:
@@ -138,8 +140,10 @@ class Claim(msgspec.Struct, frozen=True, array_like=True):
 
 
 def _fields_to_send(message: Claim | StepPlan) -> list[object]:
-    """Return a message's fields without the last one if it is None, so that unused remembered values cost no byte."""
+    """Return a message's fields without `follows_failure` and the remembered values, unless those are in use."""
     fields = [_fields_to_send(each) if type(each) is StepPlan else each for each in msgspec.structs.astuple(message)]
+    if isinstance(message, StepPlan) and not message.follows_failure:
+        fields.pop()
     return fields[:-1] if fields[-1] is None else fields
 
 

@@ -26,6 +26,7 @@ from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
 from core.node.context import NodeContext
 from core.node.execution import GatewayAwayError, outage_cause
+from core.node.failed_calls import CallPostponedError
 from core.node.leader import unattended
 from core.node.leader.cycle import CycleRunner
 from core.node.leader.exits import ExitSender
@@ -258,6 +259,9 @@ class LeaderLoop:
         except OtherBarsError as error:
             if self._prices.overruled(error.bars):
                 self._events.add(Severity.WARNING, f"{error} than this node: using the other nodes' prices")
+        except CallPostponedError as error:
+            self._events.add(Severity.WARNING, str(error))
+            self._retry_step_s = time.monotonic() + error.pause_s
         except StepMissedError as error:
             self._events.add(Severity.WARNING, str(error))
             if self._state.spec.step_ms >= LONG_BAR_MS:

@@ -223,13 +223,17 @@ class StrategyFailures:
         """Return the error of each strategy that did not load, or whose latest calls all failed."""
         for index, status in enumerate(strategies):
             before = self._before.get(index)
-            if before is not None and before.steps == status.steps and before.fault == status.fault:
+            if before is not None and _outcomes(before) == _outcomes(status):
                 continue
             earlier_successes = 0 if before is None else before.steps - before.silent
             has_worked = status.steps - status.silent > earlier_successes
             self._faults[index] = "" if has_worked else status.fault
             self._before[index] = status
         return [fault for fault in self._faults.values() if fault]
+
+
+def _outcomes(status: StrategyStatus) -> tuple[int, int, str]:
+    return status.steps, status.silent, status.fault
 
 
 async def resign_when_unfit(

@@ -108,6 +108,7 @@ class LeaderPlans:
             is_held=computation.is_held,
             own_limits=computation.own_limits(proposals),
             remembered=computation.remembered,
+            follows_failure=self._trader.failed_step == step and not computation.said.is_silent,
         )
         self._opinions.offer(plan)
 
@@ -116,7 +117,7 @@ class LeaderPlans:
         plan = self._opinions.plan
         if plan is None:
             return True
-        if not self._parts.fits.allows_one_round(plan.step):
+        if plan.follows_failure or not self._parts.fits.allows_one_round(plan.step):
             return False
         agreed = self._state.live_bars
         has_late_bar = agreed is not None and (

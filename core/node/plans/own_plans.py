@@ -91,6 +91,8 @@ class OwnPlans:
         self._prices = prices
         self._bases = bases
         self._kept: deque[OwnPlan] = deque(maxlen=PLANS_KEPT)
+        self._repeated_for: StepPlan | None = None
+        """The latest plan for which this node has repeated a failed call. The leader sends each plan many times."""
         self._planning = asyncio.Lock()
         self._has_planned = asyncio.Event()
 
@@ -105,12 +107,18 @@ class OwnPlans:
             basis = self._bases.find(other.step, other.index)
             if basis is None or basis.last_report != other.last_report:
                 return None
+            repeats_failure = other.follows_failure and other != self._repeated_for
+            if repeats_failure:
+                self._repeated_for = other
+                self._forget_failures()
             for kept in reversed(self._kept):
                 if self._matches(kept, other):
                     return Comparison(kept, is_same=True)
             if not other.is_held and self._lacks_model(other.step):
                 return None
-            own = await self._plan(other.step, other.index, other.bar_rows, held=other.is_held)
+            own = await self._plan(
+                other.step, other.index, other.bar_rows, held=other.is_held, repeats_failure=repeats_failure
+            )
             return None if own is None else Comparison(own, self._matches(own, other))
 
     async def stance_on(self, poll: Poll) -> Stance | None:
@@ -127,12 +135,22 @@ class OwnPlans:
             has_pollers_prices=any(each.message().has_prices_of(poll.own) for each in plans),
         )
 
+    def _forget_failures(self) -> None:
+        """Drop the plans of failed calls, so that a poll waits for the repetition."""
+        self._kept = deque((each for each in self._kept if not each.has_failed), maxlen=PLANS_KEPT)
+
     def _lacks_model(self, step: int) -> bool:
         models = self._trader.models
         return self._trader.is_starting or (bool(models) and models.state(step) is not FitState.READY)
 
     async def _plan(
-        self, step: int, index: int, proposed_bars: NDArray[np.void] | None, *, held: bool
+        self,
+        step: int,
+        index: int,
+        proposed_bars: NDArray[np.void] | None,
+        *,
+        held: bool,
+        repeats_failure: bool = False,
     ) -> OwnPlan | None:
         basis = self._bases.find(step, index)
         # A node with a slow strategy would never catch up if it planned the steps that the others have left behind.
@@ -143,7 +161,9 @@ class OwnPlans:
         if self._agreement.leads():  # The trader now belongs to this node's own cycle.
             return None
         states = [_STATES[cause] for cause in bars.causes] if basis.is_live else None
-        computation = await self._trader.compute(step, basis, states=states, missed=bars.missed, held=held)
+        computation = await self._trader.compute(
+            step, basis, states=states, missed=bars.missed, held=held, repeats_failure=repeats_failure
+        )
         if computation is None:
             return None
         if not held and computation.said.is_silent and (computation.is_held or self._lacks_model(step)):

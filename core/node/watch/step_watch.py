@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from core.node.context import NodeContext
+from core.node.failed_calls import FailedCalls
 from core.node.live.prices import LivePrices
 from core.node.trading_parts import TradingParts
 from core.node.watch.obstacles import Obstacles
@@ -10,11 +11,14 @@ from core.node.watch.steps import StepDebt, Workload
 
 
 class StepWatch:
-    def __init__(self, context: NodeContext, parts: TradingParts, workload: Workload) -> None:
+    def __init__(
+        self, context: NodeContext, parts: TradingParts, workload: Workload, failed_calls: FailedCalls
+    ) -> None:
         self._state = context.state
         self._prices = parts.prices
         self._condition = parts.condition
         self.workload = workload
+        self._failed_calls = failed_calls
         self.debt = StepDebt()
         self._decided = -1
         """The newest step at which the log has decided every instrument."""
@@ -48,7 +52,7 @@ class StepWatch:
             due = None
         if due is not None:
             allowance_s = self.workload.allowance_s(self._state, due, is_first=self._is_first)
-            grace += round(allowance_s)
+            grace += round(allowance_s + self._failed_calls.allowance_s(due))
             if 1e3 * allowance_s >= self._state.spec.step_ms:
                 self.debt.allow_skipping()
         return self.debt.check(due, grace, is_overloaded=obstacles.is_overloaded)

@@ -69,6 +69,8 @@ class UserMethod:
         self._signals: Said | None = None
         """The strategies' result at step `_asked_at`."""
         self._asked_at = -1
+        self.failed_step = -1
+        """See `Trader.failed_step`."""
         self._asking = asyncio.Lock()
 
     @property
@@ -120,26 +122,36 @@ class UserMethod:
         async with self._asking:
             self._steps.reach(self._steps.number)
             self._inputs = None
-            if await self._compute(self.inputs(), patterns=patterns, news=news, held=held):
+            if await self._compute(self.inputs(), patterns=patterns, news=news, held=held, repeats_failure=True):
                 tracer.add_own(self._ensemble.parts)
         return self._current_signals()
 
     async def _compute(
-        self, inputs: StepInputs, *, patterns: PatternForecast | None, news: NDArray[np.float64] | None, held: bool
+        self,
+        inputs: StepInputs,
+        *,
+        patterns: PatternForecast | None,
+        news: NDArray[np.float64] | None,
+        held: bool,
+        repeats_failure: bool,
     ) -> bool:
         """Get the strategies' result for `inputs`, and return whether they had to be called. Only a leader has `news`.
 
         A needless second call would put a strategy that keeps state out of step with the other nodes.
         """
         last = self.computed
-        leads = news is not None
         compares_plans = self._ensemble.verification is Verification.PLANS
         may_reuse = compares_plans and last is not None and not (held or last.is_held)
-        if last is not None and may_reuse and inputs.looks_like(last.inputs) and not (leads and last.said.is_silent):
+        if (
+            last is not None
+            and may_reuse
+            and inputs.looks_like(last.inputs)
+            and not (repeats_failure and last.said.is_silent)
+        ):
             said = last.said
             is_held = False
         else:
-            said = await self._ensemble.ask(self.question(inputs, patterns, news), held=held)
+            said = await self._ask(self.question(inputs, patterns, news), inputs.books.step, held=held)
             is_held = self._ensemble.is_held
             if is_held:  # Only the log's stops apply, not those that this node remembers.
                 said = replace(said, options=None)
@@ -147,6 +159,12 @@ class UserMethod:
         self._signals = said
         self._asked_at = inputs.books.step
         return last is None or said is not last.said
+
+    async def _ask(self, question: Question, step: int, *, held: bool = False) -> Said:
+        said = await self._ensemble.ask(question, held=held)
+        if said.is_silent and self._ensemble.has_failed:
+            self.failed_step = step
+        return said
 
     def _current_signals(self) -> Said:
         """Return the strategies' signals, which are all 0 unless they have been called for the current step."""
@@ -232,7 +250,7 @@ class UserMethod:
         """Call the strategies once for `step`, without patterns and news."""
         async with self._asking:
             if self._steps.reach(step) == step and step != self._asked_at:
-                self._signals = await self._ensemble.ask(self.question(self.inputs()))
+                self._signals = await self._ask(self.question(self.inputs()), step)
                 self._asked_at = step
 
     def follower_signals(self) -> Said:
@@ -250,12 +268,19 @@ class UserMethod:
                 await self._patterns.match_once(self._state.toggles.dtw_kernel)
 
     async def compute(
-        self, step: int, basis: Basis, *, states: Sequence[str] | None, missed: Mapping[int, list[int]], held: bool
+        self,
+        step: int,
+        basis: Basis,
+        *,
+        states: Sequence[str] | None,
+        missed: Mapping[int, list[int]],
+        held: bool,
+        repeats_failure: bool,
     ) -> Computation | None:
         """Call the strategies as a leader would on `basis`. Return None if the feed is past `step`.
 
         `states` replaces this node's own view of the instruments, and `missed` is `Books.missed`. With `held`, the
-        strategies are not called, and keep their positions.
+        strategies are not called, and keep their positions. A failed call is only made again with `repeats_failure`.
         """
         async with self._asking:
             if self._steps.reach(step) != step:
@@ -264,7 +289,7 @@ class UserMethod:
             if self._steps.number != step:
                 return None
             self._inputs = self._inputs_from(basis, missed, self._live.states_at(step) if states is None else states)
-            await self._compute(self._inputs, patterns=patterns, news=None, held=held)
+            await self._compute(self._inputs, patterns=patterns, news=None, held=held, repeats_failure=repeats_failure)
             return self.computed
 
     def plan_of(self, computation: Computation) -> Plan:

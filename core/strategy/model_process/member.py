@@ -86,8 +86,6 @@ class FittedStrategy:
         """None unless the strategy has loaded."""
         self._parameters: tuple[OwnParameter, ...] = ()
         self._warnings: tuple[str, ...] = ()
-        self._steps = 0
-        self._silent = 0
         self._unfitted_steps = 0
         """Number of steps for whose fit the recording has too few bars."""
         self._unfitted_at = -1
@@ -111,8 +109,8 @@ class FittedStrategy:
         return StrategyStatus(
             name=self.name,
             digest=self.digest.hex(),
-            steps=self._steps,
-            silent=self._silent,
+            steps=self._notices.steps,
+            silent=self._notices.silent_steps,
             fault=self._notices.fault,
             printed_lines=self._notices.printed_lines,
             switches=self._declared.switches,
@@ -123,8 +121,9 @@ class FittedStrategy:
 
     def warnings(self) -> Iterator[str]:
         if self._unfitted_steps:
+            steps = self._unfitted_steps + self._notices.steps
             yield (
-                f"{self.name} was not called at {self._unfitted_steps:,} of {self._unfitted_steps + self._steps:,}"
+                f"{self.name} was not called at {self._unfitted_steps:,} of {steps:,}"
                 " steps, because there were too few bars for its fit; lower `fit_history` or use data that begins"
                 " earlier"
             )
@@ -169,7 +168,7 @@ class FittedStrategy:
         """Call the strategy, unless `held` or its model is not ready."""
         fitter = self.fitter
         if fitter is None:
-            self._store(Failed(self._notices.fault), tell=False)
+            self._store(Failed(self._notices.fault), question, tell=False)
             return
         step = question.market.step - self._market.data.steps_before
         if held or fitter.state(step) is not FitState.READY:
@@ -180,12 +179,13 @@ class FittedStrategy:
         if fitter.state(step) is not FitState.READY:
             self._hold(fitter, question)
         else:
-            self._store(await self._client.call(request) if isinstance(request, Call) else request, tell=question.leads)
+            outcome = await self._client.call(request) if isinstance(request, Call) else request
+            self._store(outcome, question, tell=question.leads)
 
     def _request(self, question: Question) -> Call | Failed:
         # The extra calls of a check must not push a slow strategy over its time limit.
         was_quick = bool(self.parts) and self.parts[0][2] - self.parts[0][1] < QUICK_S * 1e9
-        checks_history = was_quick and self._steps in HISTORY_CHECK_STEPS
+        checks_history = was_quick and self._notices.steps in HISTORY_CHECK_STEPS
         try:
             market = pack_market(
                 question.market,
@@ -200,7 +200,7 @@ class FittedStrategy:
             toggles=question.toggles,
             parameters=dict(question.parameters),
             remembered=question.remembered,
-            steps=self._steps + 1,
+            steps=self._notices.steps + 1,
             checks_history=checks_history,
             is_profiled=bool(running_profiles),
         )
@@ -217,13 +217,12 @@ class FittedStrategy:
             self._unfitted_at = step
         self._parameters = self.status.with_values(question.parameters).parameters
 
-    def _store(self, outcome: Called | Failed, *, tell: bool) -> None:
+    def _store(self, outcome: Called | Failed, question: Question, *, tell: bool) -> None:
         self.said = None
         self.parts = ()
         self.is_held = False
-        self._steps += 1
+        self._notices.note_call(question.market.step, has_failed=bool(outcome.fault))
         if outcome.fault:
-            self._silent += 1
             self._notices.note_fault(outcome.fault, tell=tell)
         if isinstance(outcome, Called):
             self.said = None if outcome.answer is None else unpack_answer(outcome.answer)

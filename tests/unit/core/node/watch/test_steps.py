@@ -63,7 +63,8 @@ def test_deciding_some_instruments_pays_nothing(excuse):
     log = Log()
     log.appoint()
     parts = Mock(condition=Mock(is_confirmed=excuse != "condition"))
-    watch = StepWatch(node_context(state=log.state), parts, Mock(allowance_s=Mock(return_value=0.0)))
+    no_allowance = Mock(allowance_s=Mock(return_value=0.0))
+    watch = StepWatch(node_context(state=log.state), parts, workload=no_allowance, failed_calls=no_allowance)
     obstacles = CLEAR._replace(is_interrupted=excuse == "interruption")
     for _ in range(BOUND):
         log.apply(log.decisions(0))
