@@ -12,7 +12,7 @@ from typing import Final
 
 from core.model.orders import Order
 from core.model.proposals import Veto
-from core.model.records import OrderState
+from core.model.records import OrderRow, OrderState
 from core.model.trade_changes import BY_GATEWAY, BY_VENUE, DENIED, EXPIRED, UNFILLED, VETOED
 
 LATE_VETO_REASONS: Final = {
@@ -63,6 +63,8 @@ EXPIRY_REASONS: Final = {
 """By Binance's `expiryReason` or status, why an order expired, if not because of its time in force."""
 AWAITS_RATE_LIMIT: Final = "not sent: the venue's rate limit allows no orders"
 """Follows the error code in the reason for an order that a connector refused itself."""
+PARTLY_FILLED: Final = "partly filled"
+"""The word shown for an order that has ended with a part of its quantity. It is not stored."""
 
 _GATEWAY: Final = {
     BREAKS_RULE: "filter",
@@ -79,6 +81,7 @@ _VENUE: Final = {
     "market is closed": "market closed",
     "reject_rate": "injected",
 }
+_CASH_CUT: Final = re.compile(rf"^cut to \d+ lots: (?={LACKS_CASH})")
 _LOST: Final = ("does not know it", "no longer knows it")
 _ABOUT_RULES: Final = re.compile(
     r"filter|lot.?size|notional|precision|decimal|minimum|too small|increment|tick|step|multiple|order value"
@@ -139,6 +142,15 @@ def was_not_journalled(reason: str) -> bool:
 def cash_cut(lots: int) -> str:
     """Return how the reason begins for the end of a purchase that was sent with only `lots`."""
     return f"cut to {lots} lots: {LACKS_CASH}"
+
+
+def shown_reason(reason: str) -> str:
+    """Return a journalled reason without the lots of `cash_cut`. The user sees the filled quantity instead."""
+    return _CASH_CUT.sub("", reason)
+
+
+def partial_fill(order: OrderRow) -> str:
+    return f"{PARTLY_FILLED}: {order.filled_quantity:,.10g} of {order.quantity:,.10g} {order.instrument}"
 
 
 def was_unaffordable(reason: str) -> bool:

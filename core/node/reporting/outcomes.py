@@ -14,19 +14,23 @@ from core.model.closed_trades import reason_word
 from core.model.cuts import Cut, cuts_in
 from core.model.proposals import ProposalRow, Reason, Veto, unpack_proposals
 from core.model.protection import Weakening
-from core.model.records import PositionRow, StopState, Unheld
+from core.model.records import OrderState, PositionRow, StopState, Unheld
 from core.model.signals.reasons import why
-from core.model.state.entries import Applied, DecisionBatch
+from core.model.state.entries import REPORT_STATES, Applied, DecisionBatch, OpenDecision
 from core.model.state.machine import SwarmState
+from core.model.state.signed_changes import TradingState
 from core.node.followers import LogFollower
 from core.session.store.takeover import Opening
 from net.messages import Committed
 
 FIRED_SHOWN_S: Final = 30.0
 """How long the status lists a firing. A recorder that is still starting must not miss it."""
-UNHELD_BARS: Final = 3
 UNHELD_MS: Final = 60_000
-"""An entry that has failed for `UNHELD_BARS` bars, and at least this long, raises an alert."""
+"""A failed entry raises an alert once the bars that it has lost last this long: on long bars, at once."""
+EXPECTED_BARS: Final = 3
+"""An expected failure, such as one that has its own alert, must also have lasted for this many bars."""
+FILLED_PERCENT: Final = 99
+"""An entry of which this share has filled is complete."""
 
 _INTENDED_CUTS: Final = frozenset({Cut.BAND, Cut.SHORT_LIMIT, Cut.WITHDRAWN})
 """The first two are routine, and a withdrawal has its own alert."""
@@ -43,7 +47,13 @@ class _Failures(NamedTuple):
     bars: int
     reason: str
     is_ordered: bool
-    """Whether the latest bar sent an order, which may yet be filled."""
+    """Whether the latest bar's order is open, and may yet be filled."""
+    is_expected: bool
+    """Whether the latest failure is routine, or has an alert of its own."""
+    held_lots: int
+    """The position after the latest attempt: dust, or a part of the entry."""
+    order: str = ""
+    """The client order id of the latest bar's order, once that has ended."""
 
 
 class _Strongest(NamedTuple):
@@ -66,7 +76,7 @@ class PositionOutcomes(LogFollower):
         """By instrument, the reason and the monotonic time of its latest firing."""
         self._strongest = {at: _Strongest(1, strength) for at, strength in opening.former_stops}
         self._failures: dict[int, _Failures] = {}
-        self._unheld_bars = max(UNHELD_BARS, math.ceil(UNHELD_MS / max(state.spec.step_ms, 1)))
+        self._unheld_bars = math.ceil(UNHELD_MS / max(state.spec.step_ms, 1))
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         if not self._state.spec.is_live:
@@ -75,6 +85,8 @@ class PositionOutcomes(LogFollower):
         for _, part in applied.parts:
             if isinstance(part.payload, DecisionBatch) and part.payload.decides_step and part.vetoes:
                 self._follow_decisions(part.payload, part.vetoes)
+            for order, code, veto in part.ended:
+                self._follow_end(order, REPORT_STATES[code], veto)
 
     def on_restore(self) -> None:
         self._stops = self._state.tracks.latest.stops
@@ -99,8 +111,8 @@ class PositionOutcomes(LogFollower):
         for at in {*stopped, *self._failures, *self._strongest, *self._not_taken_over}:
             if self._state.is_flat(at):
                 result[at] = replace(rows[at], unheld=self._unheld(at))
-            elif rows[at].stop is not StopState.TRIGGERED and (weakening := self._weakening(at)):
-                result[at] = replace(rows[at], weakening=weakening)
+            elif rows[at].stop is not StopState.TRIGGERED:
+                result[at] = replace(rows[at], weakening=self._weakening(at), unheld=self._failed_entry(at))
         return tuple(result)
 
     def _follow_firings(self, applied: Applied, recovered: bool) -> None:
@@ -139,7 +151,7 @@ class PositionOutcomes(LogFollower):
     def _follow_entry(self, at: int, row: ProposalRow, *, cut_mask: int, veto: int) -> None:
         earlier = self._failures.pop(at, None)
         if row.side and veto:
-            obstacle = why(Veto(veto)).meaning or f"its orders are denied: {why(Veto(veto)).name}"
+            obstacle = _veto_reason(veto)
         elif row.side:
             obstacle = _NOT_FILLED if row.target else ""
         else:
@@ -151,18 +163,58 @@ class PositionOutcomes(LogFollower):
             obstacle = earlier.reason  # Only the rebalance itself reports why a weight got no target.
         if obstacle:
             bars = 1 if earlier is None else earlier.bars + 1
-            self._failures[at] = _Failures(bars, obstacle, is_ordered=bool(row.side) and not veto)
+            is_ordered = bool(row.side) and not veto
+            was_expected = is_ordered and earlier is not None and earlier.is_expected  # until this order has ended
+            self._failures[at] = _Failures(
+                bars=bars,
+                reason=obstacle,
+                is_ordered=is_ordered,
+                is_expected=was_expected or self._is_expected(veto),
+                held_lots=self._state.portfolio.positions.item(at),
+            )
+
+    def _follow_end(self, order: OpenDecision, state: OrderState, veto: int) -> None:
+        at = order.instrument
+        failures = self._failures.get(at)
+        if failures is None or not failures.is_ordered or order.step != self._state.tracks.latest.steps[at]:
+            return
+        held_lots = self._state.portfolio.positions.item(at)
+        if state is OrderState.FILLED or 100 * abs(held_lots) >= FILLED_PERCENT * order.quantity:
+            del self._failures[at]
+            return
+        is_refused = state in (OrderState.DENIED, OrderState.REJECTED) and not veto
+        self._failures[at] = _Failures(
+            bars=failures.bars,
+            reason=_veto_reason(veto) if veto else failures.reason,
+            is_ordered=False,
+            is_expected=is_refused or self._is_expected(veto),
+            order="" if veto else order.client_order_id,
+            held_lots=held_lots,
+        )
+
+    def _is_expected(self, veto: int) -> bool:
+        return veto == Veto.MEMORY or self._state.trading is not TradingState.ACTIVE
 
     def _unheld(self, at: int) -> Unheld | None:
         if reason := self._state.tracks.latest.stops[at]:
             if not self._state.tracks.latest.signals[at]:
                 return Unheld(f"the close is already beyond its {reason_word(reason)}")
             return Unheld(f"its {reason_word(reason)} was reached, and the signal has not changed since")
+        return self._failed_entry(at)
+
+    def _failed_entry(self, at: int) -> Unheld | None:
         failures = self._failures.get(at)
         if failures is None:
             return None
+        # A fill of the open order, an exit or a transfer may have changed the position since.
+        is_current = self._state.portfolio.positions.item(at) == failures.held_lots
         bars = failures.bars - 1 if failures.is_ordered else failures.bars
-        return Unheld(failures.reason, is_overdue=bars >= self._unheld_bars) if bars else None
+        if not (bars and is_current):
+            return None
+        bars_min = max(self._unheld_bars, EXPECTED_BARS) if failures.is_expected else self._unheld_bars
+        return Unheld(
+            failures.reason, is_overdue=bars >= bars_min, order=failures.order, is_partial=not self._state.is_flat(at)
+        )
 
     def _weakening(self, at: int) -> Weakening | None:
         tracks = self._state.tracks.latest
@@ -178,6 +230,10 @@ class PositionOutcomes(LogFollower):
         if strongest is None or strength >= strongest.strength:
             return None
         return Weakening.ONLY_AT_CLOSE if strength else Weakening.WITHDRAWN
+
+
+def _veto_reason(veto: int) -> str:
+    return why(Veto(veto)).meaning or f"its orders are denied: {why(Veto(veto)).name}"
 
 
 def _preventing_cut(cuts: set[int], *, has_no_target: bool) -> str:

@@ -18,7 +18,7 @@ from core.model.books import BooksCheck
 from core.model.market.spec import MarketSpec
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
 from core.model.orders import FINAL, Order, OrderRequest
-from core.model.orders.ends import Cause, cause_of, why_not_filled
+from core.model.orders.ends import Cause, cause_of, shown_reason, why_not_filled
 from core.model.protection import StopCheck
 from core.model.records import EventRow, ExitCheck, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
@@ -219,7 +219,7 @@ class MonitorFeed:
             filled_quantity=spec.amount(at, filled),
             average_price=order.value_quanta / filled * tick_size if filled else 0.0,
             fee=order.fee_quanta * self._quantum,
-            reason=order.reason,
+            reason=shown_reason(order.reason),
             market_ns=self._last_close_ns(request, step),
             trigger_price=request.trigger_ticks * tick_size,
         )

@@ -10,6 +10,7 @@ from pathlib import Path
 from core.model.market.spec import MarketSpec
 from core.model.messages import unpack
 from core.model.orders import is_client_order_id
+from core.model.orders.ends import shown_reason
 from core.model.orders.history import OrderChange, OrderHistory
 from core.model.orders.reports import OrderUpdate
 from core.model.state.order_messages import Wire
@@ -66,5 +67,5 @@ class OrderHistories(MonitorAnswers):
             quantity=spec.amount(report.instrument, report.last_quantity),
             price=report.last_price_ticks * spec.tick_sizes[report.instrument],
             fee=report.fee_quanta * spec.quantum,
-            reason=report.reason,
+            reason=shown_reason(report.reason),
         )

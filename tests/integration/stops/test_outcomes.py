@@ -153,12 +153,37 @@ def test_a_position_that_cannot_be_bought_is_reported_once(stage, minimum, size,
         async with stage.situation(exchange=(f"--inject=min-value AAAUSDT {minimum}",)) as swarm:
             await swarm.trade(signals=1, sizes=size, stop_loss=None, within_bar=False)
             assert words in await swarm.command("status")
-            assert not swarm.rig.swarm.snapshot().positions[0].unheld.is_overdue
-            await swarm.rig.trade_bars(2)
             await swarm.alerted("the strategy wants AAAUSDT, but nothing is held")
             await swarm.rig.bars(1, wait_s=ALERT_S)
             assert [words in text for text in swarm.alerts()] == [True]
             await swarm.trade(signals=0)
+            assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
+
+    asyncio.run(play())
+
+
+def test_an_entry_that_misses_its_price_is_reported_within_its_bar(stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            swarm.requests.before_next("LIMIT", lambda: swarm.exchange.move(100.5))
+            await swarm.trade(signals=1, stop_loss=None, within_bar=False)
+            await swarm.alerted("the strategy wants AAAUSDT, but nothing is held: nothing was offered within the limit")
+            await swarm.trade()
+            assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
+
+    asyncio.run(play())
+
+
+def test_a_partly_filled_entry_is_reported_with_its_quantities_until_it_is_sold(stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            with swarm.exchange.thin_book(4_000):
+                await swarm.trade(signals=1, stop_loss=None, within_bar=False)
+            filled = f"partly filled: {float(swarm.exchange.owned()):g} of 100 AAAUSDT; too little was offered"
+            await swarm.alerted(f"the strategy wants AAAUSDT, but its order was {filled}")
+            (unheld,) = (await read_status(swarm.rig.swarm.session))["not_held"]
+            assert unheld["reason"].startswith(filled)
+            await swarm.command("flatten", "--yes")
             assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
 
     asyncio.run(play())

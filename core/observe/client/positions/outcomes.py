@@ -11,9 +11,12 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from core.model.closed_trades import reason_word
+from core.model.orders import FINAL
+from core.model.orders.ends import PARTLY_FILLED, classify_end, partial_fill
 from core.model.protection import WEAKENINGS, Cover, StopCause, named
-from core.model.records import SwarmSnapshot
+from core.model.records import PositionRow, SwarmSnapshot
 from core.model.text.plain_text import plain
+from core.model.trade_changes import UNFILLED, ChangeCount
 from core.observe.client.positions.protection import protections, stops_off
 from core.observe.client.witnesses import Witnesses
 
@@ -83,17 +86,31 @@ def fired_stops(snapshot: SwarmSnapshot) -> list[PositionOutcome]:
 
 
 def unheld_positions(snapshot: SwarmSnapshot, *, overdue_only: bool = False) -> list[PositionOutcome]:
-    """Return the instruments in which the strategy wants a position, and has none."""
-    reasons = {
-        row.instrument: row.unheld.reason
-        for row in snapshot.positions
-        if row.unheld is not None and (row.unheld.is_overdue or not overdue_only)
-    }
+    """Return the instruments in which the strategy wants a position, and has none or only a part."""
+    reasons = {}
+    for row in snapshot.positions:
+        if row.unheld is not None and (row.unheld.is_overdue or not overdue_only):
+            reason = unheld_reason(row, snapshot)
+            reasons[row.instrument] = (
+                f"its order was {reason}" if row.unheld.is_partial else f"nothing is held: {reason}"
+            )
     found = []
     for reason, symbols in _by_reason(reasons):
-        text = f"the strategy wants {plain(named(symbols))}, but nothing is held: {plain(reason)}"
+        text = f"the strategy wants {plain(named(symbols))}, but {plain(reason)}"
         found.append(PositionOutcome(Setback.NOT_HELD, symbols, text))
     return found
+
+
+def unheld_reason(row: PositionRow, snapshot: SwarmSnapshot) -> str:
+    """Return why the entry of a row with `unheld` has failed, in the gateway's words if it still lists the order."""
+    assert row.unheld is not None
+    order = next((each for each in snapshot.orders if each.client_order_id == row.unheld.order), None)
+    if order is None or order.state not in FINAL:
+        return PARTLY_FILLED if row.unheld.is_partial else row.unheld.reason
+    kind, reason = classify_end(order.state, order.reason, has_fills=bool(order.filled_quantity))
+    meaning = ChangeCount(kind, reason, 1).meaning
+    cause = (meaning or order.reason) if kind == UNFILLED else f"its order was {order.state}: {order.reason}"
+    return f"{partial_fill(order)}; {cause}" if order.is_partly_filled else cause
 
 
 def _by_reason(reasons: Mapping[str, str]) -> Iterator[tuple[str, tuple[str, ...]]]:
