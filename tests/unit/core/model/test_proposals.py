@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 import pytest
+from msgspec.structs import astuple
 
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, unpack_proposals
 
@@ -14,7 +15,7 @@ def test_rows_and_columns_equal_those_of_numpy(count: int) -> None:
     proposals = np.frombuffer(content, PROPOSAL_DTYPE).copy()[::-1]
     proposals["confidence"] = np.linspace(0.0, 1.0, count)  # Random bytes may be NaN, which equals nothing.
     unpacked = unpack_proposals(proposals)
-    assert list(unpacked.rows) == proposals.tolist()
+    assert [astuple(row) for row in unpacked.rows] == proposals.tolist()
     assert list(unpacked[1:]) == [tuple(proposals[name].tolist()) for name in PROPOSAL_DTYPE.names or ()]
 
 
