@@ -123,8 +123,12 @@ class Search:
             if mode is Consensus.BFT or may_pay:
                 self.best[mode] = after
         for mode in other_modes:
-            if mode in self.best:
-                yield from self._improve(mode, trials_reserved=0)
+            if mode not in self.best:
+                continue
+            if self.best[mode].optimistic_execution:
+                # This key changes the protocol, so it can pay in one mode and harm in another, as on a narrow link.
+                yield from self._check_need(mode, "o", 1.0, trials_reserved=0)
+            yield from self._improve(mode, trials_reserved=0)
 
     def _improve(self, mode: Consensus, trials_reserved: int) -> Trials:
         yield from self._try_each_key(mode, trials_reserved + 1)

@@ -93,6 +93,10 @@ def test_keys_that_pay_only_together_are_found_without_the_others(gains, switche
     assert answers(tune(planted(100.0, **gains), switches=switches, spread=0.03)) == (expected, expected)
 
 
+def test_optimistic_execution_is_judged_in_each_mode():
+    assert answers(tune(planted(400.0, b=4.0, o=1.3, m=2.0, om=0.65), spread=0.03)) == ("b,m=raft", "b,o")
+
+
 def test_from_auto_mode_a_harmful_key_is_switched_off_and_the_price_of_safety_is_stated():
     first = parse_toggles("b,c,m=auto")
     cost = planted(400.0, b=4.0, c=0.7)
