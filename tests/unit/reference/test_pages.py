@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from core.commands.settings_flags import SETTINGS_FLAGS, flags_of
-from core.session.settings import Settings
+from core.session.settings import RETIRED_SETTINGS, Settings
 from tests.bench import commands as bench_commands
 from tests.reference.pages import bench_page, monitor_page, reference
 from tests.support.paths import REPOSITORY
@@ -25,7 +25,7 @@ def test_every_command_and_setting_is_in_it():
     assert all(f"## tradetui {name}\n" in text for name in commands)
     rows = text.partition("## Settings")[2].splitlines()[6:]
     assert [row.split(" | ")[0] for row in rows] == [
-        f"| `{name}`" for name in Settings.model_fields if name not in ("fast_path", "quic")
+        f"| `{name}`" for name in Settings.model_fields if name not in RETIRED_SETTINGS
     ]
     assert "--fast-path" not in text
     assert "%%" not in text
