@@ -242,7 +242,7 @@ class RuleNotice:
 
 
 class ExitObstacle(StrEnum):
-    """Why a position that should be closed is still open. Members exchange the values, so they must not change."""
+    """Why a position has not reached its target. Members exchange the values, so they must not change."""
 
     UNFILLED = "unfilled"
     REFUSED = "refused"
@@ -260,6 +260,12 @@ class ExitObstacle(StrEnum):
     RATE_LIMIT = "rate limit"
     NO_VENUE = "no venue"
     IN_DOUBT = "in doubt"
+    TOO_DEAR = "too dear"
+    BEYOND_STOP = "beyond stop"
+    NO_CASH = "no cash"
+    RESTRICTED = "restricted"
+    DAILY_LOSS = "daily loss"
+    OUTDATED = "outdated"
 
     @property
     def text(self) -> str:
@@ -269,7 +275,7 @@ class ExitObstacle(StrEnum):
 _OBSTACLE_TEXTS: Final = {
     ExitObstacle.UNFILLED: "its orders have not filled so far",
     ExitObstacle.REFUSED: "its order was not sent or was rejected, and the strategy decides again at the next bar",
-    ExitObstacle.UNCONFIRMED: "too few nodes have confirmed the exit to the gateway",
+    ExitObstacle.UNCONFIRMED: "too few nodes have confirmed it to the gateway",
     ExitObstacle.NO_RESPONSE: "the gateway does not respond",
     ExitObstacle.NO_QUOTE: "the venue has no fresh quote",
     ExitObstacle.NOT_TRADED: "the venue takes no orders for it",
@@ -286,6 +292,12 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.RATE_LIMIT: "the venue's rate limit allows no order yet",
     ExitObstacle.NO_VENUE: "the venue or the gateway is not connected",
     ExitObstacle.IN_DOUBT: "one of its orders is in doubt",
+    ExitObstacle.TOO_DEAR: "the price has moved further from the close than price_band_bps or the take-profit allows",
+    ExitObstacle.BEYOND_STOP: "the price is already beyond its stop",
+    ExitObstacle.NO_CASH: "there is too little cash, usually because a sale has not filled",
+    ExitObstacle.RESTRICTED: "a limit, a restriction or an unbooked trade by hand forbids entries at the gateway",
+    ExitObstacle.DAILY_LOSS: "the daily loss limit has been reached",
+    ExitObstacle.OUTDATED: "a newer bar has closed, and is not decided yet",
 }
 
 

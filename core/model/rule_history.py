@@ -32,7 +32,7 @@ RULES_OF_WHOLE_DATA: Final = 4
 RULES_OF_CONDITIONS: Final = 5
 """The first version in which an operator can inject a condition (`core.model.conditions`)."""
 RULES_OF_URGENT_EXITS: Final = 5
-"""The first version in which positions are closed between two bars of a live market (`core.model.state.exits`)."""
+"""The first version in which positions are closed between two live bars (`core.model.state.due_targets`)."""
 RULES_OF_REMAINDERS: Final = 5
 """The first version in which the dust that an exit leaves has no price extremes and triggers no stop."""
 RULES_OF_WEIGHTS: Final = 5
@@ -57,3 +57,7 @@ RULES_OF_EXIT_PRICES: Final = 8
 """The first version that replicates stops and targets at a price, and each instrument's last exit."""
 RULES_OF_FRACTIONS: Final = 8
 """The first version whose books hold fractions of a quantity step, which do not count in an entry price."""
+RULES_OF_REQUESTS: Final = 8
+"""The first version whose sessions record the command that started them."""
+RULES_OF_DUE_ENTRIES: Final = 9
+"""The first version in which an entry stays due within its bar (`core.model.state.due_entries`)."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from core.model.state.exits import LONG_BAR_MS
+from core.model.state.due_targets import LONG_BAR_MS
 from core.model.state.machine import SwarmState
 from core.node.fits.urgency import POSTPONED_SHARE_MAX, triggers_stop
 from core.node.live.prices import LivePrices

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from core.node.agreement import Agreement
 from core.node.condition_check import ConditionCheck
+from core.node.due_orders import DueOrders
 from core.node.execution import OrderFlow
 from core.node.fits.coordinator import FitCoordinator
 from core.node.gateways.stops import StopLink
@@ -26,6 +27,7 @@ class TradingParts:
     single_round: SingleRound
     condition: ConditionCheck
     stops: StopLink
+    due: DueOrders
     fits: FitCoordinator
     wakeup: Wakeup
     """Ends the idle wait of the leader's loop."""

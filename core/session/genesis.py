@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from core.model.market.spec import MarketSpec
 from core.model.state.condition import InjectedCondition
-from core.model.state.exits import UnfinishedExits
+from core.model.state.due_targets import DueTargets
 from core.model.state.last_exits import exits_from_rows
 from core.model.state.limits import NO_LIMIT, Limits, limit_in_units, limits_for_equity
 from core.model.state.machine import SwarmState
@@ -57,7 +57,7 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     opening = read_opening(session)
     # The latest tracks and the previous ones are the same.
     state.tracks = PositionTracks.from_row((*opening.tracks, *opening.tracks), len(spec.instruments))
-    state.exits = UnfinishedExits(opening.exits)
+    state.due_targets = DueTargets(opening.exits)
     state.last_exits = exits_from_rows(opening.last_exits)
     state.shortfalls = Shortfalls(opening.shortfalls)
     state.kept_lots = dict(opening.kept_lots)

@@ -246,14 +246,21 @@ class PreTradeRisk:
             else:
                 adds[row] = at, order.side * order.quantity
         if adds:
-            loss = 1.0 - books.equity / self._day_equity if self._day_equity > 0 else 1.0
-            if loss > self.limits.daily_loss_fraction_max:
+            if self._exceeds_daily_loss(books.equity, self._day_equity):
                 for row in adds:
                     vetoes[row] = Veto.DAILY_LOSS.value
             else:
                 for row in self._beyond_budget(adds, books, returns, volatility_max):
                     vetoes[row] = Veto.VAR_BUDGET.value
         return vetoes
+
+    def has_reached_daily_loss(self, equity: int) -> bool:
+        """Return whether `equity`, in quanta, is below the limit of a day that has been opened."""
+        return self._market_day is not None and self._exceeds_daily_loss(equity, self._day_equity)
+
+    def _exceeds_daily_loss(self, equity: int, day_equity: int) -> bool:
+        loss = 1.0 - equity / day_equity if day_equity > 0 else 1.0
+        return loss > self.limits.daily_loss_fraction_max
 
     def _room(self, now_ns: int) -> int:
         # Future timestamps mean that the clock was set back. Drop them, or they could count for hours.

@@ -19,6 +19,7 @@ def trading_parts(*, orders: Any, agreement: Any, prices: Any, single_round: Any
     two_rounds = Mock(take_unlogged=list, start_over=AsyncMock())
     two_rounds.applies.return_value = False
     return TradingParts(
+        due=Mock(allowed=list),
         orders=orders,
         agreement=agreement,
         prices=prices,

@@ -40,11 +40,12 @@ from core.model.toggles import DtwKernel, Toggles
 from core.node.agreement import Decided, PendingCommits
 from core.node.condition_check import ConditionCheck
 from core.node.context import BackgroundTasks, NodeContext
+from core.node.due_orders import DueOrders
 from core.node.events import EventLog
 from core.node.execution import Fence, OrderFlow
 from core.node.gateways.links import GatewayLinks
 from core.node.gateways.stops import StopLink
-from core.node.leader.exits import ExitSender
+from core.node.leader.due_orders import DueSender
 from core.node.leader.loop import LeaderLoop
 from core.node.leader.unattended import Slowdown
 from core.node.optimistic.single_round import SingleRound
@@ -118,6 +119,7 @@ class SimulatedNode:
         stand_in = cast(Any, self)
         self._prices = OfferedBars(state, appetite) if world.spec.is_live else Prices(state)
         parts = TradingParts(
+            due=DueOrders(state, cast(Any, SimpleNamespace(has_reached_daily_loss=False))),
             orders=self._orders,
             agreement=stand_in,
             prices=self._prices,
@@ -143,6 +145,7 @@ class SimulatedNode:
             stand_in,
             self._leader,
             stops=parts.stops,
+            due=parts.due,
             on_trading=lambda change: self.submit(encode_trading_change(decode_trading(change))),
         )
         port.on_message, port.on_peer = self._on_message, self._on_peer
@@ -281,7 +284,7 @@ class SimulatedNode:
     begins_lap: Callable[[int], bool] = staticmethod(lambda step: False)
     analyses_slowly: Callable[[DtwKernel], bool] = staticmethod(lambda kernel: False)
 
-    async def run(self, step: int, toggles: Toggles, *, exits: ExitSender | None = None) -> SimpleNamespace:
+    async def run(self, step: int, toggles: Toggles, *, exits: DueSender | None = None) -> SimpleNamespace:
         """Trade one step, or only book the gateway's reports if the strategy has no steps left."""
         await asyncio.sleep(0.1)
         single, batch = self._single_round, None

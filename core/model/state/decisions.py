@@ -15,12 +15,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import Veto, is_absent, tally, unpack_proposals
-from core.model.rule_history import RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
+from core.model.rule_history import RULES_OF_DUE_ENTRIES, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
 from core.model.state.agreed_bars import AgreedBars
+from core.model.state.due_order import DueOrder, is_entry, without_open_orders
 from core.model.state.entries import (
     Applied,
     DecisionBatch,
-    ExitBatch,
+    GatewayBatch,
     OpenDecision,
     Withdrawal,
 )
@@ -63,6 +64,8 @@ class DecisionBooks(Books, Protocol):
 
     def is_decided(self, step: int) -> bool: ...
 
+    def due_orders(self) -> list[DueOrder]: ...
+
     def assess(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None) -> tuple[list[int], list[bool]]: ...
 
 
@@ -75,6 +78,12 @@ def apply_decisions(
     vetoes = _vetoes(books, batch, committed.entry.index, denied_by_peers, witnessed)
     if witnessed:
         _replace_exits(books, batch, vetoes, denied_by_peers)
+    if witnessed and books.exits_between_bars and books.rules >= RULES_OF_DUE_ENTRIES:
+        # A Byzantine voter has judged a single round's batch before its vote.
+        is_confirmed = bool(batch.opinions) or committed.certificate.mode is Mode.BFT
+        books.due_targets.entries.decided(
+            books, batch, vetoes, by_peers=denied_by_peers.tolist(), is_confirmed=is_confirmed
+        )
     accepted = _open(books, committed, part, digest, batch, vetoes)
     _take_step(books, batch, vetoes, denied_by_peers)
     decided = len(vetoes) - vetoes.count(_DUPLICATE)
@@ -101,7 +110,7 @@ def _replace_exits(
 ) -> None:
     if books.exits_between_bars:
         targets = books.tracks.latest.targets
-        books.exits.decided(
+        books.due_targets.decided(
             batch,
             vetoes,
             denied_by_peers.tolist(),
@@ -209,13 +218,13 @@ def apply_withdrawal(books: DecisionBooks, withdrawal: Withdrawal, *, mode: Mode
     books.decided_step[instruments] = withdrawal.step - 1
     books.tracks.withdraw(withdrawal.step, instruments)
     books.remembered = books.remembered.withdrawn(withdrawal.step, instruments)
-    books.exits.withdraw(instruments)
+    books.due_targets.withdraw(instruments)
     keep_closing(books, instruments)
     return Applied(withdrawal)
 
 
-def apply_exits(books: DecisionBooks, committed: Committed, part: int, digest: bytes, batch: ExitBatch) -> Applied:
-    """Open the orders. No limit applies: the gateway, whose books are newer, checks that they only reduce."""
+def apply_exits(books: DecisionBooks, committed: Committed, part: int, digest: bytes, batch: GatewayBatch) -> Applied:
+    """Open the orders. The gateway, whose books are newer, checks them against the position and the limits."""
     if not exits_are_valid(batch, books.spec, books.generations.keys):
         return Applied(batch, problem="the exits are not well formed, or not signed by a gateway")
     is_recent = 0 < committed.entry.index - batch.judged_index <= JUDGED_INDICES_MAX
@@ -225,11 +234,19 @@ def apply_exits(books: DecisionBooks, committed: Committed, part: int, digest: b
     is_forbidden = cancels_stops if batch.are_stops else books.trading is TradingState.HALTED
     if is_forbidden or not (is_recent and is_current):
         return Applied(batch, problem="the exits were priced before a halt, a change of gateway or many entries")
-    accepted = _open(books, committed, part, digest, batch, [0] * batch.proposals.size)
+    accepted = _open(books, committed, part, digest, batch, _repetition_vetoes(books, batch))
     if not batch.are_stops:
         value_deposits_at(books, dict(zip(batch.proposals["instrument"].tolist(), batch.middles, strict=True)))
         books.decisions_committed += len(accepted)
     return Applied(batch, accepted)
+
+
+def _repetition_vetoes(books: DecisionBooks, batch: GatewayBatch) -> list[int]:
+    """Deny each entry that exceeds what is due, or whose earlier order has not ended."""
+    rows = unpack_proposals(batch.proposals).rows
+    due = without_open_orders(books.due_orders(), books.portfolio) if any(map(is_entry, rows)) else []
+    is_denied = (is_entry(row) and not any(each.covers(row) for each in due) for row in rows)
+    return [Veto.STALE_STATE.value if each else 0 for each in is_denied]
 
 
 def _vetoes(

@@ -172,8 +172,8 @@ class DecisionBatch:
     last_report: int | None = None
     """The last execution report that the plan knew, if a stop could fire after it; otherwise None."""
     own_limits: tuple[int, ...] | None = None
-    """The instruments for which the strategy has set a limit price, so that no exit of theirs follows the quote
-    (`core.model.state.exits`). None on a recorded market, and before log version 8."""
+    """The instruments for which the strategy has set a limit price, so that no order of theirs is repeated
+    (`core.model.state.due_targets`). None on a recorded market, and before log version 8."""
     remembered: bytes | None = None
     """The strategies' packed values after this step, if this batch carries them (`core.model.state.remembered`)."""
 
@@ -206,8 +206,8 @@ class DecisionBatch:
 
 
 @dataclass(frozen=True, slots=True)
-class ExitBatch(DecisionBatch):
-    """Orders that reduce positions between two bars (`core.model.state.exits`). A gateway's signature replaces
+class GatewayBatch(DecisionBatch):
+    """Due orders between two bars (`core.model.state.due_targets`), or stop orders. A gateway's signature replaces
     opinions."""
 
     gateway: int = GATEWAY_ID
@@ -407,16 +407,16 @@ def encode_withdrawal(withdrawal: Withdrawal) -> bytes:
     return head + np.array(withdrawal.instruments, "<u2").tobytes()
 
 
-def exit_bytes(batch: ExitBatch) -> bytes:
+def exit_bytes(batch: GatewayBatch) -> bytes:
     """Return the digest that the gateway signs for a batch of exits."""
     return hashlib.sha256(b"tradetui exits" + _unsigned_exits(batch)).digest()
 
 
-def encode_exits(batch: ExitBatch) -> bytes:
+def encode_exits(batch: GatewayBatch) -> bytes:
     return _unsigned_exits(batch) + batch.signature
 
 
-def _unsigned_exits(batch: ExitBatch) -> bytes:
+def _unsigned_exits(batch: GatewayBatch) -> bytes:
     count = batch.proposals.size
     origin = (batch.gateway, batch.proposer, batch.step, batch.judged_index)
     kind = PayloadKind.STOPS if batch.are_stops else PayloadKind.EXITS
@@ -607,12 +607,12 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
     )
 
 
-def _decode_exits(payload: bytes) -> ExitBatch:
+def _decode_exits(payload: bytes) -> GatewayBatch:
     kind, gateway, proposer, step, judged_index, generation, deadline_ms, count = _EXITS.unpack_from(payload)
     are_stops = kind == PayloadKind.STOPS
     layout = f"<{count * PROPOSAL_DTYPE.itemsize}s{0 if are_stops else count}q{SIGNATURE_BYTES}s"
     rows, *middles, signature = struct.unpack(layout, payload[_EXITS.size :])
-    return ExitBatch(
+    return GatewayBatch(
         step=step,
         proposer=proposer,
         proposals=np.frombuffer(rows, PROPOSAL_DTYPE),

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from core.model.rule_history import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
 from core.model.state.agreed_bars import AgreedBars
 from core.model.state.condition import InjectedCondition
-from core.model.state.exits import UnfinishedExits
+from core.model.state.due_targets import DueTargets
 from core.model.state.generations import Generations
 from core.model.state.last_exits import LastExits, exit_rows
 from core.model.state.limits import Limits, limit_values
@@ -41,7 +41,7 @@ class HashedState(Protocol):
     cycles_decided: int
     live_bars: AgreedBars | None
     tracks: PositionTracks
-    exits: UnfinishedExits
+    due_targets: DueTargets
     last_exits: LastExits
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
@@ -92,8 +92,10 @@ def hash_state(state: HashedState) -> bytes:
         parts.append(venue_rules)
     if state.injected.signed_ns:
         parts.append(repr(state.injected.to_row()).encode())
-    if state.exits:
-        parts.append(repr(state.exits.to_rows()).encode())
+    if state.due_targets.has_exits:
+        parts.append(repr(state.due_targets.to_rows()).encode())
+    if state.due_targets.entries:
+        parts.append(repr(("entries", state.due_targets.entries.to_rows())).encode())
     if state.last_exits:
         parts.append(repr(("last exits", exit_rows(state.last_exits))).encode())
     if state.shortfalls:

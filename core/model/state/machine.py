@@ -25,11 +25,13 @@ from core.model.rules import NEWEST_RULES, check_known
 from core.model.state.agreed_bars import AgreedBars
 from core.model.state.condition import InjectedCondition
 from core.model.state.decisions import apply_decisions, apply_exits, apply_withdrawal
+from core.model.state.due_order import DueOrder
+from core.model.state.due_targets import DueTargets
 from core.model.state.entries import (
     DECODED_KEPT,
     Applied,
     DecisionBatch,
-    ExitBatch,
+    GatewayBatch,
     LateOpinions,
     OpenDecision,
     Payload,
@@ -40,7 +42,6 @@ from core.model.state.entries import (
     report_bytes,
     sum_of,
 )
-from core.model.state.exits import DueExit, UnfinishedExits
 from core.model.state.generations import Candidacy, Generations
 from core.model.state.hashing import hash_state
 from core.model.state.last_exits import LastExits
@@ -148,7 +149,7 @@ class SwarmState:
     venue_rules: VenueRules = field(init=False, compare=False)
     """The venue's current tick sizes, lot sizes and minimums, which proposals satisfy."""
     injected: InjectedCondition = field(init=False, default_factory=InjectedCondition)
-    exits: UnfinishedExits = field(init=False, compare=False, default_factory=UnfinishedExits)
+    due_targets: DueTargets = field(init=False, compare=False, default_factory=DueTargets)
     shortfalls: Shortfalls = field(init=False, compare=False, default_factory=Shortfalls)
     kept_lots: dict[int, int] = field(init=False, compare=False, default_factory=dict)
     """By instrument, the lots that the owner keeps aside (`core.orders.gateway.kept_coins`)."""
@@ -238,13 +239,25 @@ class SwarmState:
         """Whether the strategy asks for such a stop, or a stop order has not ended."""
         return bool(self.stops.orders) or any(map(_IS_WITHIN_BAR, self.tracks.latest.distances))
 
-    def due_exits(self) -> list[DueExit]:
+    def due_exits(self) -> list[DueOrder]:
         """Return the exits that must not wait for the next bar."""
         if not self.exits_between_bars or self.trading is TradingState.HALTED:
             return []
-        due = self.exits.due(self.trading_change.closing if self.trading_change else (), self.portfolio)
+        due = self.due_targets.exits(self.trading_change.closing if self.trading_change else (), self.portfolio)
         # A finished exit can leave less than one order step.
         return [each for each in due if each.lots >= self.spec.order_lots[each.instrument]]
+
+    def due_orders(self) -> list[DueOrder]:
+        """Return the due exits and entries. The entry of a reversal follows its exit."""
+        exits = self.due_exits()
+        if not self.due_targets.entries:
+            return exits
+        exiting = {each.instrument for each in exits}
+        return exits + sorted(each for each in self.due_targets.entries.due(self) if each.instrument not in exiting)
+
+    def _settle_entries(self) -> None:
+        if self.due_targets.entries:
+            self.due_targets.entries.settle(self, has_due_exits=bool(self.due_exits()))
 
     def state_hash(self) -> bytes:
         """Return a 32-byte hash that two nodes share only if they applied the same entries with the same effect.
@@ -300,6 +313,7 @@ class SwarmState:
         if not is_supported(payload, self.rules):
             return Applied(problem=f"rules {self.rules} do not support this kind of entry")
         if isinstance(payload, LateOpinions):
+            self.due_targets.entries.confirm(payload, len(self.membership.voters))
             return Applied(payload)
         if isinstance(payload, Withdrawal):
             mode = committed.certificate.mode
@@ -309,7 +323,7 @@ class SwarmState:
         if not witnessed and not (isinstance(payload, DecisionBatch) and payload.decides_step):
             return Applied(payload, problem="critical entry without its Byzantine certificate")
         match payload:
-            case ExitBatch():
+            case GatewayBatch():
                 return apply_exits(self, committed, part, hashlib.sha256(content).digest(), payload)
             case DecisionBatch():
                 return apply_decisions(self, committed, part, hashlib.sha256(content).digest(), payload, witnessed)
@@ -335,13 +349,14 @@ class SwarmState:
 
     def _apply_reports(self, batch: ReportBatch) -> Applied:
         booked = apply_reports(self, batch)
-        self.exits.booked(booked, self.portfolio)
+        self.due_targets.booked(booked, self.portfolio)
         if self.stops or booked.transfers:
             count_losses(self, booked)
         if self.stops.fired:
             keep_closing(self, [decision.instrument for decision, _, _ in booked.ended])
         if booked.strays:
             self._reduce_after_stray_fill()
+        self._settle_entries()
         return booked
 
     def is_valid_rules_update(self, update: RulesUpdate) -> bool:
@@ -370,6 +385,7 @@ class SwarmState:
             self.shortfalls.allow_purchases()
         self.trading, self.trading_pressed_ns = change.state, change.pressed_ns
         self.trading_reason, self.trading_change = change.reason, change
+        self._settle_entries()
         return Applied(change)
 
     def is_new_trading_change(self, change: TradingChange) -> bool:
@@ -398,6 +414,7 @@ class SwarmState:
         if change.signed_ns <= self.limits_signed_ns:
             return Applied(change, problem="superseded by a newer change of the limits")
         self.limits, self.limits_signed_ns, self.limits_change = change.limits, change.signed_ns, change
+        self._settle_entries()
         return Applied(change)
 
     def _apply_parameters(self, change: ParametersChange) -> Applied:
@@ -504,7 +521,7 @@ class SwarmState:
         """
         if not is_supported(value, self.rules):
             return False
-        if isinstance(value, ExitBatch):
+        if isinstance(value, GatewayBatch):
             return exits_are_valid(value, self.spec, self.generations.keys)
         if isinstance(value, DecisionBatch):
             return decisions_are_valid(value, self.spec, self.rules, members, signatures)

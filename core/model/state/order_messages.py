@@ -16,7 +16,7 @@ from core.model.messages import OrderKind
 from core.model.node_status import ExitObstacle
 from core.model.order_times import Acknowledgement
 from core.model.records import VenueState
-from core.model.state.exits import DueExit
+from core.model.state.due_order import DueOrder
 from core.model.state.stops import WantedStop
 from net.consensus.certificate import FIRST_RULES
 from net.messages import Application, Channel, Mode
@@ -134,20 +134,20 @@ class ConditionReport(OrderBody):
     """Whether the gateway should pass the condition on to the venue, and respond with `ConditionApplied`."""
 
 
-class ExitsDue(OrderBody):
-    """The exits that are due in the sender's state, and have no open order. It replaces the sender's last report."""
+class OrdersDue(OrderBody):
+    """The orders that are due in the sender's state, and have no open order. It replaces the sender's last report."""
 
     kind = OrderKind.EXITS_DUE
-    exits: list[DueExit]
+    exits: list[DueOrder]
 
 
-class PriceExits(OrderBody):
+class PriceOrders(OrderBody):
     """Requests signed orders for `exits`, at the venue's current quotes."""
 
     kind = OrderKind.EXIT_PRICES
     number: int
     applied_index: int
-    exits: list[DueExit]
+    exits: list[DueOrder]
     is_retry: bool = False
     """Whether an earlier order closed nothing, perhaps because a part of the holding is locked."""
 
@@ -229,20 +229,20 @@ class StopsSigned(OrderBody):
     kind = OrderKind.STOP_ORDERS
     number: int
     payload: bytes
-    """An encoded `ExitBatch` of stop orders; empty if none is due."""
+    """An encoded `GatewayBatch` of stop orders; empty if none is due."""
     is_settled: bool = False
     """Whether the gateway has nothing left to do for the request."""
     last_report: int = 0
     """The number of the gateway's last report."""
 
 
-class ExitsPriced(OrderBody):
-    """The response to the `PriceExits` with the same `number`."""
+class OrdersPriced(OrderBody):
+    """The response to the `PriceOrders` with the same `number`."""
 
     kind = OrderKind.EXIT_PRICES
     number: int
     payload: bytes
-    """An encoded `ExitBatch`; empty if no order is possible."""
+    """An encoded `GatewayBatch`; empty if no order is possible."""
     obstacles: dict[int, ExitObstacle]
     """Why each of the other instruments has no order."""
 

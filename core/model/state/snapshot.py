@@ -27,8 +27,8 @@ from core.model.rule_history import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
 from core.model.rules import UnknownRulesError, check_known
 from core.model.state.agreed_bars import AgreedBars
 from core.model.state.condition import InjectedCondition
+from core.model.state.due_targets import DueTargets
 from core.model.state.entries import OpenDecision
-from core.model.state.exits import UnfinishedExits
 from core.model.state.generations import Generations
 from core.model.state.last_exits import exit_rows, exits_from_rows
 from core.model.state.limits import Limits, limit_values
@@ -107,8 +107,10 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["venue_rules"] = venue_rules
     if state.injected.signed_ns:
         values["condition"] = state.injected.to_row()
-    if state.exits:
-        values["exits"] = state.exits.to_rows()
+    if state.due_targets.has_exits:
+        values["exits"] = state.due_targets.to_rows()
+    if state.due_targets.entries:
+        values["due_entries"] = state.due_targets.entries.to_rows()
     if state.last_exits:
         values["last_exits"] = exit_rows(state.last_exits)
     if state.shortfalls:
@@ -163,7 +165,7 @@ def _restore_positions(state: SwarmState, values: dict[str, Any]) -> None:
     if {state.portfolio.instruments, state.decided_step.size, state.marks.size} != {instruments}:
         raise ValueError(f"the snapshot has {state.portfolio.instruments} instruments; this market has {instruments}")
     state.tracks = PositionTracks.from_row(values.get("tracks", ()), instruments)
-    state.exits = UnfinishedExits(values.get("exits", ()))
+    state.due_targets = DueTargets(values.get("exits", ()), values.get("due_entries", ()))
     state.last_exits = exits_from_rows(values.get("last_exits", ()))
     state.shortfalls = Shortfalls(values.get("shortfalls", ()))
     state.kept_lots = dict(values.get("kept", ()))

@@ -14,8 +14,8 @@ from core.model.orders import FINAL
 from core.model.orders.reports import TOUCH, Touch
 from core.model.proposals import Reason
 from core.model.records import OrderState
+from core.model.state.due_targets import DueTargets
 from core.model.state.entries import Applied, OpenDecision
-from core.model.state.exits import UnfinishedExits
 from core.model.state.generations import Generations
 from core.model.state.portfolio import Portfolio
 from core.model.state.position_tracks import PositionTracks
@@ -34,7 +34,7 @@ class StopBooks(Protocol):
     decided_step: NDArray[np.int64]
     marks: NDArray[np.int64]
     tracks: PositionTracks
-    exits: UnfinishedExits
+    due_targets: DueTargets
     stops: StopOrders
 
     def stop_levels(self, at: int) -> Levels | None: ...
@@ -75,7 +75,7 @@ def fire(books: StopBooks, firing: Firing) -> None:
     books.stops.fired[firing.instrument] = firing
     books.tracks.fire(firing.instrument, firing.side, firing.reason)
     if books.spec.is_live:
-        books.exits.close(firing.instrument, firing.side, firing.reason, books.portfolio)
+        books.due_targets.close(firing.instrument, firing.side, firing.reason, books.portfolio)
 
 
 def count_losses(books: StopBooks, booked: Applied) -> None:
@@ -98,4 +98,4 @@ def keep_closing(books: StopBooks, instruments: Iterable[int]) -> None:
     tracks = books.tracks.latest
     for at in instruments:
         if at in books.stops.fired and tracks.stops[at] and books.spec.is_live:
-            books.exits.close(at, tracks.signals[at], tracks.stops[at], books.portfolio)
+            books.due_targets.close(at, tracks.signals[at], tracks.stops[at], books.portfolio)

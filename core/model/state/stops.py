@@ -4,7 +4,7 @@
 2. The gateway signs stop orders for what f + 1 voters want and its venue can hold, and watches the other levels.
 3. The leader commits those orders, and sends them back like any other decision.
 4. The gateway reports a stop order's fill, or the touch of a watched level. Either *fires* the stop: the instrument
-   stays flat until its signal changes, and the rest of the position becomes a due exit (`core.model.state.exits`).
+   stays flat until its signal changes, and the rest of the position is due (`core.model.state.due_targets`).
 
 A target fires in the same way. On a live market it is always watched, because the stop order locks the coins. On a
 recording, it takes the place of the stop order for the one bar that reaches it (`core.node.gateways.next_bar`).

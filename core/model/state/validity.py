@@ -35,7 +35,7 @@ from core.model.rule_history import (
 )
 from core.model.state.entries import (
     DecisionBatch,
-    ExitBatch,
+    GatewayBatch,
     LateOpinions,
     Payload,
     ReportBatch,
@@ -65,7 +65,7 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= RULES_OF_VENUE_RULES
     if isinstance(value, ConditionChange):
         return rules >= (RULES_OF_NARROW_LINKS if value.condition is Condition.NARROW_LINK else RULES_OF_CONDITIONS)
-    if isinstance(value, ExitBatch):
+    if isinstance(value, GatewayBatch):
         return rules >= (RULES_OF_STOPS if value.are_stops else RULES_OF_URGENT_EXITS)
     if isinstance(value, DecisionBatch) and any(any(each.prices) for each in value.distances):
         return rules >= RULES_OF_EXIT_PRICES
@@ -123,7 +123,7 @@ def decisions_are_valid(
     return True
 
 
-def exits_are_valid(batch: ExitBatch, spec: MarketSpec, gateway_keys: Mapping[int, bytes]) -> bool:
+def exits_are_valid(batch: GatewayBatch, spec: MarketSpec, gateway_keys: Mapping[int, bytes]) -> bool:
     """Return whether a gateway signed the batch, and each row is an order in a different instrument."""
     key = gateway_keys.get(batch.gateway)
     if key is None or not verify_signature(key, exit_bytes(batch), batch.signature):

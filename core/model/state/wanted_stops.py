@@ -68,7 +68,7 @@ def _closing_reasons(state: SwarmState) -> dict[int, int]:
     if not state.exits_between_bars or state.trading is TradingState.HALTED:  # No exit is ever due then.
         return {at: reason for at, reason in enumerate(state.tracks.latest.stops) if reason}
     # `flatten` must not hide that a stop has already fired.
-    exits = (*state.due_exits(), *state.exits.due((), state.portfolio))
+    exits = (*state.due_exits(), *state.due_targets.exits((), state.portfolio))
     return {each.instrument: each.reason for each in exits if each.reason in _ENDS_POSITION}
 
 

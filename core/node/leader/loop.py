@@ -17,9 +17,9 @@ from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.model.node_status import FOLLOWING, PAUSED, Duty, ExitObstacle, done
 from core.model.records import CycleRecord, Severity, VenueState
-from core.model.state.exits import LONG_BAR_MS
+from core.model.state.due_targets import LONG_BAR_MS
 from core.model.state.open_orders import has_open_orders, open_ids, orders_under_way
-from core.model.state.order_messages import ExitsPriced
+from core.model.state.order_messages import OrdersPriced
 from core.model.state.signed_changes import ConditionChange, ToggleChange, TradingState
 from core.model.toggles import Consensus
 from core.node.agreement import LeadershipLostError, RefusedError
@@ -29,7 +29,7 @@ from core.node.execution import GatewayAwayError, outage_cause
 from core.node.failed_calls import CallPostponedError
 from core.node.leader import unattended
 from core.node.leader.cycle import CycleRunner
-from core.node.leader.exits import ExitSender
+from core.node.leader.due_orders import DueSender
 from core.node.leader.filler import filler_payload, is_checkpoint_near
 from core.node.leader.pacer import Pacer
 from core.node.leader.recorded_stops import RecordedStops
@@ -99,7 +99,8 @@ class LeaderLoop:
             context, agreement=parts.agreement, show_activity=self._show_activity, drain_orders=self._drain_orders
         )
         self._reports = ReportCommitter(context, parts)
-        self._exits = ExitSender(context, parts)
+        self._due = parts.due
+        self._exits = DueSender(context, parts)
         self._resender = Resender(context, parts, checkpoint, show_activity=self._show_activity)
         self.hangs = LeaderHangs()
         self.is_in_cycle = False
@@ -126,16 +127,17 @@ class LeaderLoop:
         """End the loop's idle wait, because the log or something else that it acts on has changed."""
         self._woken.set()
 
-    def exits_priced(self, response: ExitsPriced) -> None:
+    def exits_priced(self, response: OrdersPriced) -> None:
         self._exits.priced(response)
         self.wake()
 
     @property
     def exit_obstacles(self) -> dict[int, ExitObstacle]:
-        """By instrument, what keeps a due exit from being filled, if that is known."""
+        """By instrument, what keeps a due order from being filled, if that is known."""
         if self.leads and self._orders.venue is not VenueState.CONNECTED:
-            return {each.instrument: ExitObstacle.NO_VENUE for each in self._state.due_exits()}
-        return self._exits.obstacles
+            return {each.instrument: ExitObstacle.NO_VENUE for each in self._state.due_orders()}
+        barred = set(self._state.due_orders()).difference(self._due.allowed())
+        return self._exits.obstacles | {each.instrument: ExitObstacle.DAILY_LOSS for each in barred}
 
     async def change_toggles(self, change: ToggleChange) -> ToggleAnswer:
         """Queue an operator's signed toggle change, and wait until the next cycle boundary has applied it."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, Self
 
-from core.node.leader.exits import ExitSender
+from core.node.leader.due_orders import DueSender
 
 PATIENCE_S: Final = 0.25
 """An exit waits for work that ends within this time, because the step would otherwise have to be planned again."""
@@ -13,9 +13,9 @@ CHECK_INTERVAL_S: Final = 0.05
 
 
 class ExitsMeanwhile:
-    """Sends urgent exits while its block runs; none without `exits`. Leaving it raises like `ExitSender.advance`."""
+    """Sends urgent exits while its block runs; none without `exits`. Leaving it raises like `DueSender.advance`."""
 
-    def __init__(self, exits: ExitSender | None) -> None:
+    def __init__(self, exits: DueSender | None) -> None:
         self._exits = exits
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._sending: asyncio.Task[bool] | None = None
@@ -38,7 +38,7 @@ class ExitsMeanwhile:
             self._sending.cancel()
 
 
-async def _send_until(ended: asyncio.Future[None], exits: ExitSender) -> bool:
+async def _send_until(ended: asyncio.Future[None], exits: DueSender) -> bool:
     has_committed = False
     await asyncio.wait([ended], timeout=PATIENCE_S)
     while not ended.done():

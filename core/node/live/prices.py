@@ -31,8 +31,8 @@ from core.model.node_status import MarketStatus
 from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, veto_quorum
 from core.model.records import Fault, Severity
 from core.model.state.agreed_bars import BARS_KEPT, AgreedBars
+from core.model.state.due_targets import LONG_BAR_MS
 from core.model.state.entries import SignedOpinions
-from core.model.state.exits import LONG_BAR_MS
 from core.node.agreement import LeadershipLostError, fail_waiters
 from core.node.context import NodeContext
 from core.node.faults import FaultyWire

@@ -45,7 +45,7 @@ class OpenExits:
         if not state.spec.is_live or state.trading is TradingState.HALTED:
             self._waits = {}
             return ()
-        obstacles = dict.fromkeys(state.exits.limited(), ExitObstacle.LIMIT_PRICE)
+        obstacles = dict.fromkeys(state.due_targets.limited(), ExitObstacle.LIMIT_PRICE)
         obstacles |= dict.fromkeys(refused, ExitObstacle.REFUSED)
         obstacles |= withheld
         for due in state.due_exits():

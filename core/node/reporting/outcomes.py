@@ -7,19 +7,23 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from core.model.closed_trades import reason_word
 from core.model.cuts import Cut, cuts_in
+from core.model.node_status import ExitObstacle
 from core.model.proposals import ProposalRow, Reason, Veto, unpack_proposals
 from core.model.protection import Weakening
 from core.model.records import OrderState, PositionRow, StopState, Unheld
 from core.model.signals.reasons import why
+from core.model.state.due_order import DueOrder
 from core.model.state.entries import REPORT_STATES, Applied, DecisionBatch, OpenDecision
 from core.model.state.machine import SwarmState
 from core.model.state.signed_changes import TradingState
 from core.node.followers import LogFollower
+from core.node.reporting.open_exits import NOTABLE_S
 from core.session.store.takeover import Opening
 from net.messages import Committed
 
@@ -56,6 +60,15 @@ class _Failures(NamedTuple):
     """The client order id of the latest bar's order, once that has ended."""
 
 
+class _Wait(NamedTuple):
+    """A due entry that has made no progress."""
+
+    since_s: float
+    lots: int
+    is_overdue: bool = False
+    """Once set, this stays until the entry ends, so that an entry which fills in parts raises one alert."""
+
+
 class _Strongest(NamedTuple):
     """The strongest stop that a position has had."""
 
@@ -76,6 +89,9 @@ class PositionOutcomes(LogFollower):
         """By instrument, the reason and the monotonic time of its latest firing."""
         self._strongest = {at: _Strongest(1, strength) for at, strength in opening.former_stops}
         self._failures: dict[int, _Failures] = {}
+        self._waits: dict[int, _Wait] = {}
+        self._last_orders: dict[int, str] = {}
+        """By instrument, the client order id of the latest order that has ended."""
         self._unheld_bars = math.ceil(UNHELD_MS / max(state.spec.step_ms, 1))
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
@@ -102,8 +118,11 @@ class PositionOutcomes(LogFollower):
         symbols = self._state.spec.symbols
         return tuple((symbols[at], reason) for at, (reason, fired_s) in self._fired.items() if fired_s > since_s)
 
-    def added_to(self, rows: tuple[PositionRow, ...]) -> tuple[PositionRow, ...]:
-        """Return the rows, one per instrument, with their `weakening` and `unheld`."""
+    def added_to(self, rows: tuple[PositionRow, ...], obstacles: Mapping[int, ExitObstacle]) -> tuple[PositionRow, ...]:
+        """Return the rows, one per instrument, with their `weakening` and `unheld`.
+
+        `obstacles` has what the latest attempt at each due order has met.
+        """
         if not self._state.spec.is_live:
             return rows
         result = list(rows)
@@ -113,7 +132,30 @@ class PositionOutcomes(LogFollower):
                 result[at] = replace(rows[at], unheld=self._unheld(at))
             elif rows[at].stop is not StopState.TRIGGERED:
                 result[at] = replace(rows[at], weakening=self._weakening(at), unheld=self._failed_entry(at))
+        # On short bars, each entry is replaced before it is overdue, so its failures are counted in bars.
+        entries = [each for each in self._state.due_orders() if each.entry and self._unheld_bars == 1]
+        self._waits = {each.instrument: self._continued(each) for each in entries}
+        for at, wait in self._waits.items():
+            result[at] = replace(result[at], unheld=self._waiting_entry(at, wait, obstacles.get(at)))
         return tuple(result)
+
+    def _continued(self, entry: DueOrder) -> _Wait:
+        now_s = time.monotonic()
+        wait = self._waits.get(entry.instrument)
+        if wait is None or (wait.lots != entry.lots and not wait.is_overdue):
+            return _Wait(now_s, entry.lots)
+        return wait._replace(is_overdue=now_s - wait.since_s >= NOTABLE_S)
+
+    def _waiting_entry(self, at: int, wait: _Wait, obstacle: ExitObstacle | None) -> Unheld | None:
+        if not wait.is_overdue:
+            return None
+        if at in self._state.generations.in_doubt.values():
+            obstacle = ExitObstacle.IN_DOUBT
+        is_partial = not self._state.is_flat(at)
+        if obstacle not in (None, ExitObstacle.UNFILLED):
+            return Unheld(obstacle.text, is_overdue=True, is_partial=is_partial)
+        order = self._last_orders.get(at, "")
+        return Unheld(ExitObstacle.UNFILLED.text, is_overdue=True, order=order, is_partial=is_partial)
 
     def _follow_firings(self, applied: Applied, recovered: bool) -> None:
         before = self._stops
@@ -175,6 +217,7 @@ class PositionOutcomes(LogFollower):
 
     def _follow_end(self, order: OpenDecision, state: OrderState, veto: int) -> None:
         at = order.instrument
+        self._last_orders[at] = order.client_order_id
         failures = self._failures.get(at)
         if failures is None or not failures.is_ordered or order.step != self._state.tracks.latest.steps[at]:
             return

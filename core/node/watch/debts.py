@@ -27,7 +27,7 @@ class Lapse(Enum):
     WASTE = "its orders run out of time, or are vetoed for the way in which it proposes them"
     ORDERS = "it does not give committed orders and their opinions to the gateway in time"
     REPORTS = "it does not commit the gateway's reports in time, so exposure stays reserved"
-    EXITS = "it does not send an exit that is due"
+    EXITS = "it does not send an order that is due"
     STOPS = "it does not place a stop that is due"
     GATEWAY = "it does not appoint the gateway that is waiting to trade"
     VETOES = "it keeps reserving exposure for orders that the other nodes veto"

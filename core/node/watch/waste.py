@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from core.model.proposals import Veto
+from core.model.state.due_targets import LONG_BAR_MS
 from core.model.state.entries import Applied, DecisionBatch, OpenDecision
-from core.model.state.exits import LONG_BAR_MS
 from core.model.state.limits import check, marked
 from core.model.state.machine import SwarmState
 from core.model.state.open_orders import has_open_orders

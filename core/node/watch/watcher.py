@@ -76,6 +76,7 @@ class LeaderWatch(LogFollower):
         self._prices = parts.prices
         self._orders = parts.orders
         self._stops = parts.stops
+        self._due = parts.due
         self._steps = steps
         self._obstacles = obstacles
         self._resign = resign
@@ -200,7 +201,7 @@ class LeaderWatch(LogFollower):
         self._expects_audit = False
         in_doubt = state.generations.in_doubt
         blocked = set(in_doubt.values())
-        exits = [each.instrument for each in state.due_exits() if each.instrument not in blocked]
+        exits = [each.instrument for each in self._due.allowed() if each.instrument not in blocked]
         names = open_ids_up_to(state, self._checked_index)
         if awaits_fit and not self._prices.is_live:  # A recording's orders leave only once their whole step is decided.
             unsent = {each.client_order_id for each in orders_of_step(state, state.cycles_done)}

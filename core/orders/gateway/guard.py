@@ -27,7 +27,8 @@ from core.model.orders.reports import ExecutionReport, OrderUpdate, Touch, Trans
 from core.model.proposals import ProposalRow, Veto, tally, unpack_proposals
 from core.model.rules import NEWEST_RULES
 from core.model.state.decisions import JUDGED_INDICES_MAX
-from core.model.state.entries import DecisionBatch, ExitBatch, PayloadError, decode
+from core.model.state.due_order import is_entry
+from core.model.state.entries import DecisionBatch, GatewayBatch, PayloadError, decode
 from core.model.state.handover import Handover
 from core.model.state.limits import Limits, MarkedArrays, assess_rows, is_reduction, marked, reduces_only
 from core.model.state.order_requests import order_name, order_request
@@ -113,9 +114,9 @@ class OrderGuard:
         self.sent = SentSteps()
         self._withdrawable_steps: dict[int, int] = {}
         """By instrument, the last step before this gateway's appointment, if its leader could still withdraw it."""
-        self.exit_offers = ExitOffers(last_firing=lambda: 0)  # An exit does not depend on the stops that have fired.
         self.fired: dict[int, int] = {}
         """By instrument, the sequence number of the latest report of a stop's fill or touch."""
+        self.exit_offers = ExitOffers(lambda: max(self.fired.values(), default=0))
         self.stop_offers = ExitOffers(lambda: max(self.fired.values(), default=0))
         self.stop_gaps = StopGaps()
         self._verified: dict[tuple[int, int], Committed] = {}
@@ -285,9 +286,9 @@ class OrderGuard:
         decisions = self._decisions(self.payload(committed, part))
         self._refuse_denied(committed.entry.index, part, decisions, requests)
         match decisions.batch:
-            case ExitBatch(are_stops=True):
+            case GatewayBatch(are_stops=True):
                 denials = self._check_stops(committed, requests, part)
-            case ExitBatch():
+            case GatewayBatch():
                 denials = self._check_exits(committed, requests, part)
             case DecisionBatch():
                 denials = self._check_step(committed, requests, decisions)
@@ -306,10 +307,16 @@ class OrderGuard:
         """Return the part of `check` that must be repeated when an order of the batch just checked leaves the queue."""
         if batch.places_stops:
             return partial(self._stop_objection, self.stop_offers.known_firing)
+        if not batch.decides_step:  # An exit does not depend on the stops that have fired.
+            entries = {row.instrument for row in unpack_proposals(batch.proposals).rows if is_entry(row)}
+            return partial(self._entry_objection, entries, self.exit_offers.known_firing) if entries else None
         return None if batch.last_report is None else partial(self._firing_objection, batch.last_report)
 
     def _firing_objection(self, last_report: int, request: OrderRequest) -> str:
         return STOP_FIRED if self.fired.get(request.instrument, 0) > last_report else ""
+
+    def _entry_objection(self, entries: set[int], last_report: int, request: OrderRequest) -> str:
+        return self._firing_objection(last_report, request) if request.instrument in entries else ""
 
     def _stop_objection(self, last_report: int, stop: OrderRequest) -> str:
         if reason := self._firing_objection(last_report, stop):
@@ -362,15 +369,33 @@ class OrderGuard:
         return denials
 
     def _check_exits(self, committed: Committed, requests: list[OrderRequest], part: int) -> dict[str, str]:
-        """Check orders between two bars: this gateway must have priced them, and they may only reduce positions."""
+        """Check orders between two bars: this gateway must have priced them, and its books must still allow them."""
         names = [request.client_order_id for request in requests]
         if self.trading is TradingState.HALTED:
             return dict.fromkeys(names, "trading is halted")
         if not self.exit_offers.use((committed.entry.index, part), self.payload(committed, part)):
             return dict.fromkeys(names, "a newer exit has replaced this one")
-        reduces = reduces_only(self.decisions(committed, part).proposals, self._portfolio)
-        reason = "the position has shrunk since this exit was priced"
-        return {request.client_order_id: reason for request in requests if not reduces[request.position]}
+        proposals = self.decisions(committed, part).proposals
+        rows = unpack_proposals(proposals).rows
+        reduces = reduces_only(proposals, self._portfolio)
+        denials = {}
+        for request in requests:
+            if is_entry(rows[request.position]):
+                if not self.allows_entry(rows[request.position]):
+                    denials[request.client_order_id] = "a fill, a limit or a restriction has ended this entry"
+            elif not reduces[request.position]:
+                denials[request.client_order_id] = "the position has shrunk since this exit was priced"
+        return denials
+
+    def allows_entry(self, row: ProposalRow) -> bool:
+        """Return whether a repeated entry, with the orders under way, stays within its target and the limits."""
+        at = row.instrument
+        under_way = self._portfolio.reserved_buy if row.side > 0 else self._portfolio.reserved_sell
+        missing_lots = row.side * (row.target - self._portfolio.positions.item(at)) - under_way.item(at)
+        marks = self._marks.copy()
+        marks[at] = row.limit_price
+        vetoes, _ = assess_rows([row], MarkedArrays(self._portfolio, marks), self._limits)
+        return self.trading is TradingState.ACTIVE and row.quantity <= missing_lots and not vetoes[0]
 
     def exits_among(self, requests: list[OrderRequest]) -> set[str]:
         """Return the ids of the orders that trade against a position, whether they reduce, close or reverse it."""

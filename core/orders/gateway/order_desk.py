@@ -19,7 +19,9 @@ from core.model.order_times import Acknowledgement
 from core.model.orders import FINAL, STOP_PREFIX, Order, OrderRequest
 from core.model.orders.ends import UNBOOKED_TRADE, Cause, cause_of
 from core.model.orders.reports import ExecutionReport, OrderUpdate
+from core.model.proposals import unpack_proposals
 from core.model.records import OrderState, Severity
+from core.model.state.due_order import is_entry
 from core.model.state.entries import DecisionBatch
 from core.model.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
 from core.model.trade_changes import VETOED
@@ -255,6 +257,10 @@ class OrderDesk:
                 self._note_exits([request for request in fresh if request.client_order_id in broken])
         if is_between_bars:  # priced at this gateway's own quotes, whose age the deadline limits
             self._exit_entries.append(committed.entry.index)
+            rows = unpack_proposals(batch.proposals).rows
+            entries = [each for each in fresh if is_entry(rows[each.position])]
+            if entries and self._quotes is not None:  # An entry also ends with its bar.
+                denials = self._quotes.denials(entries) | denials
         elif self._quotes is not None:
             denials = self._paused_entries(fresh, self._quotes) | self._quotes.denials(fresh) | denials
         sendable = [request for request in fresh if request.client_order_id not in denials]

@@ -180,7 +180,9 @@ class Placement:
         return self._funds.needs_cash(request)
 
     def holds_back(self, purchase: OrderRequest) -> bool:
-        wait_ms = self._funds.wait_ms(self.known(purchase.client_order_id).request)  # with the committed deadline
+        # Only the ledger has the committed deadlines.
+        sales = (self.known(name).request for name in self._outbox.queued_sales())
+        wait_ms = self._funds.wait_ms(self.known(purchase.client_order_id).request, sales)
         if wait_ms:
             self.check_queue_after(wait_ms / 1e3)
         return wait_ms > 0

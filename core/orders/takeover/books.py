@@ -247,7 +247,7 @@ class FinalBooks:
                 self._count_transfer(report)
         if not is_logged:
             self._booking.book_event(report)
-            state.exits.shrink(state.portfolio)
+            state.due_targets.shrink(state.portfolio)
 
     def _read_order_report(self, report: Report, *, is_logged: bool) -> None:
         at = report.instrument
@@ -285,7 +285,7 @@ class FinalBooks:
             return decision.reason
         if report.terms is not None and tuple(report.terms) in self._reasons:
             return self._reasons[tuple(report.terms)]
-        due = state.exits.due(state.trading_change.closing if state.trading_change else (), state.portfolio)
+        due = state.due_targets.exits(state.trading_change.closing if state.trading_change else (), state.portfolio)
         return next((each.reason for each in due if each.instrument == report.instrument), Reason.OWN.value)
 
     def _book_fill(self, fill: Fill, report: Report) -> None:
@@ -298,7 +298,7 @@ class FinalBooks:
         reason = self._reason_of(report)
         self._value_deposit(at)
         self._booking.book_fill(fill, reason)
-        state.exits.shrink(state.portfolio)
+        state.due_targets.shrink(state.portfolio)
 
     def _value_deposit(self, at: int) -> None:
         """Give a price to coins that were deposited before the session's first bar."""
@@ -458,7 +458,7 @@ class FinalBooks:
         position = converter.to_position(at, tracks, shortfall=shortfall, mark_ticks=self._mark(at))
         if not position.stop and (reason := self._stop_reasons.unfinished_reason(at)):
             position = replace(position, stop=reason, signal=1)
-        for due in state.exits.due((), state.portfolio):
+        for due in state.due_targets.exits((), state.portfolio):
             if due.instrument == at:
                 position = replace(position, leaving=due.lots * self.scale.lots[at].step, leaving_reason=due.reason)
         return replace(

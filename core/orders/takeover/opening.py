@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from core.model.market.symbols import plain_symbol
 from core.model.proposals import EXIT_NAMES, Reason
 from core.model.scale import scale_of
-from core.model.state.exits import DueExit
+from core.model.state.due_order import DueOrder
+from core.model.state.due_targets import exit_row
 from core.model.state.last_exits import exit_rows
 from core.model.state.position_tracks import Tracks
 from core.model.state.signed_changes import (
@@ -124,11 +125,11 @@ class Conversion:
             tracks = tracks.replaced([at], self._converter.to_tracks(at, kept))
             if at in held and position.stop:
                 sale = self._exit(at, self._portfolio.positions.item(at) * self._scale.lots[at].step, position.stop)
-                exits.append((0, *sale, 0))  # No lot is kept, and no limit price binds.
+                exits.append(exit_row(sale, kept_lots=0))
                 self._announce_sale(sale)
             elif at in held:
                 if (sale := self._exit(at, position.leaving, position.leaving_reason)).lots:
-                    exits.append((abs(self._portfolio.positions.item(at)) - sale.lots, *sale, 0))
+                    exits.append(exit_row(sale, kept_lots=abs(self._portfolio.positions.item(at)) - sale.lots))
                 self._announce_levels(at, position, tracks.best_close(at, 1 if position.amount > 0 else -1))
             if position.last_exit is not None:
                 last_exits[at] = self._converter.to_last_exit(at, position.last_exit)
@@ -158,10 +159,10 @@ class Conversion:
             marks=self._marks() if self._inheritance.legacies and self._market is not None else (),
         )
 
-    def _exit(self, at: int, amount: Decimal, reason: int) -> DueExit:
+    def _exit(self, at: int, amount: Decimal, reason: int) -> DueOrder:
         held_lots: int = self._portfolio.positions.item(at)
         lots = min(int(abs(amount) / self._scale.lots[at].step), abs(held_lots))
-        return DueExit(at, side=-1 if held_lots > 0 else 1, lots=lots, reason=reason)
+        return DueOrder(at, side=-1 if held_lots > 0 else 1, lots=lots, reason=reason)
 
     def _marks(self) -> tuple[int, ...]:
         row = self._data.layout.row_of(0)
@@ -210,7 +211,7 @@ class Conversion:
             position = replace(position, distances=None)
         return position
 
-    def _announce_sale(self, sale: DueExit) -> None:
+    def _announce_sale(self, sale: DueOrder) -> None:
         amount = figure(sale.lots * self._scale.lots[sale.instrument].step)
         when = "at once" if self._sells_at_once else "at its first close, if its strategy has stops"
         if self._inheritance.restriction.state is TradingState.HALTED:

@@ -71,7 +71,7 @@ class StopReasons:
         state = self._state
         if at not in state.stops.fired or state.is_flat(at):
             return 0
-        exits = state.exits.due((), state.portfolio)
+        exits = state.due_targets.exits((), state.portfolio)
         return next((each.reason for each in exits if each.instrument == at and each.reason in STOP_REASONS), 0)
 
 

@@ -37,6 +37,8 @@ class Beginning:
     """The log has always held the distances of the stops."""
     holds_fractions: bool
     """On a live market, the lots are fine enough for the fraction of a quantity step that a commission leaves."""
+    records_request: bool
+    """A bot's session has `request.json`, unlike that of a tour, an experiment or a sweep."""
 
 
 def beginning_of(first_rules: int) -> Beginning:
@@ -50,6 +52,7 @@ def beginning_of(first_rules: int) -> Beginning:
         starts_with_account=first_rules >= rule_history.RULES_OF_WHOLE_ACCOUNT,
         books_trades_by_hand=first_rules >= rule_history.RULES_OF_PRICED_TRANSFERS,
         dates_daily_bars=first_rules >= rule_history.RULES_OF_ONE_VIEW,
+        records_request=first_rules >= rule_history.RULES_OF_REQUESTS,
         logs_stops=first_rules >= rule_history.RULES_OF_STOPS,
         holds_fractions=first_rules >= rule_history.RULES_OF_FRACTIONS,
     )

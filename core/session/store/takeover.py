@@ -114,7 +114,7 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     day_equity_quanta: int = 0
     """The equity from which that day's loss is measured."""
     exits: tuple[tuple[int, ...], ...] = ()
-    """The rows of `core.model.state.exits.UnfinishedExits`: what is sold as soon as the swarm runs."""
+    """The rows of `core.model.state.due_targets.DueTargets`: what is sold as soon as the swarm runs."""
     last_exits: tuple[tuple[int, ...], ...] = ()
     """A result of `core.model.state.last_exits.exit_rows`."""
     fired: tuple[tuple[int, int], ...] = ()

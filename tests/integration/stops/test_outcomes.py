@@ -165,24 +165,28 @@ def test_a_position_that_cannot_be_bought_is_reported_once(stage, minimum, size,
 def test_an_entry_that_misses_its_price_is_reported_within_its_bar(stage) -> None:
     async def play() -> None:
         async with stage.situation() as swarm:
-            swarm.requests.before_next("LIMIT", lambda: swarm.exchange.move(100.5))
-            await swarm.trade(signals=1, stop_loss=None, within_bar=False)
-            await swarm.alerted("the strategy wants AAAUSDT, but nothing is held: nothing was offered within the limit")
+            swarm.requests.before_next("LIMIT", lambda: swarm.exchange.move(101.5))
+            swarm.want(signals=1, stop_loss=None, within_bar=False)
+            await swarm.rig.close_bar()
+            await swarm.alerted("wants AAAUSDT, but nothing is held: the price has moved further", within_s=2 * ALERT_S)
+            assert swarm.exchange.history() == ["buy 100: filled 0"]
             await swarm.trade()
             assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
 
     asyncio.run(play())
 
 
-def test_a_partly_filled_entry_is_reported_with_its_quantities_until_it_is_sold(stage) -> None:
+def test_a_partly_filled_entry_is_reported_until_it_is_sold(stage) -> None:
     async def play() -> None:
         async with stage.situation() as swarm:
             with swarm.exchange.thin_book(4_000):
-                await swarm.trade(signals=1, stop_loss=None, within_bar=False)
-            filled = f"partly filled: {float(swarm.exchange.owned()):g} of 100 AAAUSDT; too little was offered"
-            await swarm.alerted(f"the strategy wants AAAUSDT, but its order was {filled}")
+                swarm.want(signals=1, stop_loss=None, within_bar=False)
+                await swarm.rig.close_bar()
+                await until(swarm.exchange.owned, what="the first fill", every_s=0.01)
+                swarm.exchange.move(102)
+            await swarm.alerted("the strategy wants AAAUSDT, but only a part is held", within_s=2 * ALERT_S)
             (unheld,) = (await read_status(swarm.rig.swarm.session))["not_held"]
-            assert unheld["reason"].startswith(filled)
+            assert "price_band_bps" in unheld["reason"]
             await swarm.command("flatten", "--yes")
             assert (await read_status(swarm.rig.swarm.session))["not_held"] == []
 

@@ -17,7 +17,7 @@ import pytest
 from core.exchanges.local.liquidity import ladder_side
 from core.model.cuts import Cut, cuts_in
 from core.model.instrument_state import Cause
-from core.model.state.entries import DecisionBatch, ExitBatch, decode
+from core.model.state.entries import DecisionBatch, GatewayBatch, decode
 from core.model.state.plan_messages import Objection
 from core.model.state.signed_changes import ParametersChange
 from net.consensus.payload_batch import payloads_of
@@ -158,7 +158,7 @@ class _Trial:
         for value in self._unread_values():
             if isinstance(value, ParametersChange):
                 self._seen["parameters"] += 1
-            elif isinstance(value, DecisionBatch) and not isinstance(value, ExitBatch):
+            elif isinstance(value, DecisionBatch) and not isinstance(value, GatewayBatch):
                 assert value.planned_index is not None
                 self._decided.add(value.step)
                 causes = (-value.bars["volume"]).tolist()

@@ -18,8 +18,8 @@ import numpy as np
 import pytest
 
 from core.model.state import entries
-from core.model.state.entries import DecisionBatch, ExitBatch, LateOpinions, OpenDecision, ReportBatch
-from core.model.state.order_messages import Execute, Prepare, PriceExits, ReportsSince
+from core.model.state.entries import DecisionBatch, GatewayBatch, LateOpinions, OpenDecision, ReportBatch
+from core.model.state.order_messages import Execute, Prepare, PriceOrders, ReportsSince
 from core.model.state.plan_messages import StepPlan
 from core.model.toggles import Toggles
 from core.node.agreement import Decided, LeadershipLostError
@@ -38,10 +38,10 @@ RETRY_S = 1.0
 MUTATIONS_MAX = 20
 MALFORMED = (ValueError, TypeError, LookupError, OverflowError, AttributeError, struct.error)
 """What the faulty node's own code raises when it meets a changed value."""
-_BODIES = {body.kind: body for body in (Execute, Prepare, PriceExits, ReportsSince)}
+_BODIES = {body.kind: body for body in (Execute, Prepare, PriceOrders, ReportsSince)}
 _ENCODERS = {
     DecisionBatch: entries.encode_decisions,
-    ExitBatch: lambda batch, _: entries.encode_exits(batch),
+    GatewayBatch: lambda batch, _: entries.encode_exits(batch),
     LateOpinions: entries.encode_late_opinions,
     ReportBatch: entries.encode_reports,
 }

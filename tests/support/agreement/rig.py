@@ -132,9 +132,9 @@ class Rig:
         return step
 
     def is_settled(self, step: int) -> bool:
-        """Return whether most nodes have decided `step`, and have neither an open order nor a due exit."""
+        """Return whether most nodes have decided `step`, and have neither an open order nor a due one."""
         states = [node._state for node in self.nodes.values()]
-        settled = [each.is_decided(step) and not (each.open_decisions or each.due_exits()) for each in states]
+        settled = [each.is_decided(step) and not (each.open_decisions or each.due_orders()) for each in states]
         return 2 * sum(settled) > len(states)
 
     async def trade_bars(self, count: int = 1, timeout_s: float = PATIENCE_S) -> None:

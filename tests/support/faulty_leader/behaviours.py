@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from core.model.messages import OrderKind
 from core.model.state.entries import DecisionBatch, SignedOpinions, decode, encode_late_opinions
-from core.model.state.order_messages import PriceExits
+from core.model.state.order_messages import PriceOrders
 from core.model.state.plan_messages import Claim
 from core.model.state.remembered import UNCHANGED, digest_of, pack
 from core.model.state.remembered_codec import encode_values
@@ -80,7 +80,7 @@ class WithholdsOrders(FaultyLeader):
 class WithholdsExit(WithholdsOrders):
     """Reports the veto of a stop's order, but never has the exit priced that is then due."""
 
-    withheld = PriceExits.kind
+    withheld = PriceOrders.kind
     objectors = 3
     needs_exit = True
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from core.model.state.entries import DecisionBatch, ExitBatch, SignedOpinions, decode
+from core.model.state.entries import DecisionBatch, GatewayBatch, SignedOpinions, decode
 from core.model.state.limits import Limits
 from net.consensus.payload_batch import payloads_of
 from net.messages import Committed, Mode, Phase
@@ -79,7 +79,7 @@ class Oracle:
                 continue
             found += [f"{order.name} {problem}" for problem in self._problems(order, decision, positions)]
             # A copy of an entry gives the same trade another id.
-            trade = order.name if isinstance(decision.batch, ExitBatch) else (decision.batch.step, order.instrument)
+            trade = order.name if isinstance(decision.batch, GatewayBatch) else (decision.batch.step, order.instrument)
             if trade in sent:
                 found.append(f"{order.name} was sent twice")
             sent.add(trade)
@@ -93,7 +93,7 @@ class Oracle:
         if not self._is_certified(decision.committed):
             yield "lacks a Byzantine certificate"
         only_reduces = order.lots <= -order.side * positions[order.instrument]
-        if isinstance(decision.batch, ExitBatch):
+        if isinstance(decision.batch, GatewayBatch):
             if not only_reduces:
                 yield "is an exit that does not reduce its position"
             return

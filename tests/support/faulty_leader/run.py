@@ -14,7 +14,7 @@ from random import Random
 import pytest
 
 from core.model.proposals import Reason
-from core.model.state.entries import ExitBatch
+from core.model.state.entries import GatewayBatch
 from core.model.state.remembered_codec import decode_values
 from net.consensus.payload_batch import payloads_of
 from net.messages import Committed
@@ -216,7 +216,7 @@ class Trial:
             decisions = decisions_in(self._commits[known:])
             orders = self._evidence.orders()
             filled = [decisions[each.name].batch for each in orders if each.fills and each.name in decisions]
-            return any(not batch.opinions and not isinstance(batch, ExitBatch) for batch in filled)
+            return any(not batch.opinions and not isinstance(batch, GatewayBatch) for batch in filled)
 
         for _ in range(RESUMING_CYCLES_MAX):
             await self._close_bar()

@@ -22,7 +22,7 @@ from core.exchanges.connectors.connector import (
 from core.model.orders import Order, OrderRequest
 from core.model.proposals import Side
 from core.model.records import OrderState
-from core.model.state.entries import ExitBatch, encode_decisions, encode_exits
+from core.model.state.entries import GatewayBatch, encode_decisions, encode_exits
 from core.model.toggles import Serialization
 from tests.support.gateway.fake_connector import FakeConnector, run_gateway
 from tests.support.gateway.guard import byzantine
@@ -165,7 +165,7 @@ class StopDesk(Desk):
     def offer(self, lots: int = 100, instrument: int = 0, side: Side = Side.SELL) -> bytes:
         """Return a stop order that the gateway has signed."""
         rows = proposals(0, (instrument, side, lots, 95))
-        stops = ExitBatch(0, LEADER, rows, (), judged_index=self._index, signature=bytes(64), are_stops=True)
+        stops = GatewayBatch(0, LEADER, rows, (), judged_index=self._index, signature=bytes(64), are_stops=True)
         payload = encode_exits(replace(stops, generation=1, deadline_ms=self.gateway.settings.now_ms() + LIFETIME_MS))
         self.guard.stop_offers.add(LEADER, payload)
         return payload

@@ -57,7 +57,7 @@ def _is_closing(state: SwarmState, at: int) -> bool:
     """Return whether a stop has fired, and its position is not closed yet. After that, the signal starts again."""
     if not state.portfolio.positions.item(at) and not state.portfolio.reserved_buy.item(at):
         return False
-    exits = state.exits.due((), state.portfolio)
+    exits = state.due_targets.exits((), state.portfolio)
     has_exit = any(each.instrument == at and each.reason in STOP_REASONS for each in exits)
     return has_exit or state.tracks.latest.stops[at] != 0
 

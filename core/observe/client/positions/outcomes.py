@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from core.model.closed_trades import reason_word
 from core.model.orders import FINAL
-from core.model.orders.ends import PARTLY_FILLED, classify_end, partial_fill
+from core.model.orders.ends import classify_end, partial_fill
 from core.model.protection import WEAKENINGS, Cover, StopCause, named
 from core.model.records import PositionRow, SwarmSnapshot
 from core.model.text.plain_text import plain
@@ -90,10 +90,8 @@ def unheld_positions(snapshot: SwarmSnapshot, *, overdue_only: bool = False) -> 
     reasons = {}
     for row in snapshot.positions:
         if row.unheld is not None and (row.unheld.is_overdue or not overdue_only):
-            reason = unheld_reason(row, snapshot)
-            reasons[row.instrument] = (
-                f"its order was {reason}" if row.unheld.is_partial else f"nothing is held: {reason}"
-            )
+            held = "only a part" if row.unheld.is_partial else "nothing"
+            reasons[row.instrument] = f"{held} is held: {unheld_reason(row, snapshot)}"
     found = []
     for reason, symbols in _by_reason(reasons):
         text = f"the strategy wants {plain(named(symbols))}, but {plain(reason)}"
@@ -106,7 +104,7 @@ def unheld_reason(row: PositionRow, snapshot: SwarmSnapshot) -> str:
     assert row.unheld is not None
     order = next((each for each in snapshot.orders if each.client_order_id == row.unheld.order), None)
     if order is None or order.state not in FINAL:
-        return PARTLY_FILLED if row.unheld.is_partial else row.unheld.reason
+        return row.unheld.reason
     kind, reason = classify_end(order.state, order.reason, has_fills=bool(order.filled_quantity))
     meaning = ChangeCount(kind, reason, 1).meaning
     cause = (meaning or order.reason) if kind == UNFILLED else f"its order was {order.state}: {order.reason}"

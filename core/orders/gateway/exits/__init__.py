@@ -1,5 +1,5 @@
-"""Prices and signs the exits between two bars of a live market (`core.model.state.exits`), and finds what would block
-one.
+"""Prices and signs the due orders of a live market (`core.model.state.due_targets`), and finds what would block an
+exit.
 
 `core.orders.gateway.requests.exits` uses these parts to respond to a leader.
 """

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.model.proposals import ProposalRow, pack_proposals
-from core.model.state.entries import ExitBatch, encode_exits, exit_bytes
+from core.model.state.entries import GatewayBatch, encode_exits, exit_bytes
 from core.orders.gateway.context import GatewayContext
 
 
@@ -25,8 +25,8 @@ def sign_orders(
     middles: tuple[int, ...] = (),
     are_stops: bool = False,
 ) -> bytes:
-    """Return the rows, which must share one step, as a signed `ExitBatch` that `node` may propose."""
-    batch = ExitBatch(
+    """Return the rows, which must share one step, as a signed `GatewayBatch` that `node` may propose."""
+    batch = GatewayBatch(
         step=rows[0].step,
         proposer=node,
         proposals=pack_proposals(rows),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 
 class ExitOffers:
-    """The latest encoded `ExitBatch` that each node received. Using one of them voids all."""
+    """The latest encoded `GatewayBatch` that each node received. Using one of them voids all."""
 
     def __init__(self, last_firing: Callable[[], int]) -> None:
         """`last_firing` returns the sequence number of the latest report with which a stop fired."""

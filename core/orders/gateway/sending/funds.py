@@ -1,12 +1,13 @@
 """Keeps a spot account from spending cash that it does not have yet. No I/O.
 
 A leader sends a step's sales first, and sizes its purchases as if they had filled. A purchase that the cash covers is
-sent at once. Any other waits in the queue until the orders at the venue have ended, and is then cut to the cash. The
+sent at once. Any other waits in the queue until the other orders have ended, and is then cut to the cash. The
 cash is that of the swarm's books, so whatever the user keeps aside is safe too.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from core.exchanges.connectors.settings import GatewaySettings
@@ -56,22 +57,23 @@ class Funds:
         held: int = self._guard.portfolio.positions.item(request.instrument)
         return held >= 0
 
-    def wait_ms(self, purchase: OrderRequest) -> int:
+    def wait_ms(self, purchase: OrderRequest, queued_sales: Iterable[OrderRequest] = ()) -> int:
         """Return how much longer, at most, a purchase should wait for other orders to end; 0 to send it now."""
-        if self._cost(purchase) <= self._free_quanta():
+        if self._cost(purchase) <= self.free_quanta:
             return 0
         # An order that stays in doubt beyond its own deadline delays no later step.
-        last_ms = max((each.deadline_ms for each in self._at_venue.values()), default=0)
+        last_ms = max((each.deadline_ms for each in (*self._at_venue.values(), *queued_sales)), default=0)
         until_ms = min(last_ms, purchase.deadline_ms - SENDING_MS)
         return max(until_ms - self._settings.now_ms(), 0)
 
     def grant(self, request: OrderRequest) -> int:
-        """Return how many of an order's lots may be sent now, and warn if that is not all."""
-        if not self.needs_cash(request) or self._cost(request) <= self._free_quanta():
+        """Return how many of an order's lots may be sent now, and warn if the rest is lost."""
+        if not self.needs_cash(request) or self._cost(request) <= self.free_quanta:
             return request.quantity_lots
         grid = self._grid(request.instrument)
-        lots = affordable_lots(self._free_quanta(), request.limit_ticks, fee_ppm=self._fee_ppm, grid=grid)
-        self._warn_of_cut(request, lots)
+        lots = affordable_lots(self.free_quanta, request.limit_ticks, fee_ppm=self._fee_ppm, grid=grid)
+        if not self._spec.is_live:  # On a live market the rest stays due, and has its own alert.
+            self._warn_of_cut(request, lots)
         return lots
 
     def sent(self, request: OrderRequest) -> None:
@@ -86,7 +88,8 @@ class Funds:
         if report.client_order_id in self._at_venue and report.state in FINAL:
             self._reserved_quanta -= self._cost(self._at_venue.pop(report.client_order_id))
 
-    def _free_quanta(self) -> int:
+    @property
+    def free_quanta(self) -> int:
         return self._guard.portfolio.cash - self._reserved_quanta
 
     def _cost(self, request: OrderRequest) -> int:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from math import ceil
 from typing import Protocol
@@ -83,6 +83,12 @@ class Outbox:
         """Return the client order ids of all queued and in-flight orders."""
         queued = {each[0].request.client_order_id for each in self._queue if isinstance(each, tuple)}
         return queued | self._in_flight.keys()
+
+    def queued_sales(self) -> Iterator[str]:
+        """Yield the client order ids of the queued sales, other than stop orders."""
+        for each in self._queue:
+            if isinstance(each, tuple) and each[0].request.side < 0 and not each[0].request.trigger_ticks:
+                yield each[0].request.client_order_id
 
     def put(self, orders: list[EncodedOrder], limit: int) -> None:
         """Queue orders and send as many as possible. Each waits until fewer than `limit` orders are in flight."""

@@ -156,25 +156,25 @@ def test_the_state_changes_over_at_the_entry_and_refuses_rules_it_does_not_know(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     state = make_state()
-    payload = encode_upgrade(Upgrade(9, consents=()))
+    payload = encode_upgrade(Upgrade(10, consents=()))
     entry = committed(1, payload, EntryKind.MEMBERSHIP)
     with pytest.raises(
         ValueError,
-        match="version 9 of the log rules, which needs a newer release of tradetui; this release supports versions up "
-        "to 8",
+        match="version 10 of the log rules, which needs a newer release of tradetui; this release supports versions up "
+        "to 9",
     ):
         make_state().apply(entry)
-    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 9)
+    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 10)
     denied = make_state()
     denied.apply(entry, denied=True)
-    assert denied.rules == 8
+    assert denied.rules == 9
     assert not state.apply(entry).problem
-    assert state.rules == 9
+    assert state.rules == 10
     snapshot, restored = take_snapshot(state), make_state()
     restore_snapshot(restored, snapshot)
-    assert (restored.rules, restored.state_hash()) == (9, state.state_hash())
+    assert (restored.rules, restored.state_hash()) == (10, state.state_hash())
     monkeypatch.undo()
-    with pytest.raises(ValueError, match=r"^the session uses version 9 of the log rules, which needs a newer release"):
+    with pytest.raises(ValueError, match=r"^the session uses version 10 of the log rules, which needs a newer release"):
         restore_snapshot(make_state(), snapshot)
 
 
@@ -191,39 +191,39 @@ def test_new_sessions_have_the_newest_rules_and_old_ones_the_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "session.toml"
-    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 9)
-    write_settings(Settings(rules=9), file)
-    assert read_settings(file).rules == 9
+    monkeypatch.setattr("core.model.rules.NEWEST_RULES", 10)
+    write_settings(Settings(rules=10), file)
+    assert read_settings(file).rules == 10
     file.write_text("nodes = 4\n", encoding="utf-8")
 
     class LaterSettings(Settings):
-        rules: int = 9
+        rules: int = 10
 
     monkeypatch.setattr("core.session.settings.sources.Settings", LaterSettings)
-    assert load_settings().rules == 9
+    assert load_settings().rules == 10
     assert read_settings(file).rules == 1
-    monkeypatch.setenv("TRADETUI_RULES", "9")
+    monkeypatch.setenv("TRADETUI_RULES", "10")
     assert read_settings(file).rules == 1, "whatever the environment of today says"
     monkeypatch.undo()
     with pytest.raises(
-        ConfigError, match="rules = 9: the session uses version 9 of the log rules, which needs a newer release"
+        ConfigError, match="rules = 10: the session uses version 10 of the log rules, which needs a newer release"
     ):
-        load_settings(rules=9)
+        load_settings(rules=10)
 
 
 def test_the_gateway_learns_the_rules_from_more_than_lie_and_refuses_later_ones(tmp_path: Path) -> None:
     state, data = make_state(), encode_membership(MEMBERS)
     members = GatewayMembers(MEMBERS, Mode.BFT, tmp_path / "members")
-    assert not members.heard(0, 2, Mode.BFT, data, 9)
+    assert not members.heard(0, 2, Mode.BFT, data, 10)
     assert not members.heard(1, 2, Mode.BFT, data), "silence means the first rules"
-    assert members.heard(2, 2, Mode.BFT, data, 9)
-    assert members.rules == {1: 1, 2: 9}
-    assert GatewayMembers(MEMBERS, Mode.BFT, tmp_path / "members").rules == {1: 1, 2: 9}
+    assert members.heard(2, 2, Mode.BFT, data, 10)
+    assert members.rules == {1: 1, 2: 10}
+    assert GatewayMembers(MEMBERS, Mode.BFT, tmp_path / "members").rules == {1: 1, 2: 10}
     guard, voters = make_guard(), state.membership
     bought = byzantine(payload_of((0, Side.BUY, 10, 5000)))
     guard.set_members(voters, members.modes, members.rules[2])
     for epoch, error, words in (
-        (2, GuardError, "entry 1: the session uses version 9 of the log rules, but this gateway trades only under"),
+        (2, GuardError, "entry 1: the session uses version 10 of the log rules, but this gateway trades only under"),
         (3, UnknownEpochError, "epoch 3: too few nodes have reported that epoch to the gateway so far"),
     ):
         with pytest.raises(error, match=words):

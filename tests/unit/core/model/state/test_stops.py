@@ -11,10 +11,11 @@ from core.model.orders import InvalidOrder, initialise
 from core.model.orders.reports import BOOKED_BY_HAND, KEPT, TOUCH, TRANSFER
 from core.model.proposals import Reason, Side, bar_rows
 from core.model.records import OrderState
+from core.model.state.due_order import DueOrder
 from core.model.state.entries import (
     REPORT_DTYPE,
     REPORT_STATES,
-    ExitBatch,
+    GatewayBatch,
     ReportBatch,
     Withdrawal,
     encode_exits,
@@ -22,7 +23,6 @@ from core.model.state.entries import (
     encode_withdrawal,
     exit_bytes,
 )
-from core.model.state.exits import DueExit
 from core.model.state.handover import KeptHolding, decode_handover, encode_handover
 from core.model.state.snapshot import restore_snapshot, take_snapshot
 from core.model.state.stops import WantedStop
@@ -68,7 +68,7 @@ class Position(Log):
     def signed_stop(self):
         rows = proposals(0, (0, Side.SELL, 100, 950))
         rows["reason"] = Reason.STOP_LOSS
-        stops = ExitBatch(0, 0, rows, (), generation=1, deadline_ms=DEADLINE_MS, are_stops=True)
+        stops = GatewayBatch(0, 0, rows, (), generation=1, deadline_ms=DEADLINE_MS, are_stops=True)
         signed = replace(stops, signature=signer(GATEWAY_ID)(exit_bytes(stops)))
         return encode_exits(signed)
 
@@ -87,7 +87,7 @@ class Position(Log):
         return self.apply(encode_reports(reports, Serialization.CAPNP))
 
     def assert_closes(self, lots):
-        assert self.state.due_exits() == [DueExit(0, -1, lots, Reason.STOP_LOSS)]
+        assert self.state.due_exits() == [DueOrder(0, -1, lots, Reason.STOP_LOSS)]
         assert wanted_stops(self.state) == []
 
     @property

@@ -35,6 +35,7 @@ class Node:
             leader=Mock(),
             on_trading=Mock(),
             stops=Mock(),
+            due=Mock(allowed=log.state.due_orders),
         )
 
 

@@ -7,10 +7,10 @@ import pytest
 from core.model.node_status import ExitObstacle
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import Reason
-from core.model.state.exits import DueExit
-from core.orders.gateway.exits.pricing import price_exit
+from core.model.state.due_order import DueOrder
+from core.orders.gateway.exits.pricing import price_order
 
-SALE = DueExit(0, -1, 20, Reason.FLATTEN)
+SALE = DueOrder(0, -1, 20, Reason.FLATTEN)
 COVER = SALE._replace(side=1)
 ANY = OrderGrid(1)
 
@@ -40,12 +40,12 @@ ANY = OrderGrid(1)
 )
 def test_an_exit_crosses_the_spread_within_the_band_and_the_venues_rules(due, quote, grid, free_lots, expected) -> None:
     bid, ask = quote
-    assert price_exit(due, ([(bid, 1)], [(ask, 1)]), grid, band_bps=100, free_lots=free_lots) == expected
+    assert price_order(due, ([(bid, 1)], [(ask, 1)]), grid, band_bps=100, free_lots=free_lots) == expected
 
 
 def test_no_price_is_invented_without_a_quote() -> None:
-    assert price_exit(SALE, ((), ()), ANY, band_bps=100, free_lots=None) is ExitObstacle.NO_QUOTE
+    assert price_order(SALE, ((), ()), ANY, band_bps=100, free_lots=None) is ExitObstacle.NO_QUOTE
 
 
 def test_a_wider_band_accepts_an_emptied_book() -> None:
-    assert price_exit(SALE, ([(80, 1)], [(120, 1)]), ANY, band_bps=2_000, free_lots=None) == (20, 80, 100)
+    assert price_order(SALE, ([(80, 1)], [(120, 1)]), ANY, band_bps=2_000, free_lots=None) == (20, 80, 100)

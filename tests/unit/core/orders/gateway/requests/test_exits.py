@@ -12,14 +12,14 @@ from core.model.node_status import ExitObstacle
 from core.model.proposals import Reason
 from core.model.rules import NEWEST_RULES
 from core.model.state.deadlines import Deadlines
+from core.model.state.due_order import DueOrder
 from core.model.state.entries import decode, encode_exits
-from core.model.state.exits import DueExit
 from core.model.state.machine import SwarmState
-from core.model.state.order_messages import ExitsDue, ExitsPriced, PriceExits
+from core.model.state.order_messages import OrdersDue, OrdersPriced, PriceOrders
 from core.model.state.signed_changes import TradingState
 from core.model.state.vote_check import ContentVerdict, judge_content
 from core.orders.gateway.guard import OrderGuard
-from core.orders.gateway.requests.exits import ExitDesk
+from core.orders.gateway.requests.exits import DueDesk
 from core.session.store import GATEWAY_ID
 from tests.support.gateway.guard import NODES, byzantine, make_guard
 from tests.support.simulation.virtual_network import run_virtually
@@ -27,7 +27,7 @@ from tests.support.state.generations import Log, signer
 from tests.support.state.machine import SPEC, committed, make_state
 
 LIVE = replace(SPEC, step_ms=3_600_000)
-SALE = DueExit(0, -1, 20, Reason.FLATTEN.value)
+SALE = DueOrder(0, -1, 20, Reason.FLATTEN.value)
 
 
 def appointed_state(rules: int = NEWEST_RULES) -> SwarmState:
@@ -38,7 +38,7 @@ def appointed_state(rules: int = NEWEST_RULES) -> SwarmState:
 
 def respond(
     reporters: tuple[int, ...], held: int = 100, attempts: int = 1, depth: AsyncMock | None = None
-) -> tuple[ExitsPriced, OrderGuard]:
+) -> tuple[OrdersPriced, OrderGuard]:
     parts = Mock(spec=["spec", "guard", "swarm", "quotes", "settings", "feed"], guard=make_guard())
     parts.spec = LIVE
     parts.guard.portfolio.transfer(0, held, 0, 10_000)
@@ -51,17 +51,17 @@ def respond(
         gateway=Mock(rules=None, reconciler=Mock(free_lots={})), connector=Mock(depth=depth), desk=Mock(last_exits={})
     )
     parts.deadlines = Deadlines(8_000, 1_000)
-    desk = ExitDesk(parts, Mock(active=active))
+    desk = DueDesk(parts, Mock(active=active))
     for node in reporters:
-        desk.reported(node, ExitsDue([SALE]))
+        desk.reported(node, OrdersDue([SALE]))
 
     async def request() -> None:
         for number in range(1, attempts + 1):
-            desk.requested(0, PriceExits(number, 0, [SALE]))
+            desk.requested(0, PriceOrders(number, 0, [SALE]))
             await asyncio.sleep(3)
 
     run_virtually(request())
-    return ExitsPriced.decode(parts.swarm.wire.send.call_args.args[1].body), parts.guard
+    return OrdersPriced.decode(parts.swarm.wire.send.call_args.args[1].body), parts.guard
 
 
 def is_sent(guard: OrderGuard, payload: bytes, index: int = 1) -> bool:
@@ -72,7 +72,7 @@ def is_sent(guard: OrderGuard, payload: bytes, index: int = 1) -> bool:
 
 def test_one_voter_cannot_have_an_exit_priced() -> None:
     response, _ = respond((0, 9))
-    assert response == ExitsPriced(1, b"", {0: ExitObstacle.UNCONFIRMED})
+    assert response == OrdersPriced(1, b"", {0: ExitObstacle.UNCONFIRMED})
 
 
 def test_voters_log_and_gateway_refuse_a_changed_price() -> None:
@@ -130,18 +130,19 @@ def test_only_a_recent_exit_that_came_on_time_counts_as_an_attempt() -> None:
     parts = Mock(guard=make_guard())
     parts.spec = LIVE
     parts.settings.now_ms.return_value = 100_000
+    parts.quotes.since_close_ms.return_value = -1
     parts.swarm.members.membership.voters = NODES
     active = Mock()
     parts.deadlines = Deadlines(8_000, 1_000)
-    desk = ExitDesk(parts, Mock(active=active))
+    desk = DueDesk(parts, Mock(active=active))
 
     async def request_unconfirmed() -> None:
-        desk.requested(0, PriceExits(1, 0, [SALE]))
+        desk.requested(0, PriceOrders(1, 0, [SALE]))
         await asyncio.sleep(1)
 
     with patch("core.orders.gateway.requests.exits.time", Mock(monotonic=lambda: 100.0)):
         run_virtually(request_unconfirmed())
-        assert ExitsPriced.decode(parts.swarm.wire.send.call_args.args[1].body).obstacles
+        assert OrdersPriced.decode(parts.swarm.wire.send.call_args.args[1].body).obstacles
         on_time = (90.0, 97_000)
         held_back = (90.0, 91_000)
         long_ago = (60.0, 67_000)

@@ -8,26 +8,26 @@ from unittest.mock import Mock
 import pytest
 
 from core.model.proposals import STOP_REASONS, Reason
-from core.model.state.exits import DueExit
-from core.node.leader import exits
+from core.model.state.due_order import DueOrder
+from core.node.leader import due_orders
 from tests.support.node_context import node_context
 
 
 def test_cycles_that_each_fill_a_part_of_a_stop_do_not_postpone_its_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = Mock()
-    monkeypatch.setattr(exits, "time", clock)
-    monkeypatch.setattr(exits, "without_open_orders", lambda due, portfolio: list(due))
+    monkeypatch.setattr(due_orders, "time", clock)
+    monkeypatch.setattr(due_orders, "without_open_orders", lambda due, portfolio: list(due))
     parts = Mock()
     context = node_context()
     context.state.stops.fired = {}
     context.state.decided_step.item.return_value = 0
     parts.prices.closing_ms.return_value = 0
-    parts.prices.now_ms.return_value = exits.OUTDATED_MS
-    sender = exits.ExitSender(context, parts)
+    parts.prices.now_ms.return_value = due_orders.OUTDATED_MS
+    sender = due_orders.DueSender(context, parts)
 
     def has_requested(now_s: float, lots: int) -> bool:
         clock.monotonic.return_value = now_s
-        context.state.due_exits.return_value = [DueExit(0, -1, lots, min(STOP_REASONS))]
+        parts.due.allowed.return_value = [DueOrder(0, -1, lots, min(STOP_REASONS))]
         asyncio.run(sender.advance())
         return parts.orders.request_exits.called
 
@@ -37,14 +37,14 @@ def test_cycles_that_each_fill_a_part_of_a_stop_do_not_postpone_its_exit(monkeyp
     assert has_requested(1.5, lots=99)
 
 
-@pytest.mark.parametrize(("late_ms", "precedes"), [(500, True), (exits.OUTDATED_MS, False)])
+@pytest.mark.parametrize(("late_ms", "precedes"), [(500, True), (due_orders.OUTDATED_MS, False)])
 def test_an_unfilled_exit_goes_before_a_waiting_bar_except_after_an_outage(late_ms: int, precedes: bool) -> None:
     parts = Mock()
     context = node_context()
-    context.state.due_exits.return_value = [DueExit(0, -1, 10, Reason.OWN)]
+    context.state.due_exits.return_value = [DueOrder(0, -1, 10, Reason.OWN)]
     context.state.portfolio.reserved_buy.item.return_value = 0
     context.state.portfolio.reserved_sell.item.return_value = 0
     context.state.decided_step.item.return_value = 0
     parts.prices.closing_ms.return_value = 0
     parts.prices.now_ms.return_value = late_ms
-    assert exits.ExitSender(context, parts).precedes_cycle is precedes
+    assert due_orders.DueSender(context, parts).precedes_cycle is precedes

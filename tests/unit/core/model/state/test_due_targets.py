@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from core.model.proposals import Reason, Side, Veto, bar_rows
+from core.model.state.due_order import DueOrder, without_open_orders
 from core.model.state.entries import Applied, Withdrawal, encode_withdrawal
-from core.model.state.exits import DueExit, without_open_orders
 from core.model.state.machine import SwarmState
 from core.model.state.snapshot import restore_snapshot, take_snapshot
 from tests.support.state.machine import SPEC, batch, committed, encoded, make_state, proposals
@@ -39,11 +39,11 @@ def sell(
 @pytest.mark.parametrize(
     ("order", "due"),
     [
-        ((10, 998, Reason.STOP_LOSS), [DueExit(0, -1, 10, Reason.STOP_LOSS)]),
+        ((10, 998, Reason.STOP_LOSS), [DueOrder(0, -1, 10, Reason.STOP_LOSS)]),
         ((10, 998, Reason.STOP_LOSS, Veto.BAR_DIFFERS), []),
-        ((20, 998, Reason.OWN, Veto.EXPOSURE_LIMIT), [DueExit(0, -1, 10, Reason.OWN)]),
+        ((20, 998, Reason.OWN, Veto.EXPOSURE_LIMIT), [DueOrder(0, -1, 10, Reason.OWN)]),
         ((10, 998, Reason.OWN, Veto.BAR_DIFFERS), []),
-        ((3, 998, Reason.LONG_WEIGHT), [DueExit(0, -1, 3, Reason.LONG_WEIGHT)]),
+        ((3, 998, Reason.LONG_WEIGHT), [DueOrder(0, -1, 3, Reason.LONG_WEIGHT)]),
     ],
     ids=["stop", "disputed stop", "denied reversal", "disputed exit", "rebalancing"],
 )
@@ -64,8 +64,8 @@ def test_an_exit_is_due_also_after_a_snapshot_until_the_next_decision(order, due
 def test_an_exit_with_a_binding_limit_is_remembered_but_never_due(own_limits) -> None:
     state = holding()
     sell(state, 10, 998, Reason.OWN, own_limits=own_limits)
-    assert state.exits.to_rows() == [(0, 0, -1, 10, Reason.OWN, 998)]
-    assert state.exits.limited() == [0]
+    assert state.due_targets.to_rows() == [(0, 0, -1, 10, Reason.OWN, 998)]
+    assert state.due_targets.limited() == [0]
     assert state.due_exits() == []
 
 
@@ -81,7 +81,7 @@ def test_a_stop_stays_due_if_a_bar_closes_while_its_order_is_open() -> None:
     state = holding()
     sell(state, 10, 998, Reason.STOP_LOSS)
     sell(state, 0, 1_000, Reason.STOP_LOSS)
-    assert state.due_exits() == [DueExit(0, -1, 10, Reason.STOP_LOSS)]
+    assert state.due_exits() == [DueOrder(0, -1, 10, Reason.STOP_LOSS)]
 
 
 def test_a_deposit_does_not_enlarge_an_exit() -> None:
@@ -89,7 +89,7 @@ def test_a_deposit_does_not_enlarge_an_exit() -> None:
     sell(state, 10, 998, Reason.STOP_LOSS)
     for change, left in ((-4, [6]), (100, [6]), (-6, [])):
         state.portfolio.transfer(0, change, 0, 1_000)
-        state.exits.booked(Applied(), state.portfolio)
+        state.due_targets.booked(Applied(), state.portfolio)
         assert [each.lots for each in state.due_exits()] == left
 
 
@@ -126,5 +126,5 @@ def test_the_exit_of_a_withdrawn_step_is_no_longer_due() -> None:
 def test_an_exit_waits_for_an_open_order_of_its_instrument_on_either_side(side) -> None:
     portfolio = holding().portfolio
     portfolio.reserve("open", 0, side, 1, 1_000)
-    exits = [DueExit(at, -1, 10, Reason.STOP_LOSS) for at in (0, 1)]
+    exits = [DueOrder(at, -1, 10, Reason.STOP_LOSS) for at in (0, 1)]
     assert without_open_orders(exits, portfolio) == exits[1:]

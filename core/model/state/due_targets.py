@@ -1,15 +1,15 @@
-"""The exits that must not wait for the next bar of a live market.
+"""A bar's target stays due on a live market until it is reached or replaced.
 
-An exit is due while `flatten` names its instrument, or while a fired stop or a cycle's order that reduces a position is
-unfinished, unless the strategy has set that order's limit price. Then:
+This holds for exits and entries (`core.model.state.due_entries`), unless the strategy has set the order's limit price.
+An exit is also due after a stop has fired, and while `flatten` names its instrument. Then:
 
-1. Every node reports the due exits to the gateway (`core.node.gateways.links`).
-2. The leader requests orders for them (`core.node.leader.exits`).
-3. The gateway prices the exits that f + 1 voters report at the venue's quotes, and signs them
+1. Every node reports the due orders to the gateway (`core.node.gateways.links`).
+2. The leader requests prices for them (`core.node.leader.due_orders`).
+3. The gateway prices the orders that f + 1 voters report at the venue's quotes, and signs them
    (`core.orders.gateway.exits`).
-4. The leader commits that `ExitBatch`, and sends it back with its certificate like any other decision.
+4. The leader commits that `GatewayBatch`, and sends it back with its certificate like any other decision.
 
-So no single node can add to the exits in the log, or price them. The batch decides no step and sets no mark price.
+So no single node can add to the due orders, or price them. The batch decides no step and sets no mark price.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from core.model.proposals import STOP_REASONS, Reason, Veto, unpack_proposals
+from core.model.state.due_entries import DueEntries
+from core.model.state.due_order import DueOrder
 from core.model.state.entries import Applied, DecisionBatch
 from core.model.state.portfolio import Portfolio
 from core.model.stops import Levels
@@ -29,39 +31,31 @@ PRICE_VETOES: Final = frozenset({Veto.BAR_DIFFERS, Veto.PRICE_BAND, Veto.STALE_D
 """Vetoes which show that the other nodes doubt the prices behind an exit."""
 
 
-class DueExit(NamedTuple):
-    """An order that would reduce a position now."""
-
-    instrument: int
-    side: int
-    lots: int
-    reason: int
-    """A `Reason`."""
-
-
 class _Unfinished(NamedTuple):
-    order: DueExit
+    order: DueOrder
     kept_lots: int
     """The size of the position once the exit is complete."""
     limit_ticks: int = 0
     """The limit price that binds the exit, which is then never due; 0 without one."""
 
 
-class UnfinishedExits:
-    """The part of `SwarmState` that remembers each instrument's latest exit until it is filled or superseded."""
+class DueTargets:
+    """The part of `SwarmState` that remembers what is left of each instrument's latest exit and entry."""
 
-    def __init__(self, rows: Iterable[Any] = ()) -> None:
-        """`rows` is a result of `to_rows`. Raises TypeError or ValueError for other values."""
+    def __init__(self, rows: Iterable[Any] = (), entry_rows: Iterable[Any] = ()) -> None:
+        """Both arguments are results of a `to_rows`. Raises TypeError or ValueError for other values."""
+        self.entries = DueEntries(entry_rows)
         self._exits = {
-            order[0]: _Unfinished(DueExit(*order), kept_lots, limit_ticks) for kept_lots, *order, limit_ticks in rows
+            order[0]: _Unfinished(DueOrder(*order), kept_lots, limit_ticks) for kept_lots, *order, limit_ticks in rows
         }
 
-    def __bool__(self) -> bool:
+    @property
+    def has_exits(self) -> bool:
         return bool(self._exits)
 
     def to_rows(self) -> list[tuple[int, ...]]:
-        """Return plain values for the state hash and for snapshots."""
-        return [(each.kept_lots, *each.order, each.limit_ticks) for each in sorted(self._exits.values())]
+        """Return plain values of the exits, for the state hash and for snapshots."""
+        return [exit_row(*each) for each in sorted(self._exits.values())]
 
     def decided(
         self,
@@ -118,20 +112,20 @@ class UnfinishedExits:
                 missed = batch.missed[2 * index : 2 * index + 2]
                 reached = [own.reached_by(each) for each in (close, *missed) if each]
                 reason = next(filter(None, reached), reason)
-            if reason == Reason.FLATTEN:  # `due` derives that exit from the trading state.
+            if reason == Reason.FLATTEN:  # `exits` derives that exit from the trading state.
                 continue
             if reason in STOP_REASONS or follows_quote:
                 # The order leaves out what open orders are closing, and those may still fail.
                 closing = portfolio.reserved_buy if side > 0 else portfolio.reserved_sell
                 lots += closing.item(at)
                 leaves_fraction = batch.own_limits is not None and order_lots and held - lots < order_lots[at]
-                order = DueExit(at, side, held if leaves_fraction else min(lots, held), reason)
+                order = DueOrder(at, side, held if leaves_fraction else min(lots, held), reason)
                 self._exits[at] = _Unfinished(order, kept_lots=held - order.lots)
                 continue
             # Before log version 8, a batch named no own limits, and its state hash covers these orders instead.
             was_recorded = leaves_position and side * (row.limit_price - close) > 0 and step_ms >= LONG_BAR_MS
             if at in own_limits or was_recorded:
-                order = DueExit(at, side, min(lots, held), reason)
+                order = DueOrder(at, side, min(lots, held), reason)
                 self._exits[at] = _Unfinished(order, kept_lots=held - order.lots, limit_ticks=row.limit_price)
 
     def _is_leaving(self, at: int, position: int, target: int, last_target: int) -> bool:
@@ -151,22 +145,25 @@ class UnfinishedExits:
         return unfinished is not None and unfinished.order.reason in STOP_REASONS and not unfinished.kept_lots
 
     def close(self, at: int, side: int, reason: int, portfolio: Portfolio) -> None:
-        """Make the whole position due at any price, if it is on this side."""
+        """Make the whole position due at any price, if it is on this side, and end any entry."""
+        self.entries.end([at])
         held = side * portfolio.positions.item(at)
         if held > 0:
-            self._exits[at] = _Unfinished(DueExit(at, -side, held, reason), kept_lots=0)
+            self._exits[at] = _Unfinished(DueOrder(at, -side, held, reason), kept_lots=0)
 
-    def withdraw(self, instruments: Iterable[int]) -> None:
+    def withdraw(self, instruments: Sequence[int]) -> None:
+        self.entries.end(instruments)
         for at in instruments:
             self._exits.pop(at, None)
 
     def booked(self, reports: Applied, portfolio: Portfolio) -> None:
-        """Drop or shrink the exits after execution reports were booked."""
+        """Drop or shrink what is due after execution reports were booked."""
         for decision, veto in reports.vetoed:
             # Byzantine votes have already confirmed the prices, and a late veto may only mean that a node restarted.
             if veto in PRICE_VETOES and decision.committed.certificate.mode is not Mode.BFT:
                 self._exits.pop(decision.instrument, None)
         self.shrink(portfolio)
+        self.entries.booked(reports, portfolio)
 
     def shrink(self, portfolio: Portfolio) -> None:
         """Limit each exit to what is left of its position. A deposit never enlarges an exit."""
@@ -182,23 +179,21 @@ class UnfinishedExits:
         """Return the instruments whose exit has not filled at its limit price, and waits for the next decision."""
         return [at for at, each in self._exits.items() if each.limit_ticks]
 
-    def due(self, closing: Iterable[int], portfolio: Portfolio) -> list[DueExit]:
+    def exits(self, closing: Iterable[int], portfolio: Portfolio) -> list[DueOrder]:
         """Return the exits that follow the quote, and one for each position that `flatten` is `closing`."""
         found = {at: each.order for at, each in self._exits.items() if not each.limit_ticks}
         for at in closing:
             held = portfolio.positions.item(at) if at < portfolio.instruments else 0
             if held:
-                found[at] = DueExit(at, -1 if held > 0 else 1, abs(held), Reason.FLATTEN.value)
+                found[at] = DueOrder(at, -1 if held > 0 else 1, abs(held), Reason.FLATTEN.value)
         return sorted(found.values())
+
+
+def exit_row(order: DueOrder, kept_lots: int, limit_ticks: int = 0) -> tuple[int, ...]:
+    """Return an exit as a row of `DueTargets.to_rows`."""
+    return kept_lots, order.instrument, order.side, order.lots, order.reason, limit_ticks
 
 
 def _has_logged_stop(levels: Levels | None) -> bool:
     """Return whether the log holds a position's stop. It never does under rules before version 6."""
     return levels is not None and levels.stop_ticks is not None
-
-
-def without_open_orders(exits: Iterable[DueExit], portfolio: Portfolio) -> list[DueExit]:
-    """Leave out the instruments with an open order, whose outcome decides how much is left to close."""
-    buying = portfolio.reserved_buy.item
-    selling = portfolio.reserved_sell.item
-    return [each for each in exits if not (buying(each.instrument) or selling(each.instrument))]

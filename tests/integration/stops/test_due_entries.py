@@ -1,0 +1,112 @@
+"""A bar's entry is carried out within that bar, and no leader can make more of it."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from core.model.messages import OrderKind
+from tests.support.agreement.rig import CASH, PATIENCE_S, steady, trading
+from tests.support.faulty_leader.withholding import withhold
+from tests.support.stops.situation import BOUGHT, RESTS, Situation, Stage
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.virtual
+
+MISSED = "buy 100: filled 0"
+
+
+async def miss_entry(swarm: Situation, price: float) -> None:
+    """Decide a purchase of 100 coins at 100, and move the price just before its order arrives."""
+    swarm.requests.before_next("LIMIT", lambda: swarm.exchange.move(price))
+    swarm.want(signals=1, sizes=swarm.size_of(100))
+    await swarm.rig.close_bar()
+    await swarm.expect(MISSED)
+
+
+@pytest.mark.ci_cases("raft")
+def test_an_entry_waits_for_its_price_through_a_restart(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await miss_entry(swarm, 101.2)
+            await asyncio.sleep(1)
+            await swarm.account.stop(swarm.rig.swarm)
+            await swarm.resume_session()
+            await swarm.expect(MISSED)
+            swarm.exchange.move(100.8)
+            await until(lambda: len(swarm.exchange.history()) == 3, 10, swarm.rig.summary)
+            assert swarm.exchange.history()[:2] == [MISSED, BOUGHT]
+            assert swarm.rig.all_orders()[1].price_ticks == 10_100
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+def test_reduce_ends_an_entry_for_good(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            await miss_entry(swarm, 102)
+            await swarm.command("reduce")
+            await swarm.command("resume", "--yes")
+            swarm.exchange.move(100)
+            await asyncio.sleep(8)
+            await swarm.expect(MISSED)
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+def test_an_entry_goes_out_when_a_halt_ends(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation() as swarm:
+            swarm.requests.before_next("LIMIT", lambda: swarm.exchange.inject("halt AAAUSDT"))
+            swarm.want(signals=1, sizes=swarm.size_of(100))
+            await swarm.rig.close_bar()
+            await asyncio.sleep(3)
+            swarm.exchange.inject("resume AAAUSDT")
+            await until(lambda: swarm.exchange.owned() == 100, 70, swarm.rig.summary)
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize("kind", [OrderKind.EXIT_PRICES, OrderKind.EXECUTE], ids=["price", "send"])
+@pytest.mark.ci_cases("price")
+def test_a_leader_that_withholds_a_repetition_is_replaced(tmp_path, monkeypatch, kind: OrderKind) -> None:
+    async def play() -> None:
+        async with Stage(tmp_path, monkeypatch, "bft").situation() as swarm:
+            await miss_entry(swarm, 102)
+            withhold(monkeypatch, swarm.rig.leader, kind)
+            swarm.exchange.move(99.99)
+            await until(lambda: swarm.exchange.owned(), 2 * PATIENCE_S, swarm.rig.summary)
+            await swarm.expect(MISSED, BOUGHT, RESTS)
+            assert swarm.rig.leader != swarm.rig.first_leader
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+def test_an_entry_that_waits_for_its_price_deposes_nobody(tmp_path, monkeypatch) -> None:
+    async def play() -> None:
+        async with Stage(tmp_path, monkeypatch, "bft").situation() as swarm:
+            await miss_entry(swarm, 102)
+            await asyncio.sleep(2 * PATIENCE_S)
+            assert swarm.rig.leader == swarm.rig.first_leader
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize(
+    ("option", "exchange"), [(", stop_loss=0.08", ()), ("", ("--balance", "AAA=500"))], ids=["stop", "kept coins"]
+)
+@pytest.mark.ci_cases("stop")
+def test_a_purchase_waits_for_a_sale_that_is_held_back(tmp_path, monkeypatch, option, exchange) -> None:
+    rotates = f"Weights({{'AAAUSDT': 1}} if market.step < 2 else {{'BBBUSDT': 1}}{option})"
+
+    async def play() -> None:
+        async with trading(tmp_path, monkeypatch, {"AAA": steady, "BBB": steady}, rotates, exchange=exchange) as rig:
+            await rig.trade_bars()
+            assert await rig.held("BBB") * 100 > 0.98 * CASH
+            assert len([each for each in rig.all_orders() if each.instrument == 1 and each.side > 0]) == 1
+
+    asyncio.run(play())
