@@ -99,6 +99,8 @@ class Veto(IntEnum):
 
 _VETO_MAX: Final = max(int(veto) for veto in Veto if veto < Veto.REPLACED_GATEWAY)
 """The highest `Veto` code that is valid in a peer's opinion. Only the state machine assigns higher codes."""
+PRICE_VETOES: Final = frozenset({Veto.BAR_DIFFERS, Veto.PRICE_BAND, Veto.STALE_DATA})
+"""Vetoes which show that the other nodes doubt the prices behind an order."""
 
 EXIT_NAMES: Final[dict[int, str]] = {
     Reason.STOP_LOSS: "stop-loss",

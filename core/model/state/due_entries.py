@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from core.model.market.spec import MarketSpec
 from core.model.orders.rules import OrderGrid
-from core.model.proposals import ProposalRow, Veto, tally, unpack_proposals
+from core.model.proposals import PRICE_VETOES, ProposalRow, Veto, tally, unpack_proposals
 from core.model.state.due_order import DueOrder, EntryTerms
 from core.model.state.entries import Applied, DecisionBatch, LateOpinions
 from core.model.state.limits import Limits, MarkedArrays, assess_rows, band_ticks
@@ -25,10 +25,11 @@ from core.model.state.signed_changes import TradingState
 from core.model.state.venue_rules import VenueRules
 from core.model.stops import Levels, levels_of
 from net.consensus.membership import byzantine_quorum
+from net.messages import Mode
 
 REMAINDER_PERCENT: Final = 1
 """A smaller share of the target is left alone, so that no top-up replaces a stop order for a few coins."""
-_PASSING_VETOES: Final = frozenset({Veto.NONE, Veto.STALE_STATE, Veto.REPLACED_GATEWAY, Veto.IN_DOUBT})
+_PASSING_VETOES: Final = frozenset({Veto.NONE, Veto.CLOCK_SKEW, Veto.STALE_STATE, Veto.REPLACED_GATEWAY, Veto.IN_DOUBT})
 """These deny an order for its timing, and say nothing against the target."""
 
 
@@ -97,7 +98,7 @@ class DueEntries:
                 continue
             at = row.instrument
             earlier = self._entries.pop(at, None)
-            if peer_veto or veto not in _PASSING_VETOES or at in batch.own_limits:
+            if not {veto, peer_veto} <= _PASSING_VETOES or at in batch.own_limits:
                 continue
             if not close:  # Without a bar, as during a halt, nothing has replaced the target.
                 if earlier is not None:
@@ -131,7 +132,7 @@ class DueEntries:
         vetoes = tally(rows, by_peer, voters, silent).tolist()
         for at, step, veto in zip(rows["instrument"].tolist(), rows["step"].tolist(), vetoes, strict=True):
             entry = self._entries.get(at)
-            if entry is None or entry.step != step:
+            if entry is None or entry.step != step or entry.is_confirmed:
                 continue
             if veto:
                 del self._entries[at]
@@ -140,7 +141,11 @@ class DueEntries:
 
     def booked(self, reports: Applied, portfolio: Portfolio) -> None:
         """Shrink the entries after execution reports were booked. A withdrawal never enlarges an entry."""
-        self.end(decision.instrument for decision, _ in reports.vetoed)
+        for decision, veto in reports.vetoed:
+            # Byzantine votes have already confirmed the prices, and such a veto may only mean that a node restarted.
+            is_overruled = veto in PRICE_VETOES and decision.committed.certificate.mode is Mode.BFT
+            if veto not in _PASSING_VETOES and not is_overruled:
+                self.end([decision.instrument])
         for fill in reports.fills:
             entry = self._entries.get(fill.instrument)
             if entry is not None and entry.side == fill.side:

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from core.model.proposals import STOP_REASONS, Reason, Veto, unpack_proposals
+from core.model.proposals import PRICE_VETOES, STOP_REASONS, Reason, Veto, unpack_proposals
 from core.model.state.due_entries import DueEntries
 from core.model.state.due_order import DueOrder
 from core.model.state.entries import Applied, DecisionBatch
@@ -27,8 +27,6 @@ from net.messages import Mode
 
 LONG_BAR_MS: Final = 60_000
 """With shorter bars, the strategy soon decides again."""
-PRICE_VETOES: Final = frozenset({Veto.BAR_DIFFERS, Veto.PRICE_BAND, Veto.STALE_DATA})
-"""Vetoes which show that the other nodes doubt the prices behind an exit."""
 
 
 class _Unfinished(NamedTuple):

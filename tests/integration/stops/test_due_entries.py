@@ -7,6 +7,9 @@ import asyncio
 import pytest
 
 from core.model.messages import OrderKind
+from core.model.node_status import ExitObstacle
+from core.model.state.due_order import DueOrder
+from core.model.state.order_messages import OrdersPriced, PriceOrders
 from tests.support.agreement.rig import CASH, PATIENCE_S, steady, trading
 from tests.support.faulty_leader.withholding import withhold
 from tests.support.stops.situation import BOUGHT, RESTS, Situation, Stage
@@ -48,7 +51,7 @@ def test_reduce_ends_an_entry_for_good(stage: Stage) -> None:
         async with stage.situation() as swarm:
             await miss_entry(swarm, 102)
             await swarm.command("reduce")
-            await swarm.command("resume", "--yes")
+            await swarm.command("resume")
             swarm.exchange.move(100)
             await asyncio.sleep(8)
             await swarm.expect(MISSED)
@@ -81,6 +84,38 @@ def test_a_leader_that_withholds_a_repetition_is_replaced(tmp_path, monkeypatch,
             await until(lambda: swarm.exchange.owned(), 2 * PATIENCE_S, swarm.rig.summary)
             await swarm.expect(MISSED, BOUGHT, RESTS)
             assert swarm.rig.leader != swarm.rig.first_leader
+
+    asyncio.run(play())
+
+
+def test_a_leader_gets_no_repetition_that_is_too_large_too_dear_or_too_late(tmp_path, monkeypatch) -> None:
+    async def play() -> None:
+        async with Stage(tmp_path, monkeypatch, "bft").situation() as swarm:
+            await miss_entry(swarm, 102)
+            leader = swarm.rig.nodes[swarm.rig.leader]
+            responses = []
+            monkeypatch.setattr(leader._leader, "exits_priced", responses.append)
+            await until(lambda: not leader._state.open_decisions, what="the end of the first order")
+            (due,) = leader._state.due_orders()
+
+            async def request(order: DueOrder) -> OrdersPriced:
+                leader._orders.request_exits(PriceOrders(0, leader._state.applied_index, [order]))
+                await until(lambda: any(each.number == 0 for each in responses), what="the gateway's response")
+                response = next(each for each in responses if each.number == 0)
+                responses.clear()
+                return response
+
+            refused = OrdersPriced(0, b"", {0: ExitObstacle.UNCONFIRMED})
+            assert await request(due._replace(entry=due.entry._replace(worst_ticks=10_300))) == refused
+            swarm.exchange.move(100)
+            assert await request(due._replace(lots=2 * due.lots)) == refused
+            offer = await request(due)
+            assert offer.payload
+            await swarm.trade(signals=0)
+            assert await request(due) == refused
+            applied = await leader._agreement.commit(offer.payload)
+            assert not applied.accepted
+            await swarm.expect(MISSED)
 
     asyncio.run(play())
 

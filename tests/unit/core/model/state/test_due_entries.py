@@ -85,12 +85,13 @@ def test_a_remainder_under_one_percent_is_left_alone(filled: int, due: list[int]
     ("rules", "fields", "due"),
     [
         (9, {"generation": 2}, [LOTS]),
+        (9, {"veto": Veto.CLOCK_SKEW}, [LOTS]),
         (9, {"own_limits": (0,)}, []),
         (9, {"veto": Veto.DAILY_LOSS}, []),
         (9, {"veto": Veto.DAILY_LOSS, "judged_index": 99}, []),
         (8, {}, []),
     ],
-    ids=["replaced gateway", "own limit", "veto", "hidden veto", "older log"],
+    ids=["replaced gateway", "slow leader", "own limit", "veto", "hidden veto", "older log"],
 )
 def test_only_an_agreed_entry_is_due(rules: int, fields: dict, due: list[int]) -> None:
     log = LiveLog(rules)

@@ -12,7 +12,7 @@ from core.model.node_status import ExitObstacle
 from core.model.proposals import Reason
 from core.model.rules import NEWEST_RULES
 from core.model.state.deadlines import Deadlines
-from core.model.state.due_order import DueOrder
+from core.model.state.due_order import DueOrder, EntryTerms
 from core.model.state.entries import decode, encode_exits
 from core.model.state.machine import SwarmState
 from core.model.state.order_messages import OrdersDue, OrdersPriced, PriceOrders
@@ -28,6 +28,7 @@ from tests.support.state.machine import SPEC, committed, make_state
 
 LIVE = replace(SPEC, step_ms=3_600_000)
 SALE = DueOrder(0, -1, 20, Reason.FLATTEN.value)
+PURCHASE = DueOrder(0, 1, 5, Reason.OWN.value, EntryTerms(0, 5, worst_ticks=10_030, stop_ticks=0, last_report=0))
 
 
 def appointed_state(rules: int = NEWEST_RULES) -> SwarmState:
@@ -37,7 +38,12 @@ def appointed_state(rules: int = NEWEST_RULES) -> SwarmState:
 
 
 def respond(
-    reporters: tuple[int, ...], held: int = 100, attempts: int = 1, depth: AsyncMock | None = None
+    reporters: tuple[int, ...],
+    held: int = 100,
+    attempts: int = 1,
+    depth: AsyncMock | None = None,
+    due: DueOrder = SALE,
+    fired: int = 0,
 ) -> tuple[OrdersPriced, OrderGuard]:
     parts = Mock(spec=["spec", "guard", "swarm", "quotes", "settings", "feed"], guard=make_guard())
     parts.spec = LIVE
@@ -50,14 +56,18 @@ def respond(
     active = Mock(
         gateway=Mock(rules=None, reconciler=Mock(free_lots={})), connector=Mock(depth=depth), desk=Mock(last_exits={})
     )
+    active.funds.free_quanta = 0
+    active.gateway.reconciler.by_hand.entry_pause = None
+    parts.fee_ppm = 0
+    parts.guard.fired[0] = fired
     parts.deadlines = Deadlines(8_000, 1_000)
     desk = DueDesk(parts, Mock(active=active))
     for node in reporters:
-        desk.reported(node, OrdersDue([SALE]))
+        desk.reported(node, OrdersDue([due]))
 
     async def request() -> None:
         for number in range(1, attempts + 1):
-            desk.requested(0, PriceOrders(number, 0, [SALE]))
+            desk.requested(0, PriceOrders(number, 0, [due]))
             await asyncio.sleep(3)
 
     run_virtually(request())
@@ -97,6 +107,36 @@ def test_an_exit_that_is_committed_twice_is_sent_once() -> None:
 def test_an_exit_never_reverses_a_position() -> None:
     response, guard = respond((0, 1), held=19)
     assert not is_sent(guard, response.payload)
+
+
+@pytest.mark.parametrize(
+    ("terms", "books", "obstacle"),
+    [
+        ({"worst_ticks": 10_001}, {}, ExitObstacle.TOO_DEAR),
+        ({"stop_ticks": 10_001}, {}, ExitObstacle.BEYOND_STOP),
+        ({"step": 1}, {}, ExitObstacle.OUTDATED),
+        ({}, {"held": 5}, ExitObstacle.UNCONFIRMED),
+        ({}, {"fired": 1}, ExitObstacle.UNCONFIRMED),
+    ],
+    ids=["too dear", "beyond its stop", "another bar", "already bought", "already stopped out"],
+)
+def test_a_reported_entry_must_fit_the_gateways_quotes_and_books(terms, books, obstacle) -> None:
+    due = PURCHASE._replace(entry=PURCHASE.entry._replace(**terms))
+    response, _ = respond((0, 1), due=due, **{"held": 0} | books)
+    assert response == OrdersPriced(1, b"", {0: obstacle})
+
+
+@pytest.mark.parametrize("event", ["nothing", "a fill", "a stop", "reduce"])
+def test_a_priced_entry_is_sent_only_if_nothing_has_ended_it(event: str) -> None:
+    response, guard = respond((0, 1), held=0, due=PURCHASE)
+    assert decode(response.payload).proposals["limit_price"].tolist() == [10_030]
+    if event == "a fill":
+        guard.portfolio.transfer(0, 1, 0, 10_000)
+    elif event == "a stop":
+        guard.fired[0] = 1
+    elif event == "reduce":
+        guard.trading = TradingState.REDUCING
+    assert is_sent(guard, response.payload) is (event == "nothing")
 
 
 def test_a_halt_or_older_rules_stop_a_priced_exit() -> None:
