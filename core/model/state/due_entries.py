@@ -60,7 +60,7 @@ class _Entry(NamedTuple):
     close_ticks: int
     last_report: int
     is_confirmed: bool
-    """False while the log lacks the opinions on a decision that a leader has committed alone."""
+    """False while the log has neither the opinions on a decision that a leader has committed alone, nor a fill."""
 
 
 class DueEntries:
@@ -134,10 +134,14 @@ class DueEntries:
             entry = self._entries.get(at)
             if entry is None or entry.step != step or entry.is_confirmed:
                 continue
-            if veto:
-                del self._entries[at]
-            else:
+            if not veto:
                 self._entries[at] = entry._replace(is_confirmed=True)
+            elif not late.is_recalled:  # A node that has restarted vetoes whatever it is asked to recall.
+                del self._entries[at]
+
+    def unconfirmed(self) -> dict[int, int]:
+        """Return the step of each entry that awaits its opinions, by instrument."""
+        return {at: entry.step for at, entry in self._entries.items() if not entry.is_confirmed}
 
     def booked(self, reports: Applied, portfolio: Portfolio) -> None:
         """Shrink the entries after execution reports were booked. A withdrawal never enlarges an entry."""
@@ -149,7 +153,12 @@ class DueEntries:
         for fill in reports.fills:
             entry = self._entries.get(fill.instrument)
             if entry is not None and entry.side == fill.side:
-                self._entries[fill.instrument] = entry._replace(lots=entry.lots - fill.quantity)
+                # The gateway has seen the opinions on an order that it sent. A reversal's exit needs none.
+                has_entered = fill.step == entry.step and entry.side * portfolio.positions.item(fill.instrument) > 0
+                is_confirmed = entry.is_confirmed or has_entered
+                self._entries[fill.instrument] = entry._replace(
+                    lots=entry.lots - fill.quantity, is_confirmed=is_confirmed
+                )
         for at, entry in self._entries.items():
             position = portfolio.positions.item(at)
             lots = min(entry.lots, entry.side * (entry.target_lots - position))

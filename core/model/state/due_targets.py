@@ -40,9 +40,11 @@ class _Unfinished(NamedTuple):
 class DueTargets:
     """The part of `SwarmState` that remembers what is left of each instrument's latest exit and entry."""
 
-    def __init__(self, rows: Iterable[Any] = (), entry_rows: Iterable[Any] = ()) -> None:
-        """Both arguments are results of a `to_rows`. Raises TypeError or ValueError for other values."""
+    def __init__(self, rows: Iterable[Any] = (), entry_rows: Iterable[Any] = (), forgotten: Iterable[Any] = ()) -> None:
+        """The rows are results of a `to_rows`. Raises TypeError or ValueError for other values."""
         self.entries = DueEntries(entry_rows)
+        self.forgotten: dict[int, int] = dict(forgotten)
+        """By instrument, the latest step whose order was denied because the peers had forgotten their opinions."""
         self._exits = {
             order[0]: _Unfinished(DueOrder(*order), kept_lots, limit_ticks) for kept_lots, *order, limit_ticks in rows
         }
@@ -84,6 +86,8 @@ class DueTargets:
             side = row.side
             lots = row.quantity
             reason = row.reason
+            if veto != Veto.DUPLICATE:
+                self.forgotten.pop(at, None)
             is_disputed = veto in PRICE_VETOES or peer_veto in PRICE_VETOES
             if not close or veto == Veto.DUPLICATE or is_disputed:
                 continue
@@ -153,6 +157,22 @@ class DueTargets:
         self.entries.end(instruments)
         for at in instruments:
             self._exits.pop(at, None)
+            self.forgotten.pop(at, None)
+
+    def note_forgotten(self, reports: Applied, decided_steps: Sequence[int]) -> None:
+        for decision, veto in reports.vetoed:
+            is_latest = decision.step == decided_steps[decision.instrument]  # It may be withdrawn already.
+            if veto == Veto.STALE_DATA and is_latest and decision.committed.certificate.mode is not Mode.BFT:
+                self.forgotten[decision.instrument] = decision.step
+
+    def unjudged(self, step: int, portfolio: Portfolio) -> list[int]:
+        """Return the instruments whose decision at `step` has neither opinions nor an order that could still trade.
+
+        A leader has committed it alone, and the opinions were lost with the nodes. It must be decided again.
+        """
+        steps = self.forgotten | self.entries.unconfirmed()
+        found = sorted(at for at, decided_step in steps.items() if decided_step == step)
+        return [at for at in found if not (portfolio.reserved_buy.item(at) or portfolio.reserved_sell.item(at))]
 
     def booked(self, reports: Applied, portfolio: Portfolio) -> None:
         """Drop or shrink what is due after execution reports were booked."""

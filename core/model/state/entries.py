@@ -257,10 +257,10 @@ class LateOpinions:
 
 @dataclass(frozen=True, slots=True)
 class Withdrawal:
-    """A Raft leader's retraction of decisions that it committed in one round, and that its peers then refused.
+    """A Raft leader's retraction of decisions from a single round that the peers refused, or whose opinions are lost.
 
-    It reopens the step for the successor. If the leader dies before it, the step stays decided with its targets and
-    stops. Its orders are still denied, except on a recording, where a node that remembers no refusal checks the limits.
+    It reopens the step. If a refused leader dies before it, the orders are still denied, and on a live market its
+    successor withdraws them. On a recording, a node that remembers no refusal checks only the limits.
     """
 
     epoch: int

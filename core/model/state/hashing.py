@@ -96,6 +96,8 @@ def hash_state(state: HashedState) -> bytes:
         parts.append(repr(state.due_targets.to_rows()).encode())
     if state.due_targets.entries:
         parts.append(repr(("entries", state.due_targets.entries.to_rows())).encode())
+    if state.due_targets.forgotten:
+        parts.append(repr(("forgotten", sorted(state.due_targets.forgotten.items()))).encode())
     if state.last_exits:
         parts.append(repr(("last exits", exit_rows(state.last_exits))).encode())
     if state.shortfalls:

@@ -20,7 +20,13 @@ from core.model.market.spec import MarketSpec
 from core.model.members import GATEWAY_ID
 from core.model.proposals import unpack_proposals
 from core.model.records import OrderState
-from core.model.rule_history import RULES_OF_FRACTIONS, RULES_OF_OWN_UNITS, RULES_OF_STOPS, RULES_OF_URGENT_EXITS
+from core.model.rule_history import (
+    RULES_OF_DUE_ENTRIES,
+    RULES_OF_FRACTIONS,
+    RULES_OF_OWN_UNITS,
+    RULES_OF_STOPS,
+    RULES_OF_URGENT_EXITS,
+)
 from core.model.rules import NEWEST_RULES, check_known
 from core.model.state.agreed_bars import AgreedBars
 from core.model.state.condition import InjectedCondition
@@ -350,6 +356,8 @@ class SwarmState:
     def _apply_reports(self, batch: ReportBatch) -> Applied:
         booked = apply_reports(self, batch)
         self.due_targets.booked(booked, self.portfolio)
+        if booked.vetoed and self.exits_between_bars and self.rules >= RULES_OF_DUE_ENTRIES:
+            self.due_targets.note_forgotten(booked, self.decided_step.tolist())
         if self.stops or booked.transfers:
             count_losses(self, booked)
         if self.stops.fired:

@@ -111,6 +111,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["exits"] = state.due_targets.to_rows()
     if state.due_targets.entries:
         values["due_entries"] = state.due_targets.entries.to_rows()
+    if state.due_targets.forgotten:
+        values["forgotten"] = sorted(state.due_targets.forgotten.items())
     if state.last_exits:
         values["last_exits"] = exit_rows(state.last_exits)
     if state.shortfalls:
@@ -165,7 +167,7 @@ def _restore_positions(state: SwarmState, values: dict[str, Any]) -> None:
     if {state.portfolio.instruments, state.decided_step.size, state.marks.size} != {instruments}:
         raise ValueError(f"the snapshot has {state.portfolio.instruments} instruments; this market has {instruments}")
     state.tracks = PositionTracks.from_row(values.get("tracks", ()), instruments)
-    state.due_targets = DueTargets(values.get("exits", ()), values.get("due_entries", ()))
+    state.due_targets = DueTargets(values.get("exits", ()), values.get("due_entries", ()), values.get("forgotten", ()))
     state.last_exits = exits_from_rows(values.get("last_exits", ()))
     state.shortfalls = Shortfalls(values.get("shortfalls", ()))
     state.kept_lots = dict(values.get("kept", ()))

@@ -18,6 +18,7 @@ from core.market.pace import parse_pace
 from core.model.node_status import FOLLOWING, PAUSED, Duty, ExitObstacle, done
 from core.model.records import CycleRecord, Severity, VenueState
 from core.model.state.due_targets import LONG_BAR_MS
+from core.model.state.entries import Withdrawal, encode_withdrawal
 from core.model.state.open_orders import has_open_orders, open_ids, orders_under_way
 from core.model.state.order_messages import OrdersPriced
 from core.model.state.signed_changes import ConditionChange, ToggleChange, TradingState
@@ -490,12 +491,28 @@ class LeaderLoop:
             return
         try:
             # A former leader's late commit would block its instruments' exits until the next cycle.
-            if not self._has_late_decisions():
+            if not self._has_late_decisions() and not await self._reopen_unjudged():
                 await self._exits.advance()
                 return
         except (GatewayAwayError, RefusedError) as error:
             self._events.add(Severity.WARNING, f"closing positions was interrupted, and will be tried again: {error}")
         await self._resend_open_orders()
+
+    async def _reopen_unjudged(self) -> bool:
+        """Withdraw the decisions whose opinions are lost, and return whether there were any.
+
+        The loop then starts over, and so decides them again in an ordinary round.
+        """
+        state = self._state
+        step = int(state.decided_step.max())
+        if state.toggles.consensus is Consensus.BFT or not state.due_targets.unjudged(step, state.portfolio):
+            return False
+        await self._reports.commit_all()  # This node may still have the opinions.
+        instruments = state.due_targets.unjudged(step, state.portfolio)
+        if instruments:
+            epoch, term = self._agreement.place()
+            await self._agreement.commit(encode_withdrawal(Withdrawal(epoch, term, step, tuple(instruments))))
+        return bool(instruments)
 
     async def _place_recorded_stops(self) -> None:
         """Place a recording's stops now, because the next cycle will not do so soon."""

@@ -71,10 +71,10 @@ class Log:
         (decision,) = self.apply(self.decisions(instrument)).accepted
         return decision.client_order_id
 
-    def report(self, name: str, state: OrderState, trade_id: int = 0, lots: int = 0) -> bytes:
+    def report(self, name: str, state: OrderState, trade_id: int = 0, lots: int = 0, price: int = PRICE_TICKS) -> bytes:
         """Return the current generation's next report."""
         current = self.state.generations.current
-        row = (self.state.last_report + 1, trade_id, lots, PRICE_TICKS, 0, name.encode(), REPORT_STATES.index(state))
+        row = (self.state.last_report + 1, trade_id, lots, price, 0, name.encode(), REPORT_STATES.index(state))
         rows = np.array([row], REPORT_DTYPE)
         signature = signer(current.gateway)(report_bytes(rows, current.number))
         return encode_reports(ReportBatch(rows, signature, current.number, current.gateway), Serialization.CAPNP)

@@ -108,6 +108,30 @@ def test_a_leaders_single_round_is_due_only_with_its_opinions(veto: Veto, due: l
     assert log.due_lots == due
 
 
+@pytest.mark.parametrize(("filled", "due", "unjudged"), [(120, [80], []), (0, [], [0])])
+def test_without_its_opinions_an_entry_needs_a_fill_or_another_decision(filled, due, unjudged) -> None:
+    log = LiveLog()
+    state = log.state
+    forgotten = batch(log.decide(opinions=()).proposals, {0: Veto.STALE_DATA}).opinions
+    log.apply(encode_late_opinions(LateOpinions(state.applied_index, 0, forgotten, True), Serialization.CAPNP))
+    assert state.due_targets.unjudged(0, state.portfolio) == [], "the order may still fill"
+    log.expire(filled)
+    assert (log.due_lots, state.due_targets.unjudged(0, state.portfolio)) == (due, unjudged)
+
+
+def test_an_order_that_was_denied_for_forgotten_opinions_awaits_another_decision() -> None:
+    log = LiveLog()
+    log.decide(opinions=())
+    (name,) = log.state.open_decisions
+    log.apply(log.report(name, OrderState.DENIED, price=Veto.STALE_DATA))
+    restored = make_state(HOURLY)
+    restore_snapshot(restored, take_snapshot(log.state))
+    assert restored.due_targets.unjudged(0, restored.portfolio) == [0]
+    assert restored.state_hash() == log.state.state_hash()
+    log.decide(step=1)
+    assert not log.state.due_targets.forgotten
+
+
 def test_an_entry_is_bounded_by_its_stop_and_target_and_ends_with_a_firing() -> None:
     log = LiveLog()
     log.decide(distances=(Distances(stop_loss=0.05, take_profit=0.005),))
