@@ -22,6 +22,8 @@ class CashRules:
     """The fee to leave cash for, in millionths of the traded value."""
     at_close: bool = False
     """Whether to value orders at the close. A backtest that fills at the next open cuts them again at that price."""
+    counts_open_sales: bool = False
+    """Whether earlier sales that have not ended pay too. A live market repeats both them and the purchase."""
 
 
 def cut_purchases(

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import compress
 from math import trunc
+from operator import mul
 from typing import Final, Protocol
 
 import numpy as np
@@ -16,7 +17,7 @@ from numpy.typing import NDArray
 from core.model.cuts import Cut
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason, pack_proposals
-from core.model.state.cash import cost_quanta
+from core.model.state.cash import cost_quanta, fee_quanta
 from core.model.state.limits import Limits
 from core.strategy.plan.books import Books
 from core.strategy.plan.cash import CashRules, cut_purchases
@@ -315,6 +316,9 @@ class Orders:
         books = self._books
         pending = sum(lots * math.ceil(self._budget_price(at)) for at, lots in enumerate(books.buying_lots) if lots)
         free_quanta = books.booked_cash - cost_quanta(pending, rules.fee_ppm)
+        if rules.counts_open_sales:
+            proceeds = int(sum(map(mul, books.selling_lots, books.closes)) / self._price_factor)
+            free_quanta += proceeds - fee_quanta(proceeds, rules.fee_ppm)
         if rules.at_close:  # Pricing the orders twice is slow, and needless if the cash suffices without any sale.
             value = sum(lots * books.closes[at] for at, lots in self._changes.items() if lots > 0)
             if cost_quanta(value, rules.fee_ppm) + len(self._changes) <= free_quanta:  # each fee is rounded up

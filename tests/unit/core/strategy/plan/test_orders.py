@@ -11,6 +11,7 @@ from core.model.state.portfolio import Fill, Portfolio
 from core.model.state.position_tracks import PositionTracks
 from core.strategy.decide import DecisionConfig
 from core.strategy.plan.books import books_at
+from core.strategy.plan.cash import CashRules
 from core.strategy.plan.orders import Orders
 from tests.support.state.desk import Desk
 
@@ -50,6 +51,15 @@ def test_a_spot_account_sells_neither_what_is_being_sold_nor_what_is_being_bough
     portfolio.reserve("sale", 0, -1, 30, CLOSE_TICKS)
     portfolio.reserve("purchase", 0, 1, 50, CLOSE_TICKS)
     assert aimed_at([0, 0], portfolio, SPOT).change(0) == -70
+
+
+@pytest.mark.parametrize(("counts_open_sales", "bought"), [(True, 99), (False, 0)], ids=["live", "recording"])
+def test_an_open_sale_pays_for_a_purchase_that_stays_due(counts_open_sales, bought):
+    portfolio = holding_100_lots_and_no_cash()
+    portfolio.reserve("sale", 0, -1, 100, CLOSE_TICKS)
+    orders = aimed_at([0, 100], portfolio, SPOT)
+    orders.fit_proceeds(CashRules(fee_ppm=1_000, counts_open_sales=counts_open_sales))
+    assert orders.change(1) == bought
 
 
 @pytest.mark.parametrize("filled_fraction", [0.3, 1.0])
