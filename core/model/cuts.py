@@ -16,7 +16,7 @@ class Cut(IntEnum):
 
     POSITION_LIMIT = 1
     ORDER_LIMIT = 2
-    """The order exceeds the limit `order_notional_max`; the remainder is traded at later steps."""
+    """The entry exceeds the limit `order_notional_max`; the remainder is traded at later steps. No reduction is cut."""
     EXPOSURE_LIMIT = 3
     """All positions together would exceed the limit `gross_exposure_max`."""
     SHORT_LIMIT = 4

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from operator import attrgetter
@@ -35,6 +35,7 @@ from core.model.cuts import Cut
 from core.model.instrument_state import Cause
 from core.model.market.errors import MarketDataError
 from core.model.orders.rules import OrderGrid
+from core.model.orders.slices import UNSLICED_REASONS, slice_lots
 from core.model.proposals import STOP_REASONS, Reason
 from core.model.records import OrderState
 from core.model.scale import scale_of
@@ -412,12 +413,28 @@ class _Run:
             elif proposal.side > 0 and not self._limits.short_max_bps and not is_final:
                 purchases.append((order, reason))
             else:
-                self._send(order, reason, prices, sent=order, at_open=at_open, is_final=is_final)
+                slices: Sequence[int] = ()
+                if self._limits.order_notional_max < NO_LIMIT and not _has_own_limit(said, at, reason):
+                    slices = self._slices(order, reason, prices[at])
+                self._send(order, reason, prices, sent=order, at_open=at_open, is_final=is_final, slices=slices)
         if purchases and at_open:
             self._buy_at_open(purchases, prices, plan)
             return
         for order, reason in purchases:
             self._send(order, reason, prices, sent=self._broker.affordable(order))
+
+    def _slices(self, order: Order, reason: int, price_ticks: int) -> list[int]:
+        """Return the lots of the orders into which a live gateway would split `order`; empty if it is no reduction."""
+        at = order.instrument
+        left = order.quantity_lots
+        if reason in UNSLICED_REASONS or left > -order.side * self._ledger.portfolio.positions.item(at):
+            return []
+        grid = self._grids[at] if self._grids else OrderGrid(self._data.spec.order_lots[at])
+        slices = []
+        while left:
+            slices.append(slice_lots(left, price_ticks, self._limits, grid))
+            left -= slices[-1]
+        return slices
 
     def _buy_at_open(self, purchases: list[tuple[Order, int]], opens: list[int], plan: Plan) -> None:
         """Send a spot account's purchases, cut in proportion if they cost more at the open than the account has."""
@@ -440,8 +457,13 @@ class _Run:
         sent: Order,
         at_open: bool = False,
         is_final: bool = False,
+        slices: Sequence[int] = (),
     ) -> None:
-        """Give the broker `sent`, which is `order` or its affordable part, and book the result."""
+        """Give the broker `sent`, which is `order` or its affordable part, and book the result.
+
+        The `slices` of an order are matched together, because they share one order book. They therefore bring in what
+        a swarm on a recording gets for its single order.
+        """
         recorded_book = None if self._books is None else self._books.recorded_book
         refusal = "" if is_final else self._broker.refusal(sent, prices)
         fills = [] if refusal else self._broker.fill(sent, prices[order.instrument], recorded_book, is_final=is_final)
@@ -455,7 +477,7 @@ class _Run:
             self._changes.add(UNFILLED, "cash")
         else:
             state = OrderState.FILLED
-        self._ledger.book(order, reason, order.step + at_open, state, fills)
+        self._ledger.book(order, reason, order.step + at_open, state, fills, slices)
 
     def _outcome(self) -> BacktestOutcome:
         backtester = self._backtester

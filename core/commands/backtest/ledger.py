@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import numpy as np
@@ -73,8 +73,16 @@ class Ledger:
             money[1] = np.vecdot(closes, np.abs(lots))
             money[2:] = held[:, 2:4].T
 
-    def book(self, order: Order, reason: int, fill_step: int, state: OrderState, fills: Sequence[Fill]) -> None:
-        """Record an order that has ended, and apply its fills."""
+    def book(
+        self,
+        order: Order,
+        reason: int,
+        fill_step: int,
+        state: OrderState,
+        fills: Sequence[Fill],
+        slices: Sequence[int] = (),
+    ) -> None:
+        """Record an order that has ended, and apply its fills. With `slices`, record an order of each of these lots."""
         lots = value = fee = 0
         for fill in fills:
             self.portfolio.settle(fill)
@@ -89,7 +97,15 @@ class Ledger:
             price_ticks = fills[-1].price
             if ends_position(before_lots=held, after_lots=left, price_ticks=price_ticks, grid=self._grids[at]):
                 self.last_exits = {**self.last_exits, at: LastExit(order.step + 1, price_ticks, reason)}
-        self._orders.fromlist([*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee])
+        if not slices:
+            self._orders.fromlist([*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee])
+            return
+        for quantity, (lots, value, fee) in zip(slices, _shares(fills, slices), strict=True):
+            end = OrderState.FILLED if lots == quantity else state
+            sliced = order._replace(quantity_lots=quantity)
+            self._orders.fromlist([*sliced, reason, fill_step, ORDER_STATES.index(end), lots, value, fee])
+            if end is not OrderState.FILLED:  # The later slices would find nothing either.
+                break
 
     def book_stop(
         self, order: Order, reason: int, price_ticks: int, *, state: OrderState, fills: Sequence[Fill]
@@ -113,3 +129,20 @@ class Ledger:
         steps = np.arange(layout.steps_per_lap + 1)
         curve = EquityCurve(name, spec.name, steps, equity, exposure, fees, turnover, spec.annualisation)
         return curve, np.frombuffer(self._orders, ORDER_DTYPE)
+
+
+def _shares(fills: Sequence[Fill], slices: Sequence[int]) -> Iterator[tuple[int, int, int]]:
+    """Deal the fills out to the slices in turn, and yield the lots, value and fee of each slice."""
+    left = [(fill.quantity, fill.price, fill.fee) for fill in reversed(fills)]
+    for quantity in slices:
+        lots = value = fee = 0
+        while left and lots < quantity:
+            offered, price, whole_fee = left.pop()
+            taken = min(offered, quantity - lots)
+            taken_fee = whole_fee * taken // offered
+            lots += taken
+            value += taken * price
+            fee += taken_fee
+            if taken < offered:
+                left.append((offered - taken, price, whole_fee - taken_fee))
+        yield lots, value, fee

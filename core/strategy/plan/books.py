@@ -83,6 +83,11 @@ class Books:
         """Return (close prices, held lots, pending buy lots, pending sell lots, gross exposure)."""
         return self.closes, self.held_lots, self.buying_lots, self.selling_lots, self.gross_exposure()
 
+    def closable_lots(self, at: int, side: int) -> int:
+        """Return how many lots an order on `side` can trade and still only reduce the position; at most 0 for none."""
+        under_way = self.buying_lots if side > 0 else self.selling_lots
+        return -side * self.held_lots[at] - under_way[at]
+
     def worst_lots(self) -> Iterable[int]:
         """Return each instrument's largest possible absolute position, whichever orders in flight are filled."""
         held = self.held_lots

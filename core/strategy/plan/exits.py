@@ -29,7 +29,7 @@ def closing_parts(plan: Plan, books: Books, order_lots: Sequence[int], grids: Se
     parts = {}
     for order in plan.orders:
         at = order.instrument
-        closing = -order.side * books.held_lots[at] - (books.buying_lots if order.side > 0 else books.selling_lots)[at]
+        closing = books.closable_lots(at, order.side)
         if 0 < closing < order.quantity:
             grid = grids[at] if grids else OrderGrid(order_lots[at])
             closing -= closing % grid.order_lots

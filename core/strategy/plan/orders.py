@@ -238,14 +238,13 @@ class Orders:
             if lots < gap and gap >= step:
                 cuts[_BAND].add(at)
             if lots:
-                self._order(at, lots if target > expected else -lots, 0)
+                self._order(at, lots if target > expected else -lots)
 
     def reach(self, at: int, target: int) -> None:
-        """Trade an instrument all the way to `target`. A closing order is exempt from the order size limit."""
+        """Trade an instrument all the way to `target`."""
         self.targets[at] = target
-        expected = self._books.expected_lots[at]
-        if gap := target - expected:
-            self._order(at, gap, abs(expected) if gap * expected < 0 else 0)
+        if gap := target - self._books.expected_lots[at]:
+            self._order(at, gap)
 
     def _may_be_overtaken(self, at: int) -> bool:
         """Return whether the expected position's side may only mean that a stop has traded before an open exit could.
@@ -259,7 +258,7 @@ class Orders:
         distances = books.tracks.distances  # The books of the built-in agents have none.
         return bool(distances) and distances[at].within_bar
 
-    def _order(self, at: int, change: int, exempt_lots: int) -> None:
+    def _order(self, at: int, change: int) -> None:
         if self._grids and self._grids[at].is_stopped:
             self._cuts[Cut.VENUE_RULE].add(at)
             return
@@ -278,14 +277,14 @@ class Orders:
             if merely_replaces:  # Only the commission is missing, so the target counts as reached.
                 self.targets[at] = books.expected_lots[at] or self.targets[at]
                 return
-        largest = max(int(HEADROOM * limits.order_notional_max / self._budget_price(at)), exempt_lots)
-        if abs(change) > largest:
-            if change * books.expected_lots[at] < 0:
-                largest = self._exit_slice(at, largest)
-            change = min(change, largest) if change > 0 else max(change, -largest)
-            self._cuts[Cut.ORDER_LIMIT].add(at)
         if limits.short_max_bps == 0:
             change = max(change, min(books.selling_lots[at] - books.held_lots[at], 0))
+        largest = int(HEADROOM * limits.order_notional_max / self._budget_price(at))
+        if abs(change) > largest:  # A reduction is decided in full, and split later (`core.model.orders.slices`).
+            largest = max(largest, books.closable_lots(at, 1 if change > 0 else -1))
+        if abs(change) > largest:
+            change = min(change, largest) if change > 0 else max(change, -largest)
+            self._cuts[Cut.ORDER_LIMIT].add(at)
         self._changes[at] = change
 
     def _budget_price(self, at: int) -> float:
@@ -294,15 +293,6 @@ class Orders:
         if close < _COARSE_PRICE_TICKS:
             return max(close * self._price_factor, close + self._config.limit_offset_ticks_min)
         return close * self._price_factor
-
-    def _exit_slice(self, at: int, lots: int) -> int:
-        """Return `lots`, or the whole position if the slice, or what it leaves behind, is too small to be ordered."""
-        grid = self._grids[at] if self._grids else OrderGrid(self._order_lots[at])
-        position, close = abs(self._books.expected_lots[at]), self._books.closes[at]
-        lowest_price = close - max(close * self._limits.price_band_bps // 10_000, 2)
-        sliced = lots - lots % grid.order_lots
-        is_possible = grid.reaches_minimums(min(sliced, position - sliced), max(lowest_price, 1))
-        return lots if is_possible or lots >= position else position
 
     def fit_proceeds(
         self, rules: CashRules, limit_prices: Sequence[float] | None = None, *, spends_rest: bool = False

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import groupby
+from operator import itemgetter
 from typing import Any
 
 from core.commands.backtest.engine import Backtester
@@ -17,6 +19,7 @@ from core.session.store import Session
 TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_lots", "value_quanta", "fee_quanta")
 
 Orders = list[tuple[int, ...]]
+_DECISION = itemgetter(0, 1, 2, 4)
 
 
 def backtest_orders(settings: dict[str, Any], steps: int, *, has_stops: bool) -> Orders:
@@ -29,7 +32,17 @@ def backtest_orders(settings: dict[str, Any], steps: int, *, has_stops: bool) ->
     orders["step"][is_stop_order] = orders["fill_step"][is_stop_order]
     orders = orders[orders["step"] < steps]
     assert (Reason.TRAILING_STOP in orders["reason"]) is has_stops
-    return sorted(orders[list(TERMS)].tolist())
+    return _with_slices_joined(orders[list(TERMS)].tolist())
+
+
+def _with_slices_joined(orders: Orders) -> Orders:
+    """Join the orders into which `order_notional_max` has split a reduction. On a recording, a swarm sends one."""
+    joined = []
+    for (step, at, side, limit_ticks), slices in groupby(sorted(orders, key=_DECISION), _DECISION):
+        amounts = [(lots, *filled) for _, _, _, lots, _, *filled in slices]
+        lots, *filled = map(sum, zip(*amounts, strict=True))
+        joined.append((step, at, side, lots, limit_ticks, *filled))
+    return sorted(joined)
 
 
 def venue_orders(session: Session) -> Orders:
