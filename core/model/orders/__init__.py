@@ -6,7 +6,7 @@ import binascii
 import hashlib
 import re
 import struct
-from dataclasses import field
+from dataclasses import field, replace
 from enum import StrEnum
 from operator import attrgetter
 from typing import Final
@@ -153,7 +153,7 @@ def initialise(request: OrderRequest) -> Order:
 def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Order:
     """Return the order in state `new`, for a change without a fill. Raises RefusedTransition.
 
-    Only `fill` leads to FILLED. `move` leads to PARTIALLY_FILLED only if the order already has fills, as on a return
+    Only fills lead to FILLED. `move` leads to PARTIALLY_FILLED only if the order already has fills, as on a return
     from UNKNOWN or PENDING_CANCEL.
     """
     old = order.state
@@ -199,6 +199,13 @@ def fill(
         venue_order_id or order.venue_order_id,
         order.reason,
     )
+
+
+def complete(order: Order, reason: str) -> Order:
+    """Return the order as FILLED, because the part of it that was sent has filled. Raises RefusedTransition."""
+    if S.FILLED not in TRANSITIONS[order.state]:
+        raise RefusedTransition(order.request.client_order_id, order.state, S.FILLED)
+    return replace(order, state=S.FILLED, reason=reason)
 
 
 def _state_after_part(old: S) -> S:

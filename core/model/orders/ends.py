@@ -33,7 +33,9 @@ WITHDRAWN_BY_REDUCE: Final = "trading is reducing"
 BREAKS_RULE: Final = "it breaks a rule of the exchange"
 """Prefix of the reason for denying a paper order that the real exchange would have rejected."""
 LACKS_CASH: Final = "too little cash"
-"""Follows `NEVER_REACHED` in the reason for a purchase that was not sent for lack of cash. See also `cash_cut`."""
+"""Follows `NEVER_REACHED` in the reason for a purchase that was not sent for lack of cash. See also `sent_in_part`."""
+SLICED: Final = "one of several orders within order_notional_max"
+"""Describes an order that traded only a slice of its reduction (`core.model.orders.slices`). See `sent_in_part`."""
 KEPT_COINS: Final = "it would have sold coins that you keep"
 """Follows `NEVER_REACHED` in the reason for a sale that `core.orders.gateway.sending.kept_first` withheld."""
 FAR_STOP: Final = "its limit price is above the bid, and the stop order in its way might not be accepted again"
@@ -81,7 +83,7 @@ _VENUE: Final = {
     "market is closed": "market closed",
     "reject_rate": "injected",
 }
-_CASH_CUT: Final = re.compile(rf"^cut to \d+ lots: (?={LACKS_CASH})")
+_SENT_IN_PART: Final = re.compile(rf"^cut to \d+ lots: (?={LACKS_CASH}|{SLICED})")
 _LOST: Final = ("does not know it", "no longer knows it")
 _ABOUT_RULES: Final = re.compile(
     r"filter|lot.?size|notional|precision|decimal|minimum|too small|increment|tick|step|multiple|order value"
@@ -139,14 +141,14 @@ def was_not_journalled(reason: str) -> bool:
     return reason.endswith(NOT_JOURNALLED)
 
 
-def cash_cut(lots: int) -> str:
-    """Return how the reason begins for the end of a purchase that was sent with only `lots`."""
-    return f"cut to {lots} lots: {LACKS_CASH}"
+def sent_in_part(lots: int, cause: str) -> str:
+    """Return how the reason begins for an order that was sent with only `lots`. `cause` is LACKS_CASH or SLICED."""
+    return f"cut to {lots} lots: {cause}"
 
 
 def shown_reason(reason: str) -> str:
-    """Return a journalled reason without the lots of `cash_cut`. The user sees the filled quantity instead."""
-    return _CASH_CUT.sub("", reason)
+    """Return a journalled reason without the lots of `sent_in_part`. The user sees the filled quantity instead."""
+    return _SENT_IN_PART.sub("", reason)
 
 
 def partial_fill(order: OrderRow) -> str:

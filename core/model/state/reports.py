@@ -206,7 +206,9 @@ class Booking:
         if state in FINAL:
             unbooked_lots = books.portfolio.release(name)
             if state is OrderState.FILLED and (unbooked_lots or books.shortfalls) and books.logs_stops:
-                books.shortfalls.filled(decision.instrument, commission_lots=unbooked_lots if decision.side > 0 else 0)
+                # A slice of a short position's exit leaves lots unbooked too.
+                is_long = decision.side > 0 and books.portfolio.positions.item(decision.instrument) >= 0
+                books.shortfalls.filled(decision.instrument, commission_lots=unbooked_lots if is_long else 0)
             del books.open_decisions[name]
             veto = 0
             if state is OrderState.DENIED and price in LATE_VETO_REASONS and books.rules >= RULES_OF_SINGLE_ROUND:

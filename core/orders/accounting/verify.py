@@ -374,10 +374,10 @@ class _Comparison:
                 f"the gateway's own record of {orders:,} orders: their journal is lost or on another host, so the"
                 " nodes' copy was checked instead"
             )
-        if orders := counts["purchases with an unconfirmed cut"]:
+        if orders := counts["orders with an unconfirmed cut"]:
             unchecked.append(
-                f"why {orders:,} purchases are smaller at the venue than decided: their gateway may have cut them to"
-                " the cash, but its journal is missing or lacks their end"
+                f"why {orders:,} orders are smaller at the venue than decided: their gateway may have cut them to"
+                " the cash or the order limit, but its journal is missing or lacks their end"
             )
         if orders := counts["orders of entries behind the checkpoint"]:
             unchecked.append(f"the decisions of {orders:,} orders: no node's log or history here reaches back to them")

@@ -25,7 +25,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, Generic
 
 from core.exchanges.connectors.connector import Connector, EncodedOrder
@@ -76,6 +76,7 @@ class OrderGateway(Generic[CertificateT]):
         self.settings = settings
         self.ledger = ledger
         self.rules = account.rules
+        self.grids = account.funds.grids
         self._scale = account.books.scale
         self._connector = connector
         self._verify = verify
@@ -189,6 +190,7 @@ class OrderGateway(Generic[CertificateT]):
         *,
         objection: Objection | None,
         outlook: SaleOutlook | None = None,
+        slices: Mapping[str, int] | None = None,
     ) -> Collection[str]:
         """Journal and send the orders that are new, and return their ids. They need not have been prepared.
 
@@ -196,14 +198,17 @@ class OrderGateway(Generic[CertificateT]):
         order, with at most `in_flight` (and `settings.in_flight_max`) awaiting a response, and at most one per
         instrument. `journalled` is called between the journal write and the first send; it must not raise.
         `objection` is called when an order's turn comes. If it returns a reason, the order expires. `outlook`
-        decides at that moment what becomes of a stop order that is in a sale's way.
+        decides at that moment what becomes of a stop order that is in a sale's way. `slices` has, by client order id,
+        the lots of each reduction of which only a part is to be sent.
 
         Nothing is journalled or sent if this raises: an error of `verify`, a GatewayError, InvalidOrder (a bad field),
         ValueError (bad `in_flight`) or sqlite3.Error (the journal cannot be written).
         """
         self._refuse_sending(authority, in_flight, are_stops=all(each.trigger_ticks for each in requests))
         orders = self._orders(requests)
-        return self._send_new(orders, authority, in_flight, journalled, objection=objection, outlook=outlook)
+        return self._send_new(
+            orders, authority, in_flight, journalled, objection=objection, outlook=outlook, slices=slices
+        )
 
     def expedite(self, exits: Collection[str]) -> None:
         """Send these queued orders, which reduce positions, before the queued entries of other instruments."""
@@ -388,6 +393,7 @@ class OrderGateway(Generic[CertificateT]):
         *,
         objection: Objection | None,
         outlook: SaleOutlook | None = None,
+        slices: Mapping[str, int] | None = None,
     ) -> Collection[str]:
         fresh = {order.request.client_order_id: order for order in orders if order.state is OrderState.INITIALISED}
         if len(fresh) > self._placement.room():
@@ -399,6 +405,8 @@ class OrderGateway(Generic[CertificateT]):
         last_report = self._journal.last_sequence()  # The caller has not seen the reports that are still staged.
         reports = self._journal_submitted(list(fresh.values()), authority)
         self._placement.cancel_first.add(requests, last_report, objection, outlook=outlook)
+        if slices:
+            self._placement.slices.update((name, lots) for name, lots in slices.items() if name in fresh)
         self._raise_fence(authority)
         if fresh:
             self._preparations.drop(*fresh)

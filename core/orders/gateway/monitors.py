@@ -208,12 +208,15 @@ class MonitorFeed:
         tick_size = spec.tick_sizes[at]
         filled = order.cumulative_quantity
         step = self._fill_steps.get(request.client_order_id, request.step)
+        lots = self._reduced_lots.get(request.client_order_id, request.quantity_lots)
+        if order.state is OrderState.FILLED:  # A slice is smaller than its decision.
+            lots = filled
         return OrderRow(
             client_order_id=request.client_order_id,
             step=step,
             instrument=spec.instruments[request.instrument].symbol,
             side="buy" if request.side > 0 else "sell",
-            quantity=spec.amount(at, self._reduced_lots.get(request.client_order_id, request.quantity_lots)),
+            quantity=spec.amount(at, lots),
             limit_price=request.limit_ticks * tick_size,
             state=order.state,
             filled_quantity=spec.amount(at, filled),

@@ -19,6 +19,7 @@ from core.model.order_times import Acknowledgement
 from core.model.orders import FINAL, STOP_PREFIX, Order, OrderRequest
 from core.model.orders.ends import UNBOOKED_TRADE, Cause, cause_of
 from core.model.orders.reports import ExecutionReport, OrderUpdate
+from core.model.orders.slices import UNSLICED_REASONS, slice_lots
 from core.model.proposals import unpack_proposals
 from core.model.records import OrderState, Severity
 from core.model.state.due_order import is_entry
@@ -318,8 +319,9 @@ class OrderDesk:
             outlook = SaleOutlook(self.left_lots, awaiting_price, closing_sales(sendable, batch))
         try:
             self._guard.reserve(sendable)
+            slices = self._slices(sendable, batch)
             self._gateway.send(
-                sendable, authority, asked.in_flight, on_journalled, objection=objection, outlook=outlook
+                sendable, authority, asked.in_flight, on_journalled, objection=objection, outlook=outlook, slices=slices
             )
         except Exception:
             self._guard.release(sendable)
@@ -329,6 +331,22 @@ class OrderDesk:
         self._gateway.expedite(exits)
         if not batch.decides_step and not batch.places_stops:
             self._note_exits(sendable)
+
+    def _slices(self, requests: list[OrderRequest], batch: DecisionBatch) -> dict[str, int]:
+        """Return the lots to send of each reserved reduction that exceeds the order limit, and whose rest stays due."""
+        is_repeated = not batch.places_stops and (batch.own_limits is not None or not batch.decides_step)
+        slices = {}
+        for request in requests if is_repeated else ():
+            at = request.instrument
+            is_whole = batch.proposals["reason"].item(request.position) in UNSLICED_REASONS
+            if is_whole or at in (batch.own_limits or ()) or self._guard.may_add_exposure(request):
+                continue
+            lots = slice_lots(
+                request.quantity_lots, request.limit_ticks, self._guard.limits, self._gateway.grids.of(at)
+            )
+            if lots < request.quantity_lots:
+                slices[request.client_order_id] = lots
+        return slices
 
     def left_lots(self, at: int) -> int:
         """Return what an instrument's position could still sell if all sales under way were filled."""

@@ -39,6 +39,7 @@ from core.model.orders.ends import (
     NEVER_REACHED,
     NOT_JOURNALLED,
     RESTED_BEFORE,
+    SLICED,
     may_follow_rule_change,
     may_refuse_successor,
     refuses_every_reduction,
@@ -127,6 +128,8 @@ class Placement:
         """The reason for cancelling every stop order too (`kill --cancel-stops`), or empty."""
         self._withdrawn_stops: dict[str, str] = {}
         """By client order id, the reason for each stop order that is cancelled as soon as it is known to rest."""
+        self.slices: dict[str, int] = {}
+        """By client order id, the lots with which a queued reduction is sent, if not all of them."""
         self.cancel_first = CancelFirst(ledger.stops, self, settings)
         self._kept_first = None if kept is None else KeptFirst(kept, connector, queue=self, link=link)
         self._outbox = Outbox(
@@ -212,7 +215,7 @@ class Placement:
             return
         name = sale.client_order_id
         if self._outbox.withdraw(lambda request: request.client_order_id == name):
-            self.cancel_first.remove(name)
+            self._dequeue(name)
             self._ledger.mark(self.known(name), OrderState.REJECTED, refusal.reason)
             self._settled.append(name)
             self._withheld(name)
@@ -422,21 +425,22 @@ class Placement:
     def _send(self, order: EncodedOrder) -> None:
         request = self.known(order.request.client_order_id).request
         reason = self.cancel_first.reason_to_withhold(request) or self._reason_to_withhold(request)
-        self.cancel_first.remove(request.client_order_id)
+        sliced_lots = self.slices.get(request.client_order_id)
+        self._dequeue(request.client_order_id)
         if reason:
             self._withhold(order, reason)
             return
-        lots = self._funds.grant(request)
+        lots = sliced_lots or self._funds.grant(request)
         if not lots:
             self._withhold(order, LACKS_CASH)
             return
         if lots < request.quantity_lots:
             try:
-                self._ledger.write_cash_cut(request.client_order_id, lots)
+                self._ledger.write_cut(request.client_order_id, lots, SLICED if sliced_lots else LACKS_CASH)
             except sqlite3.Error as error:
-                self._withhold(order, f"its cut to the cash could not be journalled: {error}")
+                self._withhold(order, f"its smaller quantity could not be journalled: {error}")
                 return
-            # The journal keeps the decided terms, so the order will end as partly filled.
+            # The journal keeps the decided terms, so a purchase that lacks cash will end as partly filled.
             request = replace(request, quantity_lots=lots)
             order = self._connector.encode(request)
         self._funds.sent(request)
@@ -445,6 +449,10 @@ class Placement:
             order = self._connector.encode(request)
         self.orders_sent += 1
         self._connector.place(order, partial(self._place_answered, order.request, time.perf_counter_ns()))
+
+    def _dequeue(self, name: str) -> None:
+        self.cancel_first.remove(name)
+        self.slices.pop(name, None)
 
     def _reason_to_withhold(self, request: OrderRequest) -> str:
         if self._settings.now_ms() >= request.deadline_ms:
@@ -467,7 +475,7 @@ class Placement:
 
     def _expire(self, unsent: list[EncodedOrder], reason: str) -> None:
         for encoded in unsent:
-            self.cancel_first.remove(encoded.request.client_order_id)
+            self._dequeue(encoded.request.client_order_id)
             order = self.known(encoded.request.client_order_id)
             if order.state not in FINAL:
                 self._ledger.mark(order, OrderState.EXPIRED, f"{NEVER_REACHED}: {reason}")

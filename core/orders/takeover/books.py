@@ -323,7 +323,7 @@ class FinalBooks:
         shortfalls = self._state.shortfalls
         if not self._state.logs_stops:  # Under these rules, the order has replaced whatever was withdrawn.
             shortfalls.transferred(at, shortfalls.drained.get(at, 0), held_after=self._held_lots[at])
-        shortfalls.filled(at, commission_lots=max(0, unbooked_lots) if side > 0 else 0)
+        shortfalls.filled(at, commission_lots=max(0, unbooked_lots) if side > 0 and self._held_lots[at] >= 0 else 0)
 
     def _count(self, fill: Fill, ts_ns: int) -> None:
         at = fill.instrument

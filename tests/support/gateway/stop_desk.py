@@ -20,7 +20,7 @@ from core.exchanges.connectors.connector import (
     VenueUpdate,
 )
 from core.model.orders import Order, OrderRequest
-from core.model.proposals import Side
+from core.model.proposals import Reason, Side
 from core.model.records import OrderState
 from core.model.state.entries import GatewayBatch, encode_decisions, encode_exits
 from core.model.toggles import Serialization
@@ -171,11 +171,20 @@ class StopDesk(Desk):
         return payload
 
     def decision(
-        self, side: Side, lots: int, instrument: int = 0, *, lifetime_ms: int = LIFETIME_MS, target_lots: int = 0
+        self,
+        side: Side,
+        lots: int,
+        instrument: int = 0,
+        *,
+        lifetime_ms: int = LIFETIME_MS,
+        target_lots: int = 0,
+        reason: Reason = Reason.NONE,
+        own_limits: tuple[int, ...] | None = None,
     ) -> bytes:
         """Return a step's order whose plan knew every report so far."""
         rows = proposals(self._index, (instrument, side, lots, 100))
         rows["target"] = target_lots
+        rows["reason"] = reason
         decided = replace(
             batch(rows),
             judged_index=self._index,
@@ -183,6 +192,7 @@ class StopDesk(Desk):
             generation=1,
             deadline_ms=self.gateway.settings.now_ms() + lifetime_ms,
             last_report=len(self.gateway.reports_since(0)),
+            own_limits=own_limits,
         )
         return encode_decisions(decided, Serialization.CAPNP)
 

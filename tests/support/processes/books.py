@@ -36,7 +36,8 @@ def check_books(session: Session, *, settled: bool = True) -> NodeBook:
         if longest.base_index and order.client_order_id not in terms:
             continue  # It was decided before the log's checkpoint.
         instrument, side, lots, limit = terms[order.client_order_id]
-        if side > 0 and not longest.state.limits.short_max_bps:  # `verify` has checked any cut to the cash
+        may_lack_cash = side > 0 and not longest.state.limits.short_max_bps
+        if may_lack_cash or longest.state.spec.is_live:  # `verify` has checked any cut to the cash, and any slice
             lots = min(lots, order.quantity_lots)
         price_ticks = order.trigger_ticks or order.price_ticks
         assert (order.instrument, order.side, order.quantity_lots, price_ticks) == (instrument, side, lots, limit)

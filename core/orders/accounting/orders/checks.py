@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from core.exchanges.local.events import OrderStatus
 from core.model.orders import FINAL, PREFIX, STOP_PREFIX, OrderRequest, TimeInForce
-from core.model.orders.ends import NEVER_REACHED, Cause, cash_cut, cause_of, has_unbooked_fill
+from core.model.orders.ends import LACKS_CASH, NEVER_REACHED, SLICED, Cause, cause_of, has_unbooked_fill, sent_in_part
 from core.model.records import OrderState as S
 from core.model.rule_history import RULES_OF_OWN_UNITS
 from core.orders.accounting.node_book import NodeBook
@@ -240,7 +240,7 @@ class OrderChecks:
         elif theirs is None:
             self._is_not_at_venue(name, ours)
         elif not self._running or (ours.state in FINAL and STATE_OF[OrderStatus(theirs.status)] not in _WORKING):
-            is_cut = self._accept_cash_cut(decision, ours, theirs)
+            is_cut = self._accept_cut(decision, ours, theirs)
             self._compare(name, ours, theirs, reported=reported or (0, 0, 0), is_cut=is_cut)
 
     def _is_in_doubt(self, ours: Reported, theirs: AtVenue | None) -> bool:
@@ -274,8 +274,8 @@ class OrderChecks:
         if ours.filled[0]:
             self._found("fills", name, f"{ours.filled[0]} lots filled, but the venue never accepted the order")
 
-    def _accept_cash_cut(self, decision: Decided | None, ours: Reported, theirs: AtVenue) -> bool:
-        """Return whether the venue has a smaller purchase than was decided because the gateway cut it to the cash.
+    def _accept_cut(self, decision: Decided | None, ours: Reported, theirs: AtVenue) -> bool:
+        """Return whether the venue has a smaller order than was decided because the gateway cut or sliced it.
 
         Only the sender's journal records a cut. An order that ended elsewhere is counted as unchecked.
         """
@@ -283,13 +283,14 @@ class OrderChecks:
             return False
         instrument, side, lots, price = ours.terms[:4]
         sent_lots = theirs.terms[2]
-        if side < 0 or sent_lots >= lots or theirs.terms != (instrument, side, sent_lots, price):
+        if sent_lots >= lots or theirs.terms != (instrument, side, sent_lots, price):
             return False
-        if ours.reason.startswith(cash_cut(sent_lots)):
+        if ours.reason.startswith((sent_in_part(sent_lots, LACKS_CASH), sent_in_part(sent_lots, SLICED))):
             return True
-        if self._state.limits.short_max_bps or self._is_senders_record(decision, ours):
+        may_lack_cash = side > 0 and not self._state.limits.short_max_bps
+        if not (may_lack_cash or self._state.spec.is_live) or self._is_senders_record(decision, ours):
             return False
-        self.counts["purchases with an unconfirmed cut"] += 1
+        self.counts["orders with an unconfirmed cut"] += 1
         return True
 
     def _is_senders_record(self, decision: Decided | None, ours: Reported) -> bool:
@@ -303,7 +304,7 @@ class OrderChecks:
         if ours.terms is not None and ours.terms[:4] != theirs.terms and not is_cut:
             self._found("order is at the venue", name, "the venue has it with different terms")
         expected = STATE_OF[OrderStatus(theirs.status)]
-        if is_cut and expected == S.FILLED:
+        if is_cut and expected == S.FILLED and ours.state != S.FILLED:  # A slice ends as filled.
             expected = S.EXPIRED
         if ours.state != expected:
             self._found(

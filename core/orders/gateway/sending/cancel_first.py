@@ -13,7 +13,8 @@ traded.
 A stop far below the price could not be placed again, because of the venue's price band. A sale that the
 quote cannot fill leaves such a stop as it is, and expires. For a sale that leaves a position, the stop is only reduced
 to that position. If the venue does not confirm that, as after Binance's tenth amendment of an order, a rebalancing
-expires. Only an exit from the whole position cancels the stop.
+expires. Only an exit from the whole position cancels the stop. If that exit is sent in slices, each of them reduces the
+stop instead. Once the stop must be cancelled after all, the rest is sold as one order.
 """
 
 from __future__ import annotations
@@ -46,6 +47,9 @@ Objection = Callable[[OrderRequest], str]
 
 class Canceller(Protocol):
     """The part of the gateway that sends orders and cancels (`Placement`)."""
+
+    slices: dict[str, int]
+    """By client order id, the lots with which a queued reduction is sent, if not all of them."""
 
     def obstacle(self, request: OrderRequest) -> str:
         """Return why an order could not be sent now even without a stop in its way, or an empty string."""
@@ -131,7 +135,7 @@ class CancelFirst:
         if queued is None:
             return False
         if queued.left_lots is None and queued.outlook is not None:
-            queued.left_lots = max(queued.outlook.left_lots(request.instrument), 0)
+            queued.left_lots = queued.outlook.left_lots(request.instrument)
         stops = self._in_the_way(request)
         if not stops or self._objection(queued) or self._reason_to_spare(queued, stops):
             return False
@@ -156,6 +160,8 @@ class CancelFirst:
             queued.has_reduced = True
             self._canceller.reduce_stop(stop.request, lots)
         else:
+            if self._terms_if_far(stop, request.limit_ticks):  # No stop order might protect the later slices.
+                self._canceller.slices.pop(request.client_order_id, None)
             self._canceller.cancel_stop(stop, f"to make room for order {request.client_order_id}")
 
     def _may_reduce(self, queued: _Queued, stop: Order) -> bool:
@@ -164,7 +170,13 @@ class CancelFirst:
         return not queued.has_reduced or self._canceller.is_under_way(stop.request.client_order_id)
 
     def _lots_beside(self, queued: _Queued, stop: Order) -> int:
-        return self._lots_to_keep(stop, queued.request.limit_ticks, queued.left_lots or 0)
+        """Return the quantity with which a stop may rest beside a sale, or failing that, beside its slice."""
+        sale = queued.request
+        later_lots = sale.quantity_lots - self._canceller.slices.get(sale.client_order_id, sale.quantity_lots)
+        return self._lots_after(queued, stop) or self._lots_after(queued, stop, later_lots)
+
+    def _lots_after(self, queued: _Queued, stop: Order, unsold_lots: int = 0) -> int:
+        return self._lots_to_keep(stop, queued.request.limit_ticks, (queued.left_lots or 0) + unsold_lots)
 
     def _lots_to_keep(self, stop: Order, price_ticks: int, left_lots: int) -> int:
         """Return the largest quantity with which a stop may rest beside a sale; 0 if it should be cancelled."""
@@ -188,7 +200,7 @@ class CancelFirst:
         for stop in stops:
             if sale.client_order_id in queued.outlook.awaiting_price and self._terms_if_far(stop, sale.limit_ticks):
                 return FAR_STOP
-            is_rebalancing = sale.client_order_id not in queued.outlook.closing and self._lots_beside(queued, stop) > 0
+            is_rebalancing = sale.client_order_id not in queued.outlook.closing and self._lots_after(queued, stop) > 0
             if is_rebalancing and not self._may_reduce(queued, stop):
                 return STOP_NOT_REDUCED
         return ""
@@ -275,7 +287,7 @@ def sales_awaiting_price(
 
 
 def closing_sales(requests: Iterable[OrderRequest], batch: DecisionBatch) -> set[str]:
-    """Return the ids of the sales that belong to an exit from a whole position, even if a limit has cut them."""
+    """Return the ids of the sales that belong to an exit from a whole position, even if they sell less."""
     closing = set()
     for request in requests:
         row = batch.proposals[request.position]

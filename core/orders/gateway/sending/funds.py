@@ -14,10 +14,10 @@ from core.exchanges.connectors.settings import GatewaySettings
 from core.model.market.spec import MarketSpec
 from core.model.orders import FINAL, OrderRequest
 from core.model.orders.reports import OrderUpdate
-from core.model.orders.rules import OrderGrid, grid_of
 from core.model.state.cash import affordable_lots, cost_quanta
 from core.orders.gateway.guarded_account import GuardedAccount
 from core.orders.gateway.listener import GatewayListener
+from core.orders.gateway.rules.grids import OrderGrids
 from core.orders.gateway.rules.watch import RulesWatch
 
 SENDING_MS: Final = 1_000
@@ -41,7 +41,7 @@ class Funds:
         self._guard = guard
         self._spec = spec
         self._settings = settings
-        self._rules = rules
+        self.grids = OrderGrids(spec, rules)
         self._fee_ppm = fee_ppm
         self._listener = listener
         self._at_venue: dict[str, OrderRequest] = {}
@@ -70,7 +70,7 @@ class Funds:
         """Return how many of an order's lots may be sent now, and warn if the rest is lost."""
         if not self.needs_cash(request) or self._cost(request) <= self.free_quanta:
             return request.quantity_lots
-        grid = self._grid(request.instrument)
+        grid = self.grids.of(request.instrument)
         lots = affordable_lots(self.free_quanta, request.limit_ticks, fee_ppm=self._fee_ppm, grid=grid)
         if not self._spec.is_live:  # On a live market the rest stays due, and has its own alert.
             self._warn_of_cut(request, lots)
@@ -96,11 +96,6 @@ class Funds:
         if request.side < 0:
             return 0
         return cost_quanta(request.quantity_lots * request.limit_ticks, self._fee_ppm)
-
-    def _grid(self, instrument: int) -> OrderGrid:
-        if self._rules is None or not self._rules.current:
-            return OrderGrid(self._spec.order_lots[instrument])
-        return grid_of(self._rules.current[instrument], self._spec, instrument)
 
     def _warn_of_cut(self, request: OrderRequest, lots: int) -> None:
         now_ms = self._settings.now_ms()

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.orders.ends import cash_cut, shown_reason
+from core.model.orders.ends import LACKS_CASH, sent_in_part, shown_reason
 from core.model.records import OrderState
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
@@ -24,7 +24,7 @@ def snapshot():
         quantity=1.5765,
         filled_quantity=1.5011,
         state=OrderState.EXPIRED,
-        reason=shown_reason(cash_cut(1_501_100)),
+        reason=shown_reason(sent_in_part(1_501_100, LACKS_CASH)),
     )
     return replace(snapshot, orders=(order,))
 

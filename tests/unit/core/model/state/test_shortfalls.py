@@ -35,6 +35,16 @@ def test_an_unfilled_lot_is_ordered_again_but_a_commission_is_not(answer, state,
     assert desk.trade(2) == [ordered]
 
 
+def test_what_a_slice_leaves_of_a_short_position_is_no_commission(tmp_path):
+    desk = Desk(tmp_path, FIXED.replace("ones", "-ones"), [100] * 4)
+    desk.trade(0)
+    desk.decide(desk.propose(3))
+    (order,) = desk.state.open_decisions.values()
+    report(desk, order.client_order_id, trade_id=99, lots=order.quantity // 2, price=10_000)
+    assert desk.state.portfolio.positions.item(0) < 0
+    assert not desk.state.shortfalls
+
+
 @pytest.mark.parametrize("answer", [FIXED, WEIGHTED, BANDED])
 def test_a_swept_position_is_bought_again_only_after_its_signal_has_changed(answer, tmp_path):
     desk = Desk(tmp_path, answer, [100] * 5)

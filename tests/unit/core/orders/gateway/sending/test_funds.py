@@ -142,7 +142,7 @@ def test_a_purchase_whose_sale_was_vetoed_is_cut_at_once_and_says_so_even_withou
 
 def test_a_cut_that_cannot_be_journalled_is_not_sent_and_blocks_no_exit(tmp_path: Path) -> None:
     async def work(desk: SpotDesk) -> None:
-        with mock.patch.object(desk.gateway.ledger, "write_cash_cut", side_effect=sqlite3.OperationalError("full")):
+        with mock.patch.object(desk.gateway.ledger, "write_cut", side_effect=sqlite3.OperationalError("full")):
             desk.send(PURCHASE, request("exit", instrument=1, side=-1))
         await asyncio.sleep(0.01)
         assert desk.placed() == [("exit", 10)]
