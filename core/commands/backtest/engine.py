@@ -35,12 +35,12 @@ from core.model.cuts import Cut
 from core.model.instrument_state import Cause
 from core.model.market.errors import MarketDataError
 from core.model.orders.rules import OrderGrid
-from core.model.orders.slices import UNSLICED_REASONS, slice_lots
 from core.model.proposals import STOP_REASONS, Reason
 from core.model.records import OrderState
 from core.model.scale import scale_of
 from core.model.state.limits import NO_LIMIT, Limits
 from core.model.state.position_tracks import Tracks
+from core.model.state.slices import UNSLICED_REASONS, slice_lots
 from core.model.stops import NO_DISTANCES
 from core.model.trade_changes import DENIED, UNFILLED, TradeChanges
 from core.session.genesis import starting_limits, starting_portfolio

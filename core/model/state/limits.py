@@ -87,7 +87,7 @@ class Limits:
     """The swarm's trading limits. Amounts of money are in quanta (see `core.model.state.portfolio`)."""
 
     order_notional_max: int
-    """Largest single order at its limit price. A reduction is exempt here, and split (`core.model.orders.slices`)."""
+    """Largest single order at its limit price. A reduction is exempt here, and split (`core.model.state.slices`)."""
     position_notional_max: int
     """Largest position in one instrument, assuming the worst case for orders in flight."""
     gross_exposure_max: int

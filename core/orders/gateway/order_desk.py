@@ -19,12 +19,12 @@ from core.model.order_times import Acknowledgement
 from core.model.orders import FINAL, STOP_PREFIX, Order, OrderRequest
 from core.model.orders.ends import UNBOOKED_TRADE, Cause, cause_of
 from core.model.orders.reports import ExecutionReport, OrderUpdate
-from core.model.orders.slices import UNSLICED_REASONS, slice_lots
 from core.model.proposals import unpack_proposals
 from core.model.records import OrderState, Severity
 from core.model.state.due_order import is_entry
 from core.model.state.entries import DecisionBatch
 from core.model.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
+from core.model.state.slices import UNSLICED_REASONS, slice_lots
 from core.model.trade_changes import VETOED
 from core.orders.gateway.gateway import OrderGateway
 from core.orders.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum

@@ -280,7 +280,7 @@ class Orders:
         if limits.short_max_bps == 0:
             change = max(change, min(books.selling_lots[at] - books.held_lots[at], 0))
         largest = int(HEADROOM * limits.order_notional_max / self._budget_price(at))
-        if abs(change) > largest:  # A reduction is decided in full, and split later (`core.model.orders.slices`).
+        if abs(change) > largest:  # A reduction is decided in full, and split later (`core.model.state.slices`).
             largest = max(largest, books.closable_lots(at, 1 if change > 0 else -1))
         if abs(change) > largest:
             change = min(change, largest) if change > 0 else max(change, -largest)

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from core.model.orders.rules import OrderGrid
-from core.model.orders.slices import slice_lots
 from core.model.state.limits import limits_for_equity
+from core.model.state.slices import slice_lots
 
 PRICE_TICKS = 100
 LIMITS = replace(limits_for_equity(10**6), order_notional_max=10_100)
