@@ -254,8 +254,10 @@ class PreTradeRisk:
                     vetoes[row] = Veto.VAR_BUDGET.value
         return vetoes
 
-    def has_reached_daily_loss(self, equity: int) -> bool:
-        """Return whether `equity`, in quanta, is below the limit of a day that has been opened."""
+    def has_reached_daily_loss(self, equity: int, *, paid_in: int) -> bool:
+        """Return whether `equity`, without the transfers since the last step, is below an open day's limit."""
+        if self._paid_in is not None:
+            equity -= paid_in - self._paid_in
         return self._market_day is not None and self._exceeds_daily_loss(equity, self._day_equity)
 
     def _exceeds_daily_loss(self, equity: int, day_equity: int) -> bool:

@@ -377,6 +377,7 @@ class SwarmState:
         # Two successive leaders may commit the same update; that is not an error.
         if self.venue_rules.is_news(update, self.generations.current):
             self.venue_rules.apply(update, self.marks, self.limits.price_band_bps)
+            self._settle_entries()
         return Applied(update)
 
     def _apply_trading(self, change: TradingChange) -> Applied:

@@ -46,11 +46,11 @@ class LastingRisk(PreTradeRisk):
                 self._leave_out_deposits(since=stored)
             self._write(_Day(int(time_ns), int(self._day_equity), self._paid_in))
 
-    def has_reached_daily_loss(self, equity: int) -> bool:
+    def has_reached_daily_loss(self, equity: int, *, paid_in: int) -> bool:
         # After a restart, an entry can be due before any step has opened the day.
         if self._market_day is None and (stored := self._read()) is not None:
             super().open_day(stored.time_ns, 0, stored.equity_quanta, paid_in=stored.paid_in_quanta)
-        return super().has_reached_daily_loss(equity)
+        return super().has_reached_daily_loss(equity, paid_in=paid_in)
 
     def _leave_out_deposits(self, since: _Day) -> None:
         """Open the day without the deposits of its first bar, so that `follow_transfers` counts them like any other."""

@@ -184,7 +184,7 @@ class Placement:
 
     def holds_back(self, purchase: OrderRequest) -> bool:
         # Only the ledger has the committed deadlines.
-        sales = (self.known(name).request for name in self._outbox.queued_sales())
+        sales = (self.known(name).request for name in self._outbox.queued_sales(besides=purchase.instrument))
         wait_ms = self._funds.wait_ms(self.known(purchase.client_order_id).request, sales)
         if wait_ms:
             self.check_queue_after(wait_ms / 1e3)

@@ -151,7 +151,7 @@ def test_only_exits_are_sent_until_a_trade_by_hand_is_booked(tmp_path, monkeypat
     async def trade():
         async with trading(tmp_path, monkeypatch, TWO_STEADY, SWAPS_AT_BAR_2, **flags) as rig:
             await lose_on_a_round_trip(rig, "AAA")
-            await rig.trade_bars()
+            await rig.bars(1, wait_s=0.2)
             assert (await rig.held("AAA"), await rig.held("BBB")) == (0, 0)
             await await_booking(rig)
             assert "gateway: trade by hand" in [each.reason for each in rig.swarm.snapshot().changes]

@@ -23,7 +23,10 @@ def test_the_stop_covers_a_partial_fill_less_its_commission_and_grows_with_the_p
     async def play() -> None:
         async with stage.situation(exchange=(*TENTHS, "--fees-in=received")) as swarm:
             with swarm.exchange.thin_book(6_001):
-                await swarm.buy()
+                swarm.want(signals=1, sizes=swarm.size_of(100))
+                await swarm.rig.close_bar()
+                await until(swarm.exchange.owned, what="the first fill", every_s=0.01)
+            swarm.exchange.move(102)  # The rest must wait for its price.
             await swarm.expect("buy 100: filled 60", "stop 59.9 at 95: rests")
             assert swarm.exchange.owned() == pytest.approx(59.94)
             row = await swarm.shown_as("resting")

@@ -13,6 +13,8 @@ import pytest
 from numpy.typing import NDArray
 
 from core.exchanges.local.journal import journal_path
+from core.model.node_status import ExitObstacle
+from core.model.state.machine import SwarmState
 from core.node.node import Node
 from core.observe.recorder.notify.sender import Alerter
 from core.session.store.market import live_market
@@ -132,9 +134,18 @@ class Rig:
         return step
 
     def is_settled(self, step: int) -> bool:
-        """Return whether most nodes have decided `step`, and have neither an open order nor a due one."""
+        """Return whether most nodes have decided `step`, and have no order that is open or could go out."""
+        obstacles = self.nodes[self.leader]._leader.exit_obstacles if self.leader in self.nodes else {}
+        waiting = {
+            at for at, each in obstacles.items() if each not in (ExitObstacle.UNFILLED, ExitObstacle.UNCONFIRMED)
+        }
+
+        def has_work(state: SwarmState) -> bool:
+            is_due = any(not (each.entry and each.instrument in waiting) for each in state.due_orders())
+            return is_due or bool(state.open_decisions)
+
         states = [node._state for node in self.nodes.values()]
-        settled = [each.is_decided(step) and not (each.open_decisions or each.due_orders()) for each in states]
+        settled = [each.is_decided(step) and not has_work(each) for each in states]
         return 2 * sum(settled) > len(states)
 
     async def trade_bars(self, count: int = 1, timeout_s: float = PATIENCE_S) -> None:

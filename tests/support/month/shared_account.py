@@ -126,7 +126,10 @@ class SharedAccount:
         self._want(signals=1)
         is_delayed = next(self._delays)
         self._note("a delayed entry" if is_delayed else "an entry")
-        with self._requests.refusing("LIMIT") if is_delayed else contextlib.nullcontext():
+        if is_delayed:
+            with self._requests.refusing("LIMIT"):
+                await self._rig.bars(1, wait_s=1.0)
+        else:
             await self._rig.trade_bars()
         await self._rig.trade_bars()
         has_entered = await wait_until(lambda: self._judged().stop is not None, BOOKING_S, 0.1)

@@ -84,11 +84,11 @@ class Outbox:
         queued = {each[0].request.client_order_id for each in self._queue if isinstance(each, tuple)}
         return queued | self._in_flight.keys()
 
-    def queued_sales(self) -> Iterator[str]:
-        """Yield the client order ids of the queued sales, other than stop orders."""
-        for each in self._queue:
-            if isinstance(each, tuple) and each[0].request.side < 0 and not each[0].request.trigger_ticks:
-                yield each[0].request.client_order_id
+    def queued_sales(self, *, besides: int) -> Iterator[str]:
+        """Yield the client order ids of the queued sales, without stop orders and those of one instrument."""
+        for request in (each[0].request for each in self._queue if isinstance(each, tuple)):
+            if request.side < 0 and not request.trigger_ticks and request.instrument != besides:
+                yield request.client_order_id
 
     def put(self, orders: list[EncodedOrder], limit: int) -> None:
         """Queue orders and send as many as possible. Each waits until fewer than `limit` orders are in flight."""

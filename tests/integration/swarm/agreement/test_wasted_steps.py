@@ -37,14 +37,14 @@ def outwaits_a_short_deadline(node: Node) -> None:
 
 @pytest.mark.parametrize("fault", [names_another_gateway, outwaits_a_short_deadline])
 @pytest.mark.ci_cases("outwaits_a_short_deadline")
-def test_a_wasted_entry_is_one_bar_late(fault, tmp_path, monkeypatch):
+def test_a_wasted_entry_is_repeated_within_its_bar(fault, tmp_path, monkeypatch):
     async def trade():
         async with trading(tmp_path, monkeypatch, {"AAA": falling}, LONG_BELOW_98) as rig:
             fault(rig.begin_fault())
             await rig.close_bar()
             await until(lambda: rig.leader != rig.first_leader, PATIENCE_S, rig.summary)
             await rig.swarm.told(Lapse.WASTE.value)
-            assert not rig.orders()
+            await until(rig.orders, PATIENCE_S, rig.summary)
             await rig.trade_bars()
             assert len(rig.orders()) == 1
 
