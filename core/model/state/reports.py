@@ -22,6 +22,7 @@ from core.model.orders.reports import (
 from core.model.orders.rules import OrderGrid
 from core.model.records import OrderState
 from core.model.rule_history import (
+    RULES_OF_DUE_ENTRIES,
     RULES_OF_EXIT_PRICES,
     RULES_OF_GENERATIONS,
     RULES_OF_KEPT_COINS,
@@ -207,7 +208,8 @@ class Booking:
             unbooked_lots = books.portfolio.release(name)
             if state is OrderState.FILLED and (unbooked_lots or books.shortfalls) and books.logs_stops:
                 # A slice of a short position's exit leaves lots unbooked too.
-                is_long = decision.side > 0 and books.portfolio.positions.item(decision.instrument) >= 0
+                is_short = books.portfolio.positions.item(decision.instrument) < 0
+                is_long = decision.side > 0 and not (is_short and books.rules >= RULES_OF_DUE_ENTRIES)
                 books.shortfalls.filled(decision.instrument, commission_lots=unbooked_lots if is_long else 0)
             del books.open_decisions[name]
             veto = 0
