@@ -144,7 +144,13 @@ class DueEntries:
         return {at: entry.step for at, entry in self._entries.items() if not entry.is_confirmed}
 
     def booked(self, reports: Applied, portfolio: Portfolio) -> None:
-        """Shrink the entries after execution reports were booked. A withdrawal never enlarges an entry."""
+        """Shrink the entries after execution reports were booked. A sale by hand or a withdrawal ends one."""
+        for transfer in reports.transfers:
+            entry = self._entries.get(transfer.instrument)
+            if entry is None or entry.side == transfer.side:
+                continue
+            if not is_remainder(transfer.quantity, entry.target_lots):  # A commission may be booked as a transfer.
+                self.end([transfer.instrument])
         for decision, veto in reports.vetoed:
             # Byzantine votes have already confirmed the prices, and such a veto may only mean that a node restarted.
             is_overruled = veto in PRICE_VETOES and decision.committed.certificate.mode is Mode.BFT
@@ -189,6 +195,11 @@ class DueEntries:
         return found
 
 
+def is_remainder(lots: int, target_lots: int) -> bool:
+    """Return whether `lots` are too small a share of a signed target to be worth an order."""
+    return 100 * lots < REMAINDER_PERCENT * abs(target_lots)
+
+
 def _agreed_lots(books: EntryBooks, row: ProposalRow, *, close_ticks: int, continues: bool) -> int:
     """Return the lots that a decision trades towards its target, with those of the open orders that it counts on.
 
@@ -222,7 +233,7 @@ def _grid(books: EntryBooks, at: int) -> OrderGrid:
 def _is_worth_an_order(books: EntryBooks, at: int, entry: _Entry, lots: int) -> bool:
     grid = _grid(books, at)
     lots -= lots % grid.order_lots
-    return 100 * lots >= REMAINDER_PERCENT * abs(entry.target_lots) and grid.reaches_minimums(lots, entry.close_ticks)
+    return not is_remainder(lots, entry.target_lots) and grid.reaches_minimums(lots, entry.close_ticks)
 
 
 def _is_ruled_out(books: EntryBooks, at: int, entry: _Entry) -> bool:

@@ -151,11 +151,9 @@ class PositionOutcomes(LogFollower):
             return None
         if at in self._state.generations.in_doubt.values():
             obstacle = ExitObstacle.IN_DOUBT
-        is_partial = not self._state.is_flat(at)
-        if obstacle not in (None, ExitObstacle.UNFILLED):
-            return Unheld(obstacle.text, is_overdue=True, is_partial=is_partial)
-        order = self._last_orders.get(at, "")
-        return Unheld(ExitObstacle.UNFILLED.text, is_overdue=True, order=order, is_partial=is_partial)
+        obstacle = obstacle or ExitObstacle.UNFILLED
+        order = self._last_orders.get(at, "") if obstacle is ExitObstacle.UNFILLED else ""
+        return Unheld(obstacle.text, is_overdue=True, order=order, is_partial=not self._state.is_flat(at), is_due=True)
 
     def _follow_firings(self, applied: Applied, recovered: bool) -> None:
         before = self._stops

@@ -273,10 +273,12 @@ class SwarmNews:
         reports = [self._with_reach(node, report, now) for node, report in sorted(self._nodes.items())]
         reachable = [report for report in reports if report.status.reachable]
         # A minority may lag, or be dead without having timed out yet. Its totals must not replace later ones.
-        newest = max(reachable if 2 * len(reachable) > len(reports) else reports, key=_progress, default=None)
+        current = reachable if 2 * len(reachable) > len(reports) else reports
+        leader = _leader(reachable)
+        # Only the leader knows why an entry waits.
+        newest = max(current, key=lambda report: (_progress(report), report.status.node == leader), default=None)
         members = _members(newest if reachable else None)
         shown = [r for r in reports if r.status.reachable or not members or r.status.node in members]
-        leader = _leader(reachable)
         # Nodes may differ, as in having a GPU, and the cycles are the leader's.
         captioned = next((report for report in reachable if report.status.node == leader), newest)
         heard = [self._log_ends.beside_leader(report, leader) for report in shown]

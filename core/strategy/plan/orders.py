@@ -18,6 +18,7 @@ from core.model.cuts import Cut
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason, pack_proposals
 from core.model.state.cash import cost_quanta, fee_quanta
+from core.model.state.due_entries import is_remainder
 from core.model.state.limits import Limits
 from core.strategy.plan.books import Books
 from core.strategy.plan.cash import CashRules, cut_purchases
@@ -113,8 +114,14 @@ class Orders:
         config: OrderRules,
         order_lots: Sequence[int],
         grids: Sequence[OrderGrid] = (),
+        *,
+        leaves_remainders: bool = False,
     ) -> None:
-        """`order_lots` is each instrument's quantity step. `grids`, the venue's order rules, override it if given."""
+        """`order_lots` is each instrument's quantity step. `grids`, the venue's order rules, override it if given.
+
+        With `leaves_remainders`, as on a live market, a small rest of an entry is not ordered at later steps either.
+        """
+        self._leaves_remainders = leaves_remainders
         self._books = books
         self._limits = limits
         self._config = config
@@ -195,7 +202,17 @@ class Orders:
             self._cuts[_LOT_SIZE].add(at)
         return lots - rest if lots > 0 else lots + rest
 
-    def still_allowed(self, at: int, target: int) -> int:
+    def complete(self, at: int, target: int) -> None:
+        """Order what is missing from an earlier step's `target`, within the position limit."""
+        target = self._still_allowed(at, target)
+        expected = self._books.expected_lots[at]
+        is_short_of_it = target * expected > 0 and abs(expected) < abs(target)
+        if self._leaves_remainders and is_short_of_it and is_remainder(abs(target - expected), target):
+            self.targets[at] = target
+        else:
+            self.reach(at, target)
+
+    def _still_allowed(self, at: int, target: int) -> int:
         """Cap `target`, an earlier step's target for instrument `at`, at the position limit for the current close."""
         side = 1 if target > 0 else -1
         value_max = self._position_max if side > 0 else self._short_max

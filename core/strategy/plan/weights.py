@@ -198,7 +198,7 @@ class Rebalancer:
             elif may_resize and self._is_outdated(at, target):
                 unsized.append(at)
             else:
-                orders.reach(at, orders.still_allowed(at, target))
+                orders.complete(at, target)
                 unfinished.append(at)
         if unsized:
             self._aim(unsized)

@@ -18,6 +18,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.virtual
 
 MISSED = "buy 100: filled 0"
+TENTHS = ("--balance=USDT=5000", "--inject=deposit USDT 95000", "--inject=lot AAAUSDT 0.1")
 
 
 async def miss_entry(swarm: Situation, price: float) -> None:
@@ -41,6 +42,42 @@ def test_an_entry_waits_for_its_price_through_a_restart(stage: Stage) -> None:
             await until(lambda: len(swarm.exchange.history()) == 3, 10, swarm.rig.summary)
             assert swarm.exchange.history()[:2] == [MISSED, BOUGHT]
             assert swarm.rig.all_orders()[1].price_ticks == 10_100
+
+    asyncio.run(play())
+
+
+async def buy_in_part(swarm: Situation, value: float) -> None:
+    """Fill only `value` of a purchase of 100 coins, and move the price beyond the band."""
+    with swarm.exchange.thin_book(value):
+        swarm.want(signals=1, sizes=swarm.size_of(100), stop_loss=None, within_bar=False)
+        await swarm.rig.close_bar()
+        await until(swarm.exchange.owned, what="the first fill", every_s=0.01)
+    swarm.exchange.move(102)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("capital", [{}, {"capital": 50_000}], ids=["whole account", "capital"])
+def test_a_sale_by_hand_ends_an_entry(stage: Stage, capital: dict) -> None:
+    async def play() -> None:
+        async with stage.situation(kept=0, has_transfers=True, **capital) as swarm:
+            await buy_in_part(swarm, 3_001)
+            await asyncio.sleep(1)
+            await swarm.account.trade_by_hand("AAAUSDT", -25)
+            swarm.exchange.move(100)
+            await asyncio.sleep(45)
+            assert await swarm.rig.held() == 5
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("raft")
+def test_a_small_remainder_is_left_alone_at_the_next_close_too(stage: Stage) -> None:
+    async def play() -> None:
+        async with stage.situation(exchange=TENTHS) as swarm:
+            await buy_in_part(swarm, 9_952)
+            swarm.exchange.move(100)
+            await swarm.trade()
+            await swarm.expect("buy 100: filled 99.5")
 
     asyncio.run(play())
 

@@ -169,6 +169,7 @@ def test_an_entry_that_misses_its_price_is_reported_within_its_bar(stage) -> Non
             swarm.want(signals=1, stop_loss=None, within_bar=False)
             await swarm.rig.close_bar()
             await swarm.alerted("wants AAAUSDT, but nothing is held: the price has moved further", within_s=2 * ALERT_S)
+            assert "keeps trying until the next close" in await swarm.command("status")
             assert swarm.exchange.history() == ["buy 100: filled 0"]
             await swarm.trade()
             assert (await read_status(swarm.rig.swarm.session))["not_held"] == []

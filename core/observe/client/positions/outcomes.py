@@ -91,7 +91,8 @@ def unheld_positions(snapshot: SwarmSnapshot, *, overdue_only: bool = False) -> 
     for row in snapshot.positions:
         if row.unheld is not None and (row.unheld.is_overdue or not overdue_only):
             held = "only a part" if row.unheld.is_partial else "nothing"
-            reasons[row.instrument] = f"{held} is held: {unheld_reason(row, snapshot)}"
+            outlook = "; the bot keeps trying until the next close" if row.unheld.is_due else ""
+            reasons[row.instrument] = f"{held} is held: {unheld_reason(row, snapshot)}{outlook}"
     found = []
     for reason, symbols in _by_reason(reasons):
         text = f"the strategy wants {plain(named(symbols))}, but {plain(reason)}"

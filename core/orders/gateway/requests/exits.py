@@ -13,7 +13,7 @@ from core.model.orders.exit_pauses import PAUSE_MAX_S, longest_pause_s
 from core.model.proposals import ProposalRow
 from core.model.records import Severity
 from core.model.state.cash import affordable_lots, cost_quanta
-from core.model.state.due_entries import REMAINDER_PERCENT
+from core.model.state.due_entries import is_remainder
 from core.model.state.due_order import DueOrder
 from core.model.state.order_messages import OrdersDue, OrdersPriced, PriceOrders
 from core.model.state.signed_changes import TradingState
@@ -187,12 +187,13 @@ class DueDesk:
         lots = min(order.lots, largest)
         if due.side > 0 and not guard.limits.short_max_bps:
             affordable = affordable_lots(cash_quanta, order.limit_ticks, fee_ppm=self._context.fee_ppm, grid=grid)
-            if affordable < lots and 100 * affordable < REMAINDER_PERCENT * due.entry.target_lots:
+            if affordable < lots and is_remainder(affordable, due.entry.target_lots):
                 return ExitObstacle.NO_CASH
             lots = min(lots, affordable)
         order = order._replace(lots=lots)
         pause = active.gateway.reconciler.by_hand.entry_pause
-        is_paused = pause is not None and pause.applies(since_close_s=0.0)
+        # Any trade by hand may turn out to be a sale of this position, which ends the entry.
+        is_paused = pause is not None and (pause.awaits_comparison or pause.applies(since_close_s=0.0))
         return order if not is_paused and guard.allows_entry(_row(step, due, order)) else ExitObstacle.RESTRICTED
 
     def _offer(self, node: int, applied_index: int, priced: dict[DueOrder, PricedOrder], *, step: int) -> bytes:

@@ -11,7 +11,8 @@ from core.model.instrument_state import Cause
 from core.model.proposals import ProposalRow, Reason, Side, Veto, absent_bar, bar_rows, pack_proposals
 from core.model.records import OrderState
 from core.model.state.due_order import DueOrder, EntryTerms
-from core.model.state.entries import GatewayBatch, LateOpinions, encode_exits, encode_late_opinions, exit_bytes
+from core.model.state.entries import Applied, GatewayBatch, LateOpinions, encode_exits, encode_late_opinions, exit_bytes
+from core.model.state.portfolio import Fill
 from core.model.state.snapshot import restore_snapshot, take_snapshot
 from core.model.state.stop_reports import fire
 from core.model.stops import Distances, Firing
@@ -139,6 +140,17 @@ def test_an_entry_is_bounded_by_its_stop_and_target_and_ends_with_a_firing() -> 
     assert (due.entry.stop_ticks, due.entry.worst_ticks) == (950, 1_004)
     fire(log.state, Firing(0, 1, Reason.STOP_LOSS, "a stop", 1))
     assert log.due_lots == []
+
+
+@pytest.mark.parametrize(("side", "lots", "due"), [(-1, 100, []), (-1, 1, [80]), (1, 30, [50])])
+def test_a_sale_by_hand_ends_an_entry_and_a_deposit_shrinks_it(side: int, lots: int, due: list[int]) -> None:
+    log = LiveLog()
+    log.decide()
+    log.expire(filled=120)
+    log.state.portfolio.transfer(0, side * lots, 0, CLOSE)
+    transfer = Fill("transfer", 0, 0, side, lots, CLOSE, 0, 0)
+    log.state.due_targets.booked(Applied(transfers=(transfer,)), log.state.portfolio)
+    assert log.due_lots == due
 
 
 @pytest.mark.parametrize("cause", ["limit", "cash"])
