@@ -275,8 +275,7 @@ class SwarmNews:
         # A minority may lag, or be dead without having timed out yet. Its totals must not replace later ones.
         current = reachable if 2 * len(reachable) > len(reports) else reports
         leader = _leader(reachable)
-        # Only the leader knows why an entry waits.
-        newest = max(current, key=lambda report: (_progress(report), report.status.node == leader), default=None)
+        newest = max(current, key=lambda report: _progress(report, leader), default=None)
         members = _members(newest if reachable else None)
         shown = [r for r in reports if r.status.reachable or not members or r.status.node in members]
         # Nodes may differ, as in having a GPU, and the cycles are the leader's.
@@ -431,9 +430,10 @@ def _results(
     return replace(results, changes=changes.counts())
 
 
-def _progress(report: NodeReport) -> tuple[int, int]:
+def _progress(report: NodeReport, leader: int | None = None) -> tuple[int, bool, int]:
+    """Rank a report. The leader wins a tie, because only it knows why an entry waits."""
     replica = report.status.replica
-    return (replica.commit_index if replica else -1, -report.status.node)
+    return (replica.commit_index if replica else -1, report.status.node == leader, -report.status.node)
 
 
 def _leader(reports: list[NodeReport]) -> int | None:

@@ -165,6 +165,9 @@ def test_a_position_that_cannot_be_bought_is_reported_once(stage, minimum, size,
 def test_an_entry_that_misses_its_price_is_reported_within_its_bar(stage) -> None:
     async def play() -> None:
         async with stage.situation() as swarm:
+            swarm.rig.swarm.kill("node-0")  # It returns as a follower, whose report lacks the cause.
+            await until(lambda: swarm.rig.swarm.snapshot().leader not in (None, 0), what="another leader")
+            await until(lambda: all(each.reachable for each in swarm.rig.swarm.snapshot().nodes), what="its return")
             swarm.requests.before_next("LIMIT", lambda: swarm.exchange.move(101.5))
             swarm.want(signals=1, stop_loss=None, within_bar=False)
             await swarm.rig.close_bar()
