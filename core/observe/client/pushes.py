@@ -273,13 +273,15 @@ class SwarmNews:
         reports = [self._with_reach(node, report, now) for node, report in sorted(self._nodes.items())]
         reachable = [report for report in reports if report.status.reachable]
         # A minority may lag, or be dead without having timed out yet. Its totals must not replace later ones.
-        current = reachable if 2 * len(reachable) > len(reports) else reports
-        leader = _leader(reachable)
-        newest = max(current, key=lambda report: _progress(report, leader), default=None)
+        newest = max(reachable if 2 * len(reachable) > len(reports) else reports, key=_progress, default=None)
         members = _members(newest if reachable else None)
         shown = [r for r in reports if r.status.reachable or not members or r.status.node in members]
+        leader = _leader(reachable)
         # Nodes may differ, as in having a GPU, and the cycles are the leader's.
         captioned = next((report for report in reachable if report.status.node == leader), newest)
+        # Only the leader knows why an entry waits.
+        is_leader_current = captioned and newest and _progress(captioned)[0] == _progress(newest)[0]
+        described = captioned if is_leader_current else newest
         heard = [self._log_ends.beside_leader(report, leader) for report in shown]
         gateway, linked = self.gateways.trading, self.gateways.report(self.connected)
         trading = _trading_report(linked, newest, reachable)
@@ -308,7 +310,7 @@ class SwarmNews:
             orders_to_resolve=linked.orders_to_resolve if linked else 0,
             orders=tuple(islice(reversed(self._orders.values()), ORDERS_KEPT)),
             are_orders_refused=self._refusals.is_long,
-            positions=newest.positions if newest else (),
+            positions=described.positions if described else (),
             cash=newest.cash if newest else 0.0,
             equity=newest.equity if newest else 0.0,
             results=_results(newest, shown, heard, gateway),
@@ -430,10 +432,9 @@ def _results(
     return replace(results, changes=changes.counts())
 
 
-def _progress(report: NodeReport, leader: int | None = None) -> tuple[int, bool, int]:
-    """Rank a report. The leader wins a tie, because only it knows why an entry waits."""
+def _progress(report: NodeReport) -> tuple[int, int]:
     replica = report.status.replica
-    return (replica.commit_index if replica else -1, report.status.node == leader, -report.status.node)
+    return (replica.commit_index if replica else -1, -report.status.node)
 
 
 def _leader(reports: list[NodeReport]) -> int | None:
