@@ -27,6 +27,8 @@ CANDIDATES_SENT = 40
 PLACES_MAX = 20_000
 LIBRARY_AFTER_NS = 2_000_000_000
 """Calls of a library's function are counted only once it has been seen for this long without any cycle."""
+NEXT_ITEM_NS = 2_000_000_000
+"""How long to look for the wait of an `async for` loop, which may not be a coroutine at all."""
 WAITING_WEIGHT = 0.05
 """How much waiting counts, compared with computing. The pause of a loop counts the square of this."""
 FORWARDS = 0.85
@@ -57,6 +59,12 @@ class Loop(Candidate):
         self.beat: tuple[Site, Any] | None = None
         self.pauses_seen = 0
         self.was_paused = False
+
+    @property
+    def awaits_sample(self) -> bool:
+        """Whether this is a new `async for` loop, and no sample has shown yet in which coroutine it waits."""
+        is_new = now_ns() - self.first_seen_ns < NEXT_ITEM_NS
+        return is_new and any(site.path[-1] == NEXT_ITEM and not self.function_at(site) for site in self.source.pauses)
 
     def called_at(self, site: Site) -> Any:
         """Return what the loop calls at `site`, from its globals or else from samples; `ABSENT` if that is unknown."""
@@ -195,6 +203,8 @@ class Candidates:
         # Other callers may add to the count of a helper, so the least called function is the best witness.
         counts = [calls_of(own[site], True) for site in sites if site in own] or [calls_of(loop.beat[1], True)]
         passes = max(passes, min((count for count in counts if count is not None), default=0))
+        if loop.awaits_sample:  # If it were chosen now, its wait would count as a part of every cycle.
+            passes = min(passes, 1)
         driven = [each for each in loop.callees.values() if each.is_own and each.weight]
         is_driver = len({*driven}) == len([site for site in own if site in source.calls]) == 1 and loop.beat[0] in own
         is_driver = is_driver and (len(source.calls) == 1 or driven[0].work_ns >= FORWARDS * loop.work_ns)
