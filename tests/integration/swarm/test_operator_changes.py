@@ -113,9 +113,15 @@ async def narrow(swarm: RunningSwarm) -> None:
     with pytest.raises(SessionError, match="gross_exposure_soft"):
         await set_limits(swarm.session, {"gross_exposure_max": 10.0}, Console(file=io.StringIO()))
     known = {order.client_order_id for order in swarm.snapshot().orders}
+    held = {row.instrument: row.quantity for row in swarm.snapshot().positions}
     await swarm.cycles(5)
     fresh = [order for order in swarm.snapshot().orders if order.client_order_id not in known]
-    assert all(order.quantity * order.limit_price <= 20_000 for order in fresh)
+    for order in reversed(fresh):
+        side = 1 if order.side == "buy" else -1
+        # A recording has no orders between two steps, so a reduction is not split.
+        is_reduction = order.quantity <= -side * held[order.instrument]
+        assert is_reduction or order.quantity * order.limit_price <= 20_000
+        held[order.instrument] += side * order.filled_quantity
     await swarm.client.press("m")
     await until(lambda: swarm.client.cycles[-1].toggles.consensus == "raft", 60, "Raft")
     await narrowed(swarm, 15_000)
