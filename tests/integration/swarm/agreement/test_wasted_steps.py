@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from core.model.records import OrderState
 from core.node.node import Node
 from core.node.watch.debts import Lapse
 from tests.support.agreement.rig import BYZANTINE, DEFAULT, PATIENCE_S, RAFT, falling, trading
@@ -61,7 +62,8 @@ def test_orders_that_expire_behind_a_slow_venue_depose_nobody(toggles, tmp_path,
             rig.begin_fault()
             await rig.trade_bars()
             await asyncio.sleep(2)
-            assert 0 < len(rig.orders()) < len(closes)
+            assert OrderState.EXPIRED in [each.state for each in rig.swarm.snapshot().orders]
+            assert sorted(each.instrument for each in rig.orders()) == list(range(len(closes)))
             assert rig.leader == rig.first_leader, rig.summary()
 
     asyncio.run(trade())
