@@ -28,7 +28,7 @@ JUMP_TICKS = 300
 LIMIT_OFFSET = 0.002
 PRICE_BAND = 0.01
 REPEATED_AFTER_S = 0.25
-"""From then on, the gateway may price an unfinished sale itself, within the band, even a partial one."""
+"""From then on, the gateway may price an unfinished order itself, within the band."""
 
 UNASKED = "the strategy did not ask for"
 TWICE = "more than one order"
@@ -153,7 +153,7 @@ class ScriptOracle:
     def _has_right_price(self, order: Order, bar: int) -> bool:
         close_ticks = self.script.close_ticks(order.instrument, bar)
         offset_ticks = order.side * (order.price_ticks - close_ticks)
-        if order.side < 0 and order.time_s >= self._close_s(bar) + REPEATED_AFTER_S:
+        if order.time_s >= self._close_s(bar) + REPEATED_AFTER_S:
             return 0 < offset_ticks <= PRICE_BAND * close_ticks
         return abs(offset_ticks - LIMIT_OFFSET * close_ticks) <= 1
 
