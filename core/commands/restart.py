@@ -20,7 +20,6 @@ from core.model.records import OrderState
 from core.session.process.consoles import remarks
 from core.session.process.disk_trouble import explained
 from core.session.settings import Settings
-from core.session.settings.editing import change_stored
 from core.session.store import Session, SessionError, stop_session
 from core.session.store.edits import changed_strategy_notice
 from core.session.store.takeover import must_own_positions
@@ -38,13 +37,13 @@ def restart(
     trust: bool = False,
     owned: bool = False,
     replaces_running: bool = False,
-    cycles: int | None = None,
+    cycles: int = 0,
 ) -> start.StartedSwarm:
     """Check a stored session, and start its processes on this host. Raises ConfigError or SessionError.
 
     `live` and `trust` are the command's flags; for `owned`, see `start_swarm`. With `replaces_running`, a running
-    supervisor is stopped, but only after every check has passed. `cycles` is the number of further cycles to run: 0
-    means no limit, and None keeps the stored limit.
+    supervisor is stopped, but only after every check has passed. `cycles` is the number of further cycles to run; 0
+    means no limit.
     """
     early_supervisor.discard()
     confirm_trust(session, trust, console)  # Before the lock, because that writes into the folder.
@@ -58,8 +57,9 @@ def restart(
             check_restart(session, settings, console)
         asyncio.run(stop_session(session))
         _refuse_second_copies(session)
-        earlier = None if cycles is None else _limit_cycles(session, cycles)
-        started = start.start_swarm(settings, owned=owned, session=session, live=live)
+        earlier = _earlier_totals(session) if cycles else start.EarlierTotals()
+        limited = settings.model_copy(update={"cycles": earlier.cycles + cycles})
+        started = start.start_swarm(limited, owned=owned, session=session, live=live)
     for notice in _notices(session, settings):
         remarks(console).print(notice, style="yellow", soft_wrap=True)
     return replace(started, earlier=earlier)
@@ -120,16 +120,6 @@ def _notices(session: Session, settings: Settings) -> list[str]:
     if changed := changed_strategy_notice(session):
         notices.append(changed)
     return notices
-
-
-def _limit_cycles(session: Session, cycles: int) -> start.EarlierTotals:
-    """Store a limit of `cycles` further cycles, or none if that is 0. Return the totals that the run must not count."""
-    earlier = _earlier_totals(session) if cycles else start.EarlierTotals()
-    try:
-        change_stored(session.settings_file, "cycles", earlier.cycles + cycles)
-    except OSError as error:
-        raise SessionError(explained(error)) from None
-    return earlier
 
 
 def _earlier_totals(session: Session) -> start.EarlierTotals:

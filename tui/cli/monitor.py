@@ -79,7 +79,7 @@ def add_monitor_arguments(parser: argparse.ArgumentParser, default_session: str 
     parser.set_defaults(run=open_monitor)
 
 
-def must_have_terminal(remedy: str = "`tradetui run --cycles N` trades without one") -> None:
+def must_have_terminal(remedy: str = "`tradetui run` trades without one") -> None:
     """Raise ConfigError if there is no terminal for the monitor, for example under cron."""
     # A page of `tradetui serve` uses its own Textual driver instead of a terminal.
     if "TEXTUAL_DRIVER" not in os.environ and not (os.isatty(0) and os.isatty(2)):

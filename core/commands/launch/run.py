@@ -1,4 +1,4 @@
-"""`tradetui run`: trades a number of cycles without a screen and reports their times, also as JSON."""
+"""`tradetui run`: trades without a screen, and reports the times of a number of cycles, also as JSON."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class CycleGoal:
     """
 
     def __init__(self, records: int, clock: Callable[[], float] = time.monotonic, *, earlier: int = 0) -> None:
-        """`earlier` is the number of cycles that the session had traded before this start."""
+        """`earlier` counts the session's cycles before this start. A goal of 0 `records` is never met."""
         self.records = records
         self.cycles = earlier + records
         self._clock = clock
@@ -91,7 +91,7 @@ class CycleGoal:
         self._rests_since = self._all_here_since = 0.0
 
     def is_met(self, snapshot: SwarmSnapshot) -> bool:
-        return len(snapshot.cycles) >= self.records
+        return 0 < self.records <= len(snapshot.cycles)
 
     def look(self, snapshot: SwarmSnapshot) -> int:
         """Return how many cycles the swarm must trade in all, adding one for each cycle whose record was lost."""
@@ -263,7 +263,10 @@ async def run_cycles(
 
 
 async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Path | None, console: Console) -> bool:
-    """Wait for the `settings.cycles` cycles of a swarm that has just started, and finish as `run_cycles` does."""
+    """Wait for the `settings.cycles` cycles of a swarm that has just started, and finish as `run_cycles` does.
+
+    Without a limit, follow the swarm until a signal or `tradetui stop` ends it, which is then no error.
+    """
     session = started.session
     cycles = settings.cycles
     status = session.read_swarm()
@@ -283,10 +286,12 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
         stop = asyncio.create_task(interrupted.wait())
         await asyncio.wait({work, stop}, return_when=asyncio.FIRST_COMPLETED)
         stop.cancel()
-        if not work.done():
+        if not work.done() and cycles:
             work.cancel()
             raise KeyboardInterrupt
-        measured = await work
+        measured = await work if work.done() else None
+        work.cancel()
+        last = client.snapshot() if measured is None else measured.snapshot
     finally:
         remarks(console).print("stopping the swarm", style="dim")
         stopping_ns = time.time_ns()
@@ -299,6 +304,16 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
         left = read_left(session, int(began_s * 1e9)) or []
         for line in (*left, *describe_undelivered(session)):
             remarks(console).print(line, markup=False)
+    if measured is not None:
+        _report_times(measured, settings, json_file, console)
+        if settings.recording_mb_max:
+            complete_recording(session, measured.snapshot, settings.recording_mb_max)
+    elif last.results is not None:
+        console.print("\n".join(trading_lines(last)), markup=False)
+    return _report_strategies(last, session, console)
+
+
+def _report_times(measured: RunOutcome, settings: Settings, json_file: Path | None, console: Console) -> None:
     result = result_of(measured, settings)
     console.print(summary_line(result))
     for line in (*promptness_lines(measured.cycles, settings), *trading_lines(measured.snapshot)):
@@ -317,26 +332,34 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
         )
     if json_file is not None:
         write_json(json_file, result)
-    if settings.recording_mb_max:
-        complete_recording(session, measured.snapshot, settings.recording_mb_max)
-    told = [strategy for node in measured.snapshot.nodes for strategy in node.strategies]
+
+
+def _report_strategies(snapshot: SwarmSnapshot, session: Session, console: Console) -> bool:
+    """Print what the strategies wrote, and their hangs and failures. Return False if one failed."""
+    told = [strategy for node in snapshot.nodes for strategy in node.strategies]
     for name in dict.fromkeys(strategy.name for strategy in told if strategy.printed_lines):
         text = f"{name} printed {max(each.printed_lines for each in told if each.name == name):,} lines"
         console.print(f"{text}: {session.directory / 'log'}/node-*.log", soft_wrap=True)
-    for sentence in (*hang_summary(measured.snapshot.hangs), *strategy_warnings(measured.snapshot.nodes)):
+    for sentence in (*hang_summary(snapshot.hangs), *strategy_warnings(snapshot.nodes)):
         console.print(sentence, style="yellow", markup=False)
-    faults = strategy_faults(measured.snapshot.nodes)
+    faults = strategy_faults(snapshot.nodes)
     for sentence in faults:
         print_error(sentence, console)
     return not faults
 
 
-async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s: float, console: Console) -> RunOutcome:
-    """Wait for the cycles and show progress. `began_s` is the Unix time at which the supervisor got the session."""
-    columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
+async def _trade(
+    client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s: float, console: Console
+) -> RunOutcome | None:
+    """Wait for the cycles and show progress. Return None if a run without a limit was stopped.
+
+    `began_s` is the Unix time at which the supervisor got the session.
+    """
+    counts = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn()) if cycles else ()
+    columns = (TextColumn("{task.description}", markup=False), *counts)
     with Progress(*columns, console=remarks(console), transient=True, auto_refresh=False) as progress:
         tracer = client.trace_slow_cycles()
-        task = progress.add_task("starting", total=cycles)
+        task = progress.add_task("starting", total=cycles or None)
         earlier = swarm.earlier or EarlierTotals()
         goal = CycleGoal(cycles, earlier=earlier.cycles)
         asked_s = 0.0
@@ -352,7 +375,10 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         errors = ProcessErrors(swarm.session, int(began_s * 1e9))
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
-                raise SessionError(early_end_text(why_it_stopped(swarm.session), snapshot, cycles))
+                reason = why_it_stopped(swarm.session)
+                if not cycles and reason == RunState.STOPPED.value:
+                    return None
+                raise SessionError(early_end_text(reason, snapshot, cycles))
             if disk != (disk := FullDisk.in_phase(client.phase)):
                 text = "disk space is available again" if disk is None else disk.message
                 progress.console.print(text, style="yellow", markup=False)

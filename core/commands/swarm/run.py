@@ -1,4 +1,4 @@
-"""`tradetui run`: trades a number of cycles without the monitor."""
+"""`tradetui run`: trades without the monitor."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ def add_run_command(commands: Commands) -> None:
         example="tradetui run --cycles 100 --toggles optimised --json result.json",
     )
     run.add_argument(
-        "--cycles", type=int, required=True, metavar="N", help="number of trading cycles to run, 1 or more"
+        "--cycles",
+        type=int,
+        metavar="N",
+        help="number of cycles to trade; without it, a live market trades until stopped",
     )
     add_json_flag(run)
     add_new_session_flag(run)
@@ -36,13 +39,19 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.launch.run import follow_run
     from core.commands.swarm.starting import start_bot
 
-    if arguments.cycles < 1:
+    if arguments.cycles is not None and arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
-    settings = settings_of(arguments).model_copy(update={"cycles": arguments.cycles})
+    settings = settings_of(arguments)
+    cycles = arguments.cycles or settings.cycles
+    if not cycles and not settings.market:
+        raise ConfigError("recorded prices repeat without end; add --cycles N, or trade a live --market")
+    if not cycles and arguments.json is not None:
+        raise ConfigError("--json reports on a fixed number of cycles; add --cycles N")
+    settings = settings.model_copy(update={"cycles": cycles})
     started = start_bot(
         settings, arguments.session, remarks(console), owned=True, live=arguments.live, fresh=arguments.fresh
     )
     # A resumed session's own limit includes its earlier cycles.
-    settings = started.session.settings().model_copy(update={"cycles": arguments.cycles})
+    settings = started.session.settings().model_copy(update={"cycles": cycles})
     work = follow_run(started, settings, json_file=arguments.json, console=console)
     return 0 if asyncio.run(work) else 1

@@ -188,7 +188,8 @@ def start_new_swarm(
             say("no stop order rests at this venue, so any stops need a running swarm")
         if succession is not None:
             write_request(session, settings)
-        return start.start_swarm(session.settings(), owned=owned, session=session, live=live)
+        limited = session.settings().model_copy(update={"cycles": settings.cycles})
+        return start.start_swarm(limited, owned=owned, session=session, live=live)
 
 
 def _create_first(

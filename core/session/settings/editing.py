@@ -68,14 +68,6 @@ def write_changes(path: Path, changes: Mapping[str, object]) -> None:
         path.chmod(mode)  # The umask may have narrowed it.
 
 
-def change_stored(path: Path, name: str, value: int) -> None:
-    """Set one value in the settings file of a stopped session. Raises ConfigError or OSError."""
-    document = tomlkit.parse(read_text(path))
-    if document.get(name) != value:
-        document[name] = value
-        replace_file(path, document.as_string().encode(), mode=PRIVATE)
-
-
 def _edited(text: str, changes: Mapping[str, object]) -> str:
     document = tomlkit.parse(text)
     for name, value in changes.items():

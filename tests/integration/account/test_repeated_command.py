@@ -83,10 +83,29 @@ def test_cycles_and_orders_count_from_each_start(tmp_path: Path) -> None:
                 console = Console(file=io.StringIO())
                 await follow_run(started, account.settings(cycles=cycles), json_file=file, console=console)
                 result = json.loads(file.read_text(encoding="utf-8"))
-                results.append((result["cycles"], result["orders"]["filled"], started.session.settings().cycles))
-            assert results == [(3, 1, 3), (2, 0, 5)]
-            endless = await account.repeat()
+                results.append((result["cycles"], result["orders"]["filled"]))
+            assert results == [(3, 1), (2, 0)]
+            assert started.session.settings().cycles == 0, "a service would find the limit"
+            endless = await account.resume(started.session)
             await until(lambda: endless.last_cycle > 5, what="a cycle beyond the earlier limit")
+
+    asyncio.run(trade())
+
+
+def test_a_run_without_cycles_trades_until_it_is_stopped(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path, step="1s", **PAPER) as account:
+            started = await account.command({})
+            output = io.StringIO()
+            run = asyncio.create_task(
+                follow_run(started, account.settings(), json_file=None, console=Console(file=output))
+            )
+            swarm = await account.attach(started.session)
+            await swarm.cycles(2)
+            assert not run.done()
+            await account.stop(swarm)
+            assert await run
+            assert "largest drawdown" in output.getvalue()
 
     asyncio.run(trade())
 

@@ -23,7 +23,7 @@ from core.model.state.signed_changes import TradingState
 from core.model.toggles import FIELD_OF_KEY
 from core.observe.client.client import SwarmClient
 from core.session.process.kernel_compiling import all_compiled, compile_in_subprocess
-from core.session.settings import load_settings
+from core.session.settings import load_settings, read_settings
 from core.session.store import Session, create_session, stop_session
 from tests.support.waiting import until
 
@@ -157,8 +157,11 @@ async def running_session(session: Session) -> AsyncIterator[RunningSwarm]:
 
 @asynccontextmanager
 async def attached_to_new_processes(session: Session) -> AsyncIterator[SwarmClient]:
-    """Start the processes of a session and attach a client. At the end, stop them and check that none is left."""
-    started = start_swarm(session.settings(), owned=True, session=session)
+    """Start the processes of a session and attach a client. At the end, stop them and check that none is left.
+
+    The `cycles` with which the session was created apply to each such start.
+    """
+    started = start_swarm(read_settings(session.settings_file), owned=True, session=session)
     client = SwarmClient(session, owns_swarm=True, keep_cycles=20_000)
     try:
         await client.connect()

@@ -79,7 +79,7 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
             ("members", "xyz"),
             "there is no action 'xyz'; there are show, add, remove; see `tradetui members --help`",
         ),
-        (("run",), "the following arguments are required: --cycles; see `tradetui run --help`"),
+        (("run",), "recorded prices repeat without end; add --cycles N, or trade a live --market"),
     ],
 )
 def test_a_typo_is_answered_in_a_line(
@@ -175,7 +175,7 @@ def test_the_monitor_wants_a_terminal_before_it_starts_a_swarm(tmp_path: Path) -
             [*COMMAND, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment
         )
         assert (ran.returncode, ran.stdout) == (2, "")
-        assert ran.stderr == ("tradetui: the monitor needs a terminal; `tradetui run --cycles N` trades without one\n")
+        assert ran.stderr == ("tradetui: the monitor needs a terminal; `tradetui run` trades without one\n")
     assert list(tmp_path.iterdir()) == []
 
 

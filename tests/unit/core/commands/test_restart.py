@@ -14,11 +14,11 @@ from core.commands.restart import restart, start_lock
 from core.exchanges.connectors import live_venue
 from core.exchanges.connectors.live_permit import sign_permit, store_permit
 from core.session.settings import ConfigError, load_settings
-from core.session.settings.editing import change_stored
 from core.session.store import OPERATOR_ID, Session, SessionError, create_session
 from net.identity import Identity
 from tests.support.sessions.bots import bot_session
 from tests.support.sessions.running import session_that_runs
+from tests.support.sessions.settings_file import change_stored
 from tui.cli.commands import build_parser
 
 pytestmark = pytest.mark.slow
