@@ -27,20 +27,28 @@ def open_gpu() -> str:
 
     A process that has called this must not fork one that uses the GPU.
     """
-    is_simulated = os.environ.get("NUMBA_ENABLE_CUDASIM") == "1"
     # First, because the toolkit is no remedy without a driver, and takes seconds to import.
-    if not (is_simulated or _has_driver()):
-        raise GpuError(_NO_CARD)
+    require_driver()
     with gpu_errors():
         from kernels.gpu import cuda
 
-        if is_simulated:
+        if _is_simulated():
             return "numba's simulator"
         if not cuda.cudadrv.nvvm.is_available():
             raise ModuleNotFoundError("libNVVM")
         if not cuda.is_available():
             raise GpuError(_NO_CARD)
         return str(cuda.get_current_device().name)
+
+
+def require_driver() -> None:
+    """Raise GpuError if NVIDIA's driver is missing. This does not open the card."""
+    if not (_is_simulated() or _has_driver()):
+        raise GpuError(_NO_CARD)
+
+
+def _is_simulated() -> bool:
+    return os.environ.get("NUMBA_ENABLE_CUDASIM") == "1"
 
 
 def _has_driver() -> bool:

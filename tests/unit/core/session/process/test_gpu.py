@@ -52,10 +52,10 @@ def run_risk(file, *, gpu):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("has_card", "reason"), [(False, "no NVIDIA GPU"), (True, "needs --paths 100000")])
-def test_risk_reports_why_the_cpu_computes(no_driver, monkeypatch, tmp_path, has_card, reason):
+def test_a_small_risk_leaves_the_card_closed_and_reports_why(monkeypatch, tmp_path, has_card, reason):
     monkeypatch.setattr(risk, "GPU_DRAWS_MIN", 4_000_000)
-    if has_card:
-        monkeypatch.setattr(gpu, "open_gpu", lambda: "a card")
+    monkeypatch.setattr(gpu, "_has_driver", lambda: has_card)
+    monkeypatch.setattr(gpu, "open_gpu", lambda: pytest.fail("the card was opened"))
     text, document = run_risk(tmp_path / "gpu.json", gpu=True)
     assert text.count("runs on the CPU") == 1
     assert reason in text
@@ -66,6 +66,7 @@ def test_risk_reports_why_the_cpu_computes(no_driver, monkeypatch, tmp_path, has
 @pytest.mark.slow
 def test_risk_reports_that_its_figures_are_from_the_gpu(monkeypatch, tmp_path):
     monkeypatch.setattr(risk, "GPU_DRAWS_MIN", 1)
+    monkeypatch.setattr(gpu, "_has_driver", lambda: True)
     monkeypatch.setattr(gpu, "open_gpu", lambda: "a card")
     monkeypatch.setattr(risk_methods, "gpu_forecasts", lambda *_, steps, **__: [(0.25, 0.5)] * (steps + 1))
     text, document = run_risk(tmp_path / "gpu.json", gpu=True)
