@@ -61,3 +61,5 @@ RULES_OF_REQUESTS: Final = 8
 """The first version whose sessions record the command that started them."""
 RULES_OF_DUE_ENTRIES: Final = 9
 """The first version in which an entry stays due within its bar (`core.model.state.due_entries`)."""
+RULES_OF_DOUBTS: Final = 9
+"""The first version in which an exit may pass an order in doubt (`core.model.state.doubts`)."""

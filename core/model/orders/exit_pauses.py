@@ -9,12 +9,18 @@ from core.model.node_status import ExitObstacle
 PAUSE_MAX_S: Final = 30.0
 """The pause doubles up to this while attempts close nothing, to spare the venue's rate limit."""
 QUOTE_PAUSE_MAX_S: Final = 2.0
-"""The longest pause while only a quote or the nodes' reports are missing. Such an attempt sends no order."""
+"""The longest pause while only a quote or a report is missing. Such an attempt sends no order."""
 PRICE_PAUSE_MAX_S: Final = 5.0
 """The longest pause while an entry waits for its price. That may last all day, and each attempt may read the book."""
 _AWAITING_PRICE: Final = frozenset({ExitObstacle.TOO_DEAR, ExitObstacle.BEYOND_STOP})
 _PASSING: Final = frozenset(
-    {ExitObstacle.UNCONFIRMED, ExitObstacle.NO_QUOTE, ExitObstacle.WIDE_SPREAD, ExitObstacle.EMPTIED_BOOK}
+    {
+        ExitObstacle.UNCONFIRMED,
+        ExitObstacle.NO_QUOTE,
+        ExitObstacle.WIDE_SPREAD,
+        ExitObstacle.EMPTIED_BOOK,
+        ExitObstacle.IN_DOUBT,
+    }
 )
 _ENDING_UNANNOUNCED: Final = frozenset({ExitObstacle.PRICE_BAND, ExitObstacle.RATE_LIMIT, ExitObstacle.NOT_TRADED})
 """The venue's own obstacles. Only another attempt shows that one has ended, which a fired stop must not wait for."""

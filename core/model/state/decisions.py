@@ -15,9 +15,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import Veto, is_absent, tally, unpack_proposals
-from core.model.rule_history import RULES_OF_DUE_ENTRIES, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
+from core.model.rule_history import RULES_OF_DOUBTS, RULES_OF_DUE_ENTRIES, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
 from core.model.state.agreed_bars import AgreedBars
-from core.model.state.due_order import DueOrder, is_entry, without_open_orders
+from core.model.state.doubts import close_stopped, without_open_orders
+from core.model.state.due_order import DueOrder, is_entry
 from core.model.state.entries import (
     Applied,
     DecisionBatch,
@@ -86,6 +87,8 @@ def apply_decisions(
         )
     accepted = _open(books, committed, part, digest, batch, vetoes)
     _take_step(books, batch, vetoes, denied_by_peers)
+    if books.generations.in_doubt and books.exits_between_bars and books.rules >= RULES_OF_DOUBTS:
+        close_stopped(books)
     decided = len(vetoes) - vetoes.count(_DUPLICATE)
     denied = decided - vetoes.count(0)
     books.decisions_committed += decided
@@ -244,7 +247,7 @@ def apply_exits(books: DecisionBooks, committed: Committed, part: int, digest: b
 def _repetition_vetoes(books: DecisionBooks, batch: GatewayBatch) -> list[int]:
     """Deny each entry that exceeds what is due, or whose earlier order has not ended."""
     rows = unpack_proposals(batch.proposals).rows
-    due = without_open_orders(books.due_orders(), books.portfolio) if any(map(is_entry, rows)) else []
+    due = without_open_orders(books.due_orders(), books) if any(map(is_entry, rows)) else []
     is_denied = (is_entry(row) and not any(each.covers(row) for each in due) for row in rows)
     return [Veto.STALE_STATE.value if each else 0 for each in is_denied]
 
@@ -268,6 +271,8 @@ def _vetoes(
         reasons.append(veto_orders(rows, Veto.REPLACED_GATEWAY))
     if books.generations.in_doubt:
         is_blocked = np.isin(rows["instrument"], list(books.generations.in_doubt.values()))
+        if books.rules >= RULES_OF_DOUBTS:
+            is_blocked &= ~reduces_only(rows, books.portfolio)
         reasons.append(veto_orders(rows, Veto.IN_DOUBT, is_blocked))
     last_steps = books.decided_step.tolist()
     vetoes = [_DUPLICATE if last_steps[at] >= batch.step else 0 for at in unpack_proposals(rows).instruments]

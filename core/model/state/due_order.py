@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from core.model.proposals import ProposalRow
-from core.model.state.portfolio import Portfolio
 
 
 class EntryTerms(NamedTuple):
@@ -46,10 +44,3 @@ class DueOrder(NamedTuple):
 def is_entry(row: ProposalRow) -> bool:
     """Return whether a row of a `GatewayBatch` repeats an entry. Exits and stop orders name no target."""
     return row.target != 0
-
-
-def without_open_orders(orders: Iterable[DueOrder], portfolio: Portfolio) -> list[DueOrder]:
-    """Leave out the instruments with an open order, whose outcome decides how much is left to trade."""
-    buying = portfolio.reserved_buy.item
-    selling = portfolio.reserved_sell.item
-    return [each for each in orders if not (buying(each.instrument) or selling(each.instrument))]

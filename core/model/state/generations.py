@@ -90,7 +90,7 @@ class Generations:
     current: Generation = Generation()
     previous: Generation = Generation()
     in_doubt: dict[str, int] = field(default_factory=dict)
-    """Instrument by client order id of the open orders whose fate is unknown. These instruments are not traded."""
+    """Instrument by client order id of the open orders whose fate is unknown. Only exits may pass them."""
     counted: dict[str, CountedFills] = field(default_factory=dict)
     """The fills that the log has booked for each open order, so that the next gateway does not report them again."""
     booked_by_hand: dict[int, int] = field(default_factory=dict)

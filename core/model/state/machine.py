@@ -21,6 +21,7 @@ from core.model.members import GATEWAY_ID
 from core.model.proposals import unpack_proposals
 from core.model.records import OrderState
 from core.model.rule_history import (
+    RULES_OF_DOUBTS,
     RULES_OF_DUE_ENTRIES,
     RULES_OF_FRACTIONS,
     RULES_OF_OWN_UNITS,
@@ -31,6 +32,7 @@ from core.model.rules import NEWEST_RULES, check_known
 from core.model.state.agreed_bars import AgreedBars
 from core.model.state.condition import InjectedCondition
 from core.model.state.decisions import apply_decisions, apply_exits, apply_withdrawal
+from core.model.state.doubts import close_late_entries
 from core.model.state.due_order import DueOrder
 from core.model.state.due_targets import DueTargets
 from core.model.state.entries import (
@@ -354,8 +356,11 @@ class SwarmState:
                 assert_never(payload)
 
     def _apply_reports(self, batch: ReportBatch) -> Applied:
+        in_doubt = set(self.generations.in_doubt)
         booked = apply_reports(self, batch)
         self.due_targets.booked(booked, self.portfolio)
+        if in_doubt and self.exits_between_bars and self.rules >= RULES_OF_DOUBTS:
+            close_late_entries(self, [each for each in booked.fills if each.client_order_id in in_doubt])
         if booked.vetoed and self.exits_between_bars and self.rules >= RULES_OF_DUE_ENTRIES:
             self.due_targets.note_forgotten(booked, self.decided_step.tolist())
         if self.stops or booked.transfers:

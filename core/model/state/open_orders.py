@@ -31,7 +31,7 @@ def oldest_open_order(state: SwarmState) -> OpenDecision | None:
 def orders_under_way(state: SwarmState) -> list[OpenDecision]:
     """Return the open orders that are worth sending and waiting for.
 
-    An order in doubt is not: the gateway looks it up, which can take long, and it blocks only its own instrument.
+    An order in doubt is not: the gateway looks it up, which can take long.
     """
     in_doubt = state.generations.in_doubt
     return [each for name, each in state.open_decisions.items() if name not in in_doubt]

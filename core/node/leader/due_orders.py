@@ -10,7 +10,8 @@ from typing import Final
 from core.model.node_status import ExitObstacle
 from core.model.orders.exit_pauses import QUOTE_PAUSE_MAX_S, longest_pause_s
 from core.model.proposals import STOP_REASONS, Reason
-from core.model.state.due_order import DueOrder, without_open_orders
+from core.model.state.doubts import without_open_orders
+from core.model.state.due_order import DueOrder
 from core.model.state.order_messages import OrdersPriced, PriceOrders
 from core.node.context import NodeContext
 from core.node.execution import Fence
@@ -80,7 +81,7 @@ class DueSender:
             return self._response_due_s - time.monotonic()
         if not self._attempts:
             return math.inf
-        idle = without_open_orders(self._attempts, self._state.portfolio)
+        idle = without_open_orders(self._attempts, self._state)
         return min((self._attempts[each].next_s for each in idle), default=math.inf) - time.monotonic()
 
     @property
@@ -108,7 +109,7 @@ class DueSender:
         """
         if not self._state.due_targets.has_exits:
             return False
-        for due in without_open_orders(self._state.due_exits(), self._state.portfolio):
+        for due in without_open_orders(self._state.due_exits(), self._state):
             if not self._has_fired(due) and self._is_outdated(due):
                 continue
             attempts = self._attempts.get(due)
@@ -133,7 +134,7 @@ class DueSender:
         """
         self._follow_state()
         now_s = time.monotonic()
-        idle = without_open_orders(self._attempts, self._state.portfolio)
+        idle = without_open_orders(self._attempts, self._state)
         request = self._request
         response = self._response
         if request is None:

@@ -50,8 +50,10 @@ class OpenExits:
         obstacles |= withheld
         for due in state.due_exits():
             obstacles[due.instrument] = attempted.get(due.instrument) or self._last_obstacle(due.instrument)
-        for at in obstacles.keys() & state.generations.in_doubt.values():
-            obstacles[at] = ExitObstacle.IN_DOUBT
+        for name, at in state.generations.in_doubt.items():
+            may_have_closed = state.open_decisions[name].side * state.portfolio.positions.item(at) < 0
+            if at in obstacles and may_have_closed:
+                obstacles[at] = ExitObstacle.IN_DOUBT
         for at, wait in self._waits.items():
             if at not in obstacles and wait.is_overdue and wait.obstacle is ExitObstacle.FAR_STOP:
                 self._reported_lots[at] = wait.held_lots

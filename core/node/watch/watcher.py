@@ -12,6 +12,7 @@ from typing import Final
 
 from core.market.live.quiet_period import QUIET
 from core.model.records import Severity
+from core.model.state.doubts import awaits_doubt
 from core.model.state.entries import Applied
 from core.model.state.open_orders import has_open_orders, open_ids_up_to, orders_of_step
 from core.model.state.order_messages import AUDITED_MAX, Audit, AuditResult
@@ -200,8 +201,7 @@ class LeaderWatch(LogFollower):
         state = self._state
         self._expects_audit = False
         in_doubt = state.generations.in_doubt
-        blocked = set(in_doubt.values())
-        exits = [each.instrument for each in self._due.allowed() if each.instrument not in blocked]
+        exits = [each.instrument for each in self._due.allowed() if not awaits_doubt(each, state)]
         names = open_ids_up_to(state, self._checked_index)
         if awaits_fit and not self._prices.is_live:  # A recording's orders leave only once their whole step is decided.
             unsent = {each.client_order_id for each in orders_of_step(state, state.cycles_done)}

@@ -299,12 +299,12 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
     """Return alerts about orders in doubt, books that differ from the account, and orders that cannot leave."""
     found = []
     if count := snapshot.orders_to_resolve or snapshot.orders_in_doubt:
-        what = "1 order is in doubt, so its instrument is"
-        what = what if count == 1 else f"{count:,} orders are in doubt, so their instruments are"
+        what = "1 order is in doubt, so its instrument has"
+        what = what if count == 1 else f"{count:,} orders are in doubt, so their instruments have"
         if snapshot.orders_to_resolve:
-            found.append(Alert(Severity.ERROR, f"{what} not traded: run `tradetui resolve`", _IN_DOUBT))
+            found.append(Alert(Severity.ERROR, f"{what} no entries: run `tradetui resolve`", _IN_DOUBT))
         else:
-            text = f"{what} not traded until the venue's records settle it"
+            text = f"{what} no entries until the venue's records settle it"
             found.append(Alert(Severity.WARNING, text, "orders await their deadline"))
     if snapshot.books.differences:
         found.append(Alert(Severity.ERROR, plain(snapshot.books.warning), "books differ"))

@@ -55,6 +55,10 @@ class SwarmBooks:
         portfolio = self._guard.portfolio
         return Balances(portfolio.cash, tuple(portfolio.positions.tolist()))
 
+    def held_lots(self, at: int) -> int:
+        held: int = self._guard.portfolio.positions.item(at)
+        return held
+
     def kept_coins(self, ledger: OrderLedger, by_hand: TransferPrices | None) -> KeptCoins | None:
         """Return a new tracker of the owner's coins; None if the session keeps none aside."""
         if not self._settings.keeps_holdings:

@@ -1,4 +1,4 @@
-"""Looks up orders in doubt in the background, while other instruments trade.
+"""Looks up orders in doubt in the background, while the swarm trades on.
 
 An order is in doubt if it may have been sent, but the venue has not acknowledged it. The doubt ends when the venue
 reports the order. If the venue enforces deadlines, it also ends when the venue's clock is `SETTLE_MS` past the order's
@@ -41,7 +41,7 @@ STOPPING_PAUSE_S_MAX: Final = 1.0
 LOOKUPS_AT_ONCE: Final = 64
 NO_DEADLINES: Final = (
     "this venue's protocol cannot limit how late an order may arrive: an order that gets no response and that the "
-    "venue does not report blocks its instrument until you run `tradetui resolve`"
+    "venue does not report blocks entries in its instrument until you run `tradetui resolve`"
 )
 
 
@@ -109,10 +109,6 @@ class DoubtWatch:
     def orders(self) -> list[Order]:
         """Return the orders whose outcome is unknown, oldest first."""
         return [order for name in self._tasks if (order := self._in_doubt(name)) is not None]
-
-    def blocks(self, instrument: int) -> bool:
-        """Return whether this instrument has an order whose outcome is unknown."""
-        return bool(self._tasks) and any(order.request.instrument == instrument for order in self.orders())
 
     def settles_at_ms(self, request: OrderRequest) -> int:
         """Return the Unix time by which queries are sure to find the order, if it arrived before its deadline."""
@@ -197,8 +193,7 @@ class DoubtWatch:
         await cancel_all(*self._tasks.values())
 
     def _in_doubt(self, name: str) -> Order | None:
-        order = self._ledger.get(name)
-        return order if order is not None and order.state is OrderState.UNKNOWN else None
+        return self._ledger.in_doubt.get(name)
 
     async def _watch(self, name: str) -> None:
         pause_s, failure = FIRST_PAUSE_S, ""

@@ -87,6 +87,7 @@ class OrderGateway(Generic[CertificateT]):
         self._placement = self._link.placement
         self.reconciler = self._placement.reconciler
         self.doubts = self._placement.doubts
+        self.doubt_gate = self._placement.doubt_gate
         self._halted = ""
         self._is_stopping = False
         self._preparations = Preparations(settings.prepared_max)

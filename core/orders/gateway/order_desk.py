@@ -30,7 +30,7 @@ from core.orders.gateway.gateway import OrderGateway
 from core.orders.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
 from core.orders.gateway.live_quotes import LiveQuotes
 from core.orders.gateway.monitors import MonitorFeed
-from core.orders.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
+from core.orders.gateway.permit import refuse_other_generation, veto_denials
 from core.orders.gateway.release import Authority, GatewayError, TradingHalted
 from core.orders.gateway.rules.paper import PaperRules
 from core.orders.gateway.sending.cancel_first import (
@@ -249,8 +249,8 @@ class OrderDesk:
                 self._guard.refuse_unknown_epoch(asked.epoch)
                 raise
         passed = [request for request in fresh if request.client_order_id not in vetoed]
-        denials = (self._guard.check(committed, passed, part) if passed else {}) | vetoed
-        denials = doubt_denials(fresh, self._gateway.open_orders()) | denials
+        denials = self._pass_doubts(fresh) if self._ledger.in_doubt else {}
+        denials |= (self._guard.check(committed, passed, part) if passed else {}) | vetoed
         if self._paper_rules is not None and not batch.places_stops:
             broken = self._paper_rules.denials(fresh)
             denials = broken | denials
@@ -275,6 +275,17 @@ class OrderDesk:
         finally:
             if denials:
                 self._journal_denials(names)
+
+    def _pass_doubts(self, requests: list[OrderRequest]) -> dict[str, str]:
+        """Return the denials of the orders that must wait for one in doubt, and make room for the others."""
+        gate = self._gateway.doubt_gate
+        denials = {}
+        for request in requests:
+            if reason := gate.objection(request):
+                denials[request.client_order_id] = reason
+            else:  # The guard would count the same coins twice.
+                self._guard.release(gate.guarded_sales(request.instrument))
+        return denials
 
     def logged(self, last_report: int) -> None:
         """Record the leader's statement that the log has the reports up to number `last_report`."""

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from core.model.orders import Order, OrderRequest
+from core.model.orders import OrderRequest
 from core.model.orders.ends import LATE_VETO_REASONS
-from core.model.records import OrderState
 from core.model.state.entries import DecisionBatch
 from core.model.state.handover import Handover
 from core.model.state.late_opinions import late_vetoes
@@ -44,19 +43,6 @@ def veto_denials(
     vetoes = late_vetoes(batch, opinions, electorates, is_byzantine=is_byzantine)
     return {
         each.client_order_id: LATE_VETO_REASONS[vetoes[each.position]] for each in requests if vetoes[each.position]
-    }
-
-
-def doubt_denials(requests: Iterable[OrderRequest], open_orders: Iterable[Order]) -> dict[str, str]:
-    """Return the reason by client order id for each request whose instrument has an order with an unknown outcome.
-
-    The state machine denies such decisions too, but it learns of the unknown order one cycle later.
-    """
-    unknown = {each.request.instrument: each.request for each in open_orders if each.state is OrderState.UNKNOWN}
-    return {
-        request.client_order_id: f"order {unknown[request.instrument].client_order_id} of this instrument is in doubt"
-        for request in requests
-        if request.instrument in unknown
     }
 
 

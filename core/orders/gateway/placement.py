@@ -55,6 +55,7 @@ from core.orders.gateway.reconciliation.trades_by_hand import LiveAccount
 from core.orders.gateway.release import UnknownOrder
 from core.orders.gateway.rules.watch import RulesWatch
 from core.orders.gateway.sending.cancel_first import CancelFirst
+from core.orders.gateway.sending.doubt_gate import DoubtGate
 from core.orders.gateway.sending.funds import Funds
 from core.orders.gateway.sending.kept_first import KeptFirst
 from core.orders.gateway.sending.outbox import Outbox
@@ -109,6 +110,7 @@ class Placement:
         self._kept = kept = account.books.kept_coins(ledger, None if account.live is None else account.live.prices)
         """Keeps sales from offering the owner's coins; None if the owner keeps none."""
         self.doubts = DoubtWatch(connector, ledger, listener, sender=self, link=link)
+        self.doubt_gate = DoubtGate(connector, ledger, account.books, kept)
         self.reconciler = Reconciler(
             settings,
             connector,
@@ -199,6 +201,9 @@ class Placement:
             return reason
         refusal = self._connector.refusal(request) if isinstance(self._connector, PlacesStops) else None
         return "" if refusal is None else refusal.message
+
+    def guarded_sales(self, instrument: int) -> list[OrderRequest]:
+        return self.doubt_gate.guarded_sales(instrument)
 
     def is_under_way(self, name: str) -> bool:
         return name in self._cancelling or name in self._preparing
@@ -412,6 +417,7 @@ class Placement:
             self._queue_timer.cancel()
             self._queue_timer = None
         await self.doubts.stop()
+        await self.doubt_gate.stop()
         if self._kept_first is not None:
             await self._kept_first.stop()
         await cancel_all(*self._tasks)
@@ -459,7 +465,7 @@ class Placement:
             return DEADLINE_PASSED
         if request.trigger_ticks and stop_terms_at(self._connector, request.instrument, request.side) is None:
             return CANNOT_REST.message  # A connector that ignores the trigger would sell at once.
-        return "an earlier order of this instrument is in doubt" if self.doubts.blocks(request.instrument) else ""
+        return self.doubt_gate.objection(request)
 
     def _withhold(self, order: EncodedOrder, reason: str) -> None:
         self._expire([order], reason)

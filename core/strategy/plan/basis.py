@@ -60,12 +60,16 @@ class Basis:
     @classmethod
     def of(cls, state: SwarmState) -> Basis:
         portfolio = state.portfolio
+        reserved_sell = portfolio.reserved_sell.copy()
+        if state.spec.is_live and not state.limits.short_max_bps:
+            # A sale in doubt may have been repeated, but the exchange fills no more than the position.
+            reserved_sell = np.minimum(reserved_sell, np.maximum(portfolio.positions, 0))
         return cls(
             index=state.applied_index,
             is_live=state.spec.is_live,
             positions=portfolio.positions.copy(),
             reserved_buy=portfolio.reserved_buy.copy(),
-            reserved_sell=portfolio.reserved_sell.copy(),
+            reserved_sell=reserved_sell,
             cash=portfolio.cash,
             starting_cash=portfolio.starting_cash,
             entry_prices=state.entry_prices(),
@@ -97,6 +101,9 @@ class Basis:
         books = books_at(step, closes, self, self.tracks, unsent, order_lots=self.order_lots)
         if missed or self.shortfalls or self.last_exits:
             books = replace(books, missed=missed or None, shortfalls=self.shortfalls, last_exits=self.last_exits)
+        if self.in_doubt:
+            instruments = (each.instrument for each in self.open_orders if each.client_order_id in self.in_doubt)
+            books = replace(books, in_doubt=frozenset(instruments))
         remainders = books.tracks.remainders(books.held_lots, books.closes, self.grids)
         expected = remainders
         if books.expected_lots is not books.held_lots:

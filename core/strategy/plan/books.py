@@ -67,6 +67,8 @@ class Books:
     """The same once all orders in flight are filled. A strategy sees these instruments as flat."""
     shortfalls: Mapping[int, Shortfall] | None = None
     last_exits: LastExits | None = None
+    in_doubt: frozenset[int] = frozenset()
+    """The instruments with an order in doubt."""
 
     @property
     def cash(self) -> int:

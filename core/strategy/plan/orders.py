@@ -275,13 +275,22 @@ class Orders:
         distances = books.tracks.distances  # The books of the built-in agents have none.
         return bool(distances) and distances[at].within_bar
 
+    def _beside_doubt(self, at: int, change: int) -> int:
+        """Return the part of a reduction that is needed, and stays within the position, if no entry in doubt fills."""
+        side = 1 if change > 0 else -1
+        entering = self._books.selling_lots if side > 0 else self._books.buying_lots
+        return side * max(min(abs(change) - entering[at], self._books.closable_lots(at, side)), 0)
+
     def _order(self, at: int, change: int) -> None:
         if self._grids and self._grids[at].is_stopped:
             self._cuts[Cut.VENUE_RULE].add(at)
             return
         books, limits = self._books, self._limits
         expected = books.expected_lots[at]
-        if change * expected < 0 and self._may_be_overtaken(at):
+        if at in books.in_doubt and change * books.held_lots[at] < 0:
+            if not (change := self._beside_doubt(at, change)):
+                return
+        elif change * expected < 0 and self._may_be_overtaken(at):
             change += expected - books.held_lots[at]
             if change * expected >= 0:
                 return

@@ -169,7 +169,7 @@ def test_an_unknown_status_is_a_doubt_until_a_known_one_follows(name: str) -> No
         fill(desk, order, "0.004")
         desk.exchange.set_status(order, "novel")
         desk.exchange.push()
-        await desk.until(lambda: doubts.blocks(0))
+        await desk.until(doubts.orders)
         assert (desk.order.state, desk.order.cumulative_quantity) == (S.UNKNOWN, 400)
         assert doubts.counts() == (1, 1)
         assert "unknown status 'novel'" in desk.errors.pop()

@@ -12,7 +12,7 @@ import pytest
 
 from core.exchanges.local.binance.api import SpotApi
 from core.exchanges.local.process import Venue
-from core.exchanges.local.rejects import VenueReject
+from core.exchanges.local.rejects import TIMEOUT, VenueReject
 from tests.support.stops.judge import Order, Position, StopJudge
 
 PLACE = "order.place"
@@ -62,6 +62,14 @@ class Requests:
             raise VenueReject(-1013, "Filter failure: PERCENT_PRICE_BY_SIDE")
 
         self.before_next(kind, refuse)
+
+    def lose_next(self, kind: str) -> None:
+        """Ignore the next request of `kind`, with an error that leaves its outcome open."""
+
+        def lose() -> None:
+            raise VenueReject(TIMEOUT, "Send status unknown; execution status unknown.", 408)
+
+        self.before_next(kind, lose)
 
     @contextlib.contextmanager
     def refusing(self, kind: str) -> Iterator[None]:

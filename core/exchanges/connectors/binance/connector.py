@@ -419,7 +419,8 @@ class BinanceConnector:
     async def balances(self) -> Balances:
         result = await self._client.ask("account.status", {})
         with reading("account.status"):
-            return self._messages.balances(result["balances"])
+            balances = self._messages.balances(result["balances"])
+            return replace(balances, is_spot=result.get("accountType") == "SPOT")
 
     async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
         asked = {"symbol": self._scale.instruments[instrument], "limit": levels}

@@ -529,7 +529,10 @@ class CcxtConnector:
         return balances
 
     async def _balances(self, exchange: Any) -> Balances:
-        return self._messages.balances_with_locks(await exchange.fetch_balance())
+        account = await exchange.fetch_balance()
+        # No order asks for credit, so only a margin account of `tradetui exchange` would sell short.
+        is_margin = isinstance(info := account.get("info"), dict) and info.get("accountType") == "MARGIN"
+        return replace(self._messages.balances_with_locks(account), is_spot=not is_margin)
 
     async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
         bids, asks = await self._ask(partial(self._depth, instrument=instrument, levels=levels))

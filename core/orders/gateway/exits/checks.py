@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from core.model.records import ExitCheck, OrderState
+from core.model.records import ExitCheck
 from core.orders.gateway.context import GatewayContext
 from core.orders.gateway.gateway import OrderGateway
 from core.orders.gateway.rules.grids import OrderGrids
@@ -21,8 +21,9 @@ class ExitChecks:
         """Return the findings for the positions that have any."""
         spec = self._context.spec
         positions = self._context.guard.portfolio.positions
-        in_doubt = {each.request.instrument for each in self._gateway.open_orders() if each.state is OrderState.UNKNOWN}
-        found = {spec.symbols[at]: ExitCheck("an order is in doubt") for at in in_doubt if positions[at]}
+        instruments = {each.request.instrument for each in self._gateway.ledger.in_doubt.values()}
+        in_doubt = set(filter(self._gateway.doubt_gate.blocks_closing, instruments))
+        found = {spec.symbols[at]: ExitCheck("an order is in doubt") for at in in_doubt}
         if self._gateway.rules is None and self._context.quotes is None:
             return found
         for at in positions.nonzero()[0].tolist():

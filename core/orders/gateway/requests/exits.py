@@ -155,10 +155,16 @@ class DueDesk:
         context = self._context
         assert context.quotes is not None
         at = due.instrument
+        grid = OrderGrids(context.spec, active.gateway.rules).of(at)
+        safe_lots = active.gateway.doubt_gate.safe_lots(at, due.side)
+        if safe_lots is not None and safe_lots < due.lots:
+            if not grid.reaches_minimums(safe_lots - safe_lots % grid.order_lots, context.guard.mark_ticks(at)):
+                return ExitObstacle.IN_DOUBT
+            due = due._replace(lots=safe_lots)
         result = price_order(
             due,
             book or context.quotes.books.book(at),
-            OrderGrids(context.spec, active.gateway.rules).of(at),
+            grid,
             band_bps=context.guard.limits.price_band_bps,
             free_lots=free_lots.get(at),
         )

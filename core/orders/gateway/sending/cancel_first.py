@@ -66,6 +66,9 @@ class Canceller(Protocol):
     def reduce_stop(self, stop: OrderRequest, lots: int) -> None:
         """Request that a resting stop order be reduced to `lots`, and check the queue again after the response."""
 
+    def guarded_sales(self, instrument: int) -> list[OrderRequest]:
+        """Return the sales in doubt beside which the exchange itself would refuse a second sale."""
+
     def is_under_way(self, name: str) -> bool:
         """Return whether a request to try, cancel or reduce an order awaits its response."""
 
@@ -251,6 +254,9 @@ class CancelFirst:
         """Return the stop orders that may be at the venue, and that must not be there together with `request`."""
         stops = self._stops.in_instrument(request.instrument)
         sent = [each for each in stops if each.request.client_order_id not in self._queued]
+        if any(each.state is OrderState.UNKNOWN for each in sent):
+            guarded = self._canceller.guarded_sales(request.instrument)
+            sent = [each for each in sent if each.request not in guarded]
         same_side = [each for each in sent if request.trigger_ticks or each.request.side == request.side]
         queued = self._queued.get(request.client_order_id)
         return [each for each in same_side if queued is None or not self._fits_beside(queued, each)]

@@ -210,9 +210,10 @@ class StopKeeper:
             return StopCause.HALTED
         if self._gateway.state is not VenueState.CONNECTED:
             return StopCause.NO_VENUE
-        under_way = [each for each in orders if each.state is not OrderState.INITIALISED and not is_resting(each)]
-        if any(each.state is OrderState.UNKNOWN for each in under_way):
+        if self._gateway.doubt_gate.blocks_closing(instrument):
             return StopCause.IN_DOUBT
+        passed = (OrderState.INITIALISED, OrderState.UNKNOWN)
+        under_way = [each for each in orders if each.state not in passed and not is_resting(each)]
         if any(not each.request.trigger_ticks for each in under_way):
             return StopCause.ORDER_UNDER_WAY
         return StopCause.PLACING if under_way or instrument in self._wanted.outdated else StopCause.NONE

@@ -8,7 +8,8 @@ import numpy as np
 import pytest
 
 from core.model.proposals import Reason, Side, Veto, bar_rows
-from core.model.state.due_order import DueOrder, without_open_orders
+from core.model.state.doubts import without_open_orders
+from core.model.state.due_order import DueOrder
 from core.model.state.entries import Applied, Withdrawal, encode_withdrawal
 from core.model.state.machine import SwarmState
 from core.model.state.snapshot import restore_snapshot, take_snapshot
@@ -124,7 +125,7 @@ def test_the_exit_of_a_withdrawn_step_is_no_longer_due() -> None:
 
 @pytest.mark.parametrize("side", [1, -1])
 def test_an_exit_waits_for_an_open_order_of_its_instrument_on_either_side(side) -> None:
-    portfolio = holding().portfolio
-    portfolio.reserve("open", 0, side, 1, 1_000)
+    state = holding()
+    state.portfolio.reserve("open", 0, side, 1, 1_000)
     exits = [DueOrder(at, -1, 10, Reason.STOP_LOSS) for at in (0, 1)]
-    assert without_open_orders(exits, portfolio) == exits[1:]
+    assert without_open_orders(exits, state) == exits[1:]

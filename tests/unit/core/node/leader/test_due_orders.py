@@ -16,7 +16,7 @@ from tests.support.node_context import node_context
 def test_cycles_that_each_fill_a_part_of_a_stop_do_not_postpone_its_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = Mock()
     monkeypatch.setattr(due_orders, "time", clock)
-    monkeypatch.setattr(due_orders, "without_open_orders", lambda due, portfolio: list(due))
+    monkeypatch.setattr(due_orders, "without_open_orders", lambda due, state: list(due))
     parts = Mock()
     context = node_context()
     context.state.stops.fired = {}
@@ -42,6 +42,7 @@ def test_an_unfilled_exit_goes_before_a_waiting_bar_except_after_an_outage(late_
     parts = Mock()
     context = node_context()
     context.state.due_exits.return_value = [DueOrder(0, -1, 10, Reason.OWN)]
+    context.state.generations.in_doubt = {}
     context.state.portfolio.reserved_buy.item.return_value = 0
     context.state.portfolio.reserved_sell.item.return_value = 0
     context.state.decided_step.item.return_value = 0

@@ -16,8 +16,8 @@ from tests.support.tui.fixtures import FakeSession
 @pytest.mark.parametrize(
     ("to_resolve", "severity", "text"),
     [
-        (0, Severity.WARNING, "2 orders are in doubt, so their instruments are not traded until the venue's records"),
-        (1, Severity.ERROR, "1 order is in doubt, so its instrument is not traded: run `tradetui resolve`"),
+        (0, Severity.WARNING, "2 orders are in doubt, so their instruments have no entries until the venue's"),
+        (1, Severity.ERROR, "1 order is in doubt, so its instrument has no entries: run `tradetui resolve`"),
     ],
 )
 def test_orders_in_doubt_notify_a_person(to_resolve: int, severity: Severity, text: str) -> None:

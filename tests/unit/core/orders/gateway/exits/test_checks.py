@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from core.market.live.books import LiveBooks
-from core.model.records import ExitCheck, OrderState
+from core.model.records import ExitCheck
 from core.orders.gateway.exits.checks import ExitChecks
 from core.orders.gateway.exits.quotes import ExitQuotes
 from tests.support.gateway.guard import make_guard
@@ -36,7 +36,7 @@ def test_each_position_is_judged_alone(changes, middle, expected) -> None:
     rules = {"tick_size": "0", "lot_size": "0", "quantity_min": "0", "value_min": "0", "status": ""} | changes
     gateway = Mock(rules=Mock(current=[Mock(**rules)] * 2))
     gateway.reconciler.is_partly_locked.return_value = False
-    gateway.open_orders.return_value = [Mock(state=OrderState.UNKNOWN, request=Mock(instrument=0))]
+    gateway.ledger.in_doubt = {"lost": Mock(request=Mock(instrument=0))}
     found = ExitChecks(parts, gateway).by_symbol()
     assert found[SPEC.symbols[0]] == ExitCheck("an order is in doubt")
     assert found.get(SPEC.symbols[1]) == expected
@@ -49,7 +49,7 @@ def test_a_quiet_stream_is_no_obstacle_because_its_book_is_requested_but_a_lost_
     parts = Mock(guard=make_guard(), quotes=Mock(books=books))
     parts.spec = SPEC
     parts.guard.portfolio.transfer(1, LOTS, 0, 100)
-    gateway = Mock(rules=None, open_orders=list)
+    gateway = Mock(rules=None, ledger=Mock(in_doubt={}))
     gateway.reconciler.is_partly_locked.return_value = False
     checks = ExitChecks(parts, gateway)
     assert checks.by_symbol() == {}

@@ -57,6 +57,7 @@ def respond(
         gateway=Mock(rules=None, reconciler=Mock(free_lots={})), connector=Mock(depth=depth), desk=Mock(last_exits={})
     )
     active.funds.free_quanta = 0
+    active.gateway.doubt_gate.safe_lots.return_value = None
     active.gateway.reconciler.by_hand.entry_pause = None
     parts.fee_ppm = 0
     parts.guard.fired[0] = fired
