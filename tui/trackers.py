@@ -29,6 +29,7 @@ from core.observe.analysis.statistics import (
     span_table,
     under,
 )
+from core.observe.client.swarm_facts import StrategyRecovery
 from core.timing.profile.messages import profiled_cycles_text
 from tui.figures import bar_scale
 
@@ -46,8 +47,6 @@ CYCLES_MIN: Final = 3
 """The rate window grows to cover this many of the latest cycles, so that slow cycles have a rate too."""
 SKEW_NS_MAX: Final = 5_000_000_000
 """Largest tolerated difference between the clocks of two leaders."""
-MENDED_STEPS: Final = 20
-"""Steps without a failure after which a strategy's alert clears."""
 SET_BACK_S = 60
 """A backward jump in time beyond this is a clock reset, not skew between machines. The history then continues from the
 new time instead of stalling until the clock catches up."""
@@ -271,7 +270,8 @@ class Rates:
         self.seconds: tuple[dict[int, NodeSecond], ...] = ()
         self.messages: dict[int, float] = {}
         self.equity: tuple[float, ...] = ()
-        self._asked = self._answered = self._failures = self._failed_at = 0
+        self._asked = self._answered = 0
+        self._recovery = StrategyRecovery()
         self.strategies_silent = self.strategies_mended = False
 
     def update(self, snapshot: SwarmSnapshot) -> None:
@@ -311,10 +311,7 @@ class Rates:
         if (asked, answered) != (self._asked, self._answered):
             self.strategies_silent = asked > 0 and answered in (0, self._answered)
             self._asked, self._answered = asked, answered
-        failures = sum(each.silent for node in snapshot.nodes for each in node.strategies)
-        if failures != self._failures or asked < self._failed_at:
-            self._failures, self._failed_at = failures, asked
-        self.strategies_mended = failures > 0 and asked - self._failed_at >= MENDED_STEPS
+        self.strategies_mended = self._recovery.update(snapshot)
 
 
 class SpanFigures:

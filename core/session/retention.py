@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from core.model.phase import RunState
 from core.session.settings import ConfigError, read_toml
 from core.session.store import Session, SessionError, sessions_root
+from core.session.store.ending import Ending, last_ending
 from core.session.store.use import OtherProcesses, exclusive
 
-State = Literal["running", "in use", "stopped", "failed"]
+State = Literal["running", "in use"] | Ending
 Venue = Literal["embedded", "outside", "unknown", "none"]
 
 
@@ -97,8 +97,7 @@ def _state(session: Session, others: OtherProcesses) -> State:
             return "in use"
     if others.use(session.directory):
         return "in use"
-    last = session.read_swarm()
-    return "failed" if last is not None and last.run_state is RunState.FAILED else "stopped"
+    return last_ending(session)[0]
 
 
 def _venue(session: Session) -> Venue:

@@ -270,11 +270,10 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
     import uvloop
 
     from core.commands.hosts.stop import print_undelivered
-    from core.session.left_stops import read_left_stops
+    from core.session.left_stops import describe_left
     from core.session.registry.stranded import stop_swarm
     from core.session.store.attendance import Attendance, runs_endlessly_at_full_speed
     from tui.cli.running import print_conclusion
-    from tui.dialogs.quit import stop_warning
 
     attendance = Attendance(session)
     opening.was_unattended = attendance.is_unattended()
@@ -282,7 +281,7 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
         attendance.require()
     with attendance.attending():
         try:
-            stop, last, app = uvloop.run(_show(session, opening))
+            stop, _, app = uvloop.run(_show(session, opening))
             is_finished = opening.watched is None or not opening.watched.has_changed
         except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
             stop = opening.owns_swarm
@@ -298,7 +297,7 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
                     asyncio.run(print_conclusion(app, console))
             finally:  # The user may interrupt that reading, and must still see the warnings.
                 print_undelivered(session, console)
-                if is_finished and (text := "\n".join(read_left_stops(session, began_ns)) or stop_warning(last)):
+                if is_finished and (text := "\n".join(describe_left(session, began_ns))):
                     PlainConsole(stderr=True).print(text, style="yellow")
         else:
             if app is not None:

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 SETTLE_S: Final = 5.0
 """How long `--local` waits for the other hosts to replace the leader or the gateway that it has stopped."""
-_NO_STOP_LISTED = "any open position stays at the venue, and no stop order is known to protect it"
 _OTHERS_UNKNOWN: Final = (
     "this host cannot tell whether the other hosts protect the positions; check `tradetui status` on an operator's host"
 )
@@ -83,7 +82,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     Raises SessionError if the swarm cannot be reached.
     """
     from core.session.exit_problems import read_exit_problems
-    from core.session.left_stops import read_last_report, read_left_open
+    from core.session.left_stops import describe_left
     from core.session.registry.account import stored_account
     from core.session.registry.stranded import stop_swarm, stranded_swarm
     from core.session.store import stop_session
@@ -92,10 +91,8 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     began_ns = time.time_ns()
     if stranded_swarm(session) is not None or not session.is_remote():
         was_running = await stop_swarm(session)
-        if was_running and stored_account(session, {}) is not None:
-            lines = read_left_open(session, began_ns)
-            _print_warnings([_NO_STOP_LISTED] if lines is None else lines, console)
         if was_running:
+            _print_warnings(describe_left(session, began_ns), console)
             _print_warnings(read_exit_problems(session, began_ns), console)
             print_undelivered(session, console)
         console.print(f"{name}: {'stopped' if was_running else 'was not running'}")
@@ -118,7 +115,7 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     if stored_account(session, {}) is not None:
         lines = await _protection_by_other_hosts(session)
         if lines is None:
-            lines = [*read_last_report(session, began_ns), _OTHERS_UNKNOWN]
+            lines = [*describe_left(session, began_ns, is_stopped=False), _OTHERS_UNKNOWN]
         _print_warnings(lines, console)
     _print_warnings(read_exit_problems(session, began_ns), console)
     console.print(f"{name}: stopped on this host only; the other hosts keep running")
@@ -164,12 +161,7 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
     from core.observe.client.client import linked
     from core.observe.client.remote.stop import stop_members
     from core.session.exit_problems import read_exit_problems
-    from core.session.left_stops import (
-        describe_left_stops,
-        describe_unchecked,
-        describe_unprotected,
-        with_other_positions,
-    )
+    from core.session.left_stops import UNKNOWN_HOLDINGS, Holdings
     from core.session.registry.account import stored_account
     from core.session.store import stop_session
 
@@ -179,13 +171,14 @@ async def _stop_everywhere(session: Session, console: Console) -> bool:
         has_account = stored_account(session, {}) is not None
         rows = client.snapshot().positions
         held = {row.instrument: row.quantity for row in rows if row.quantity and row.stop is not StopState.DUST}
-        if (report := client.last_gateway_report) is not None:
-            lines = describe_left_stops(report.stop_checks, is_connected=report.venue == VenueState.CONNECTED)
-            if has_account:
-                lines += describe_unprotected(held, report.stop_checks)
-            _print_warnings(lines if left else with_other_positions(lines), console)
+        if has_account and (report := client.last_gateway_report) is not None:
+            is_connected = report.venue == VenueState.CONNECTED
+            holdings = Holdings(time.time_ns(), held, stops=report.stop_checks, is_connected=is_connected)
+            _print_warnings(holdings.lines(is_stopped=not left), console)
         elif has_account:
-            _print_warnings([*describe_unchecked(held), _NO_STOP_LISTED], console)
+            listed = plain(", ".join(f"{quantity:,.10g} {symbol}" for symbol, quantity in held.items()))
+            lines = [f"still open by the nodes' books, but no gateway has confirmed it: {listed}"] if held else []
+            _print_warnings([*lines, UNKNOWN_HOLDINGS], console)
     await stop_session(session)  # wait for this host's supervisor, so that `start` can follow at once
     _print_warnings(read_exit_problems(session, began_ns), console)
     print_undelivered(session, console)

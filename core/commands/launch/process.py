@@ -1,6 +1,7 @@
 """Runs one process of a swarm: `python -m core.commands.launch.process NAME SESSION [MEGABYTES]`.
 
 A supervised process ends when its standard input closes, so none outlives the supervisor, however that ended.
+One of them then sends the alert.
 """
 
 from __future__ import annotations
@@ -29,13 +30,14 @@ from core.session.hosts.admission import admitted, stop_when_displaced
 from core.session.hosts.health import HEALTH
 from core.session.hosts.own_keys import stored_listen_address
 from core.session.hosts.service import STOP_SIGNAL
-from core.session.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
+from core.session.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, is_service, notify
 from core.session.process.process_care import EXIT_STOPPED, collect_in_small_steps, end_at_once, tune_garbage_collection
 from core.session.project.origin import enter_origin
 from core.session.registry.index import register_or_warn
 from core.session.settings import ConfigError
 from core.session.settings.upgrade_mark import mark_upgraded
 from core.session.store import GATEWAY_ID, Session, SessionError
+from core.session.store.ending import record_end
 from core.session.store.use import in_use
 from core.strategy.user.process_exit import has_run_user_code, limited_exit
 from core.timing.causes.flight_recorder import FLIGHT_RECORDER
@@ -89,8 +91,9 @@ async def _run(
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
+    orphaned = asyncio.Event()
     if owned:
-        stop_when_closed(loop, stopping.set)
+        stop_when_closed(loop, functools.partial(_set_all, orphaned, stopping))
         listen = listen or own_address(session, name)
     listen = listen or stored_listen_address(session, name)
     watchdog = asyncio.create_task(feed_watchdog())
@@ -103,13 +106,14 @@ async def _run(
             if member is not None:
                 body = _body(name if name == "recorder" else member, listen, owned, recording_mb_max)
                 await _while_member(body(session, stopping, ready), session, member, listen, stopping)
+        if permit.done():
+            permit.result()
     except Exception as error:
-        if name == "recorder":
-            from core.observe.recorder.process import report_failure
+        # systemd gives up a member that needs repair, and no supervisor could report that.
+        if name == "recorder" or (is_service() and needs_repair(error)):
+            from core.observe.recorder.notify.last_word import report_failure
 
-            stopping.clear()  # A revocation sets it; from now on it means a signal.
-            with contextlib.suppress(OSError):
-                await report_failure(session, str(error), stopping)
+            await report_failure(session, name, str(error))
         raise
     finally:
         watchdog.cancel()
@@ -117,8 +121,15 @@ async def _run(
             heartbeats.cancel()
         collector.cancel()
         permit.cancel()
-    if permit.done():
-        permit.result()
+        if orphaned.is_set():
+            from core.observe.recorder.notify.last_word import report_end
+
+            await report_end(session, "its supervisor died", is_orphan=True)
+
+
+def _set_all(*events: asyncio.Event) -> None:
+    for event in events:
+        event.set()
 
 
 @contextlib.asynccontextmanager
@@ -133,6 +144,7 @@ async def _stoppable(name: str, session: Session, stopping: asyncio.Event, *, ow
 
     def obey() -> None:
         if owned and (supervisor := session.running()) is not None:
+            record_end(session)
             os.kill(supervisor.supervisor_pid, signal.SIGTERM)
         else:
             ordered.set()

@@ -57,6 +57,7 @@ def preload() -> None:
 
     import core.exchanges.local.process
     import core.node.node
+    import core.observe.recorder.notify.last_word
     import core.observe.recorder.process
     import core.orders.gateway.process
     import core.strategy.model_process.member  # noqa: F401

@@ -17,8 +17,8 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from core.commands.launch.start import EarlierTotals, StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
-from core.model.hangs import HangState, hangs_json
-from core.model.node_status import FitState, done, strategy_faults, strategy_warnings
+from core.model.hangs import hangs_json
+from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
 from core.model.records import CycleRecord, Severity, SwarmSnapshot
 from core.model.text.formats import format_amount
@@ -31,22 +31,21 @@ from core.observe.analysis.overload import processor_totals
 from core.observe.analysis.prediction.gains import span_gains
 from core.observe.analysis.promptness import FillSummary, summarise_fills, summarise_pace
 from core.observe.analysis.statistics import span_summary
-from core.observe.client.alerts import Topic, clock_warning, next_bar_s, worst_skew
-from core.observe.client.fits import awaited_fit, fit_summary, node_fits
-from core.observe.client.hangs.description import hang_summary, hang_text
+from core.observe.client.alerts import clock_warning, next_bar_s, worst_skew
+from core.observe.client.fits import awaited_fit, fit_summary
+from core.observe.client.hangs.description import hang_summary
 from core.observe.client.order_checks import UNKNOWN_CHECKS, order_checks
-from core.observe.client.positions.outcomes import Setback
 from core.observe.client.stop_notices import StopNotices
-from core.observe.client.swarm_facts import instruments_out, market_of
+from core.observe.client.swarm_facts import instruments_out
 from core.observe.recorder.notify.files import describe_undelivered
 from core.session.exit_problems import read_exit_problems
-from core.session.left_stops import read_left_open, read_left_stops
+from core.session.left_stops import describe_left
 from core.session.process.consoles import print_error, remarks
-from core.session.process.disk_trouble import FullDisk
 from core.session.process.gpu import CPU_INSTEAD
 from core.session.process.output_file import write_json
 from core.session.settings import Settings
-from core.session.store import Session, SessionError, machine
+from core.session.store import Session, SessionError, machine, stop_session
+from core.session.store.ending import read_end
 from core.timing.tracer import timer_cost_ns
 
 if TYPE_CHECKING:
@@ -112,74 +111,18 @@ class CycleGoal:
         return self.cycles
 
 
-class MarketTrouble:
-    """Produces warnings about a live market's outages, refused requests and fired stops, once for each incident."""
+class FirstBarNotice:
+    """Explains once that a run makes no progress because its first bar is long."""
 
     def __init__(self) -> None:
-        from core.observe.recorder.notify.watch import (
-            AlertWatch,  # Imported late, so that it does not delay the swarm's start.
-        )
-
-        self._watch = AlertWatch()
-        self._due_s = 0.0
-
-    def lines(self, snapshot: SwarmSnapshot, now_s: float) -> list[str]:
-        """Return the new warnings to print. `now_s` is monotonic time; at most one snapshot per second is examined."""
-        if now_s < self._due_s or market_of(snapshot) is None:
-            return []
-        self._due_s = now_s + 1.0
-        found = self._watch.look(snapshot, (), snapshot.taken_ns)
-        outcomes = (Setback.STOP_FIRED, Setback.STOP_LOST, Setback.NOT_HELD)
-        topics = (Topic.NO_PRICES, Topic.REQUESTS_REFUSED, Topic.NOT_TRADING, *outcomes)
-        return [each.text for each in found if each.kind.startswith(topics)]
-
-
-class WaitNotices:
-    """Explains why a run makes no progress: a halt, a hang, or a long first bar. Each is reported once."""
-
-    def __init__(self) -> None:
-        self._trading = "active"
-        self._has_announced_bar = False
-        self._open_hangs: set[int] = set()
+        self._is_reported = False
 
     def lines(self, snapshot: SwarmSnapshot, now_ns: int) -> list[str]:
         """Return the new lines to print. `now_ns` is Unix time."""
-        lines = []
-        # Either the gateway or the log alone may hold a restriction, so only both can show that it has ended.
-        is_known = snapshot.trading != "active" or (snapshot.gateway_connected and snapshot.leader is not None)
-        if is_known and snapshot.trading != self._trading:
-            self._trading = snapshot.trading
-            reason = f" ({plain(snapshot.trading_reason)})" if snapshot.trading_reason else ""
-            if snapshot.trading == "active":
-                lines.append("trading is active again")
-            else:
-                from core.observe.client.alerts import restriction_remedy  # Imported late, like the client.
-
-                lines.append(f"trading is {snapshot.trading}{reason}; {restriction_remedy(snapshot)}")
-        hangs = {each.started_ns: each for each in snapshot.hangs if each.state is HangState.OPEN}
-        lines += [hang_text(each) for started_ns, each in hangs.items() if started_ns not in self._open_hangs]
-        self._open_hangs = set(hangs)
-        if not snapshot.cycles and not self._has_announced_bar:
-            left_s = next_bar_s(snapshot, now_ns) or 0.0
-            if left_s >= COUNTDOWN_S_MIN:
-                self._has_announced_bar = True
-                lines.append(f"the first bar closes in {age(left_s)}")
-        return lines
-
-
-class ClockNotices:
-    """Reports when the clock begins to differ from the exchange's, and when it agrees again."""
-
-    def __init__(self) -> None:
-        self._is_skewed = False
-
-    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
-        warning = clock_warning(snapshot)
-        is_known = any(node.reachable and node.market is not None for node in snapshot.nodes)
-        if not is_known or bool(warning) == self._is_skewed:
+        if snapshot.cycles or self._is_reported or (left_s := next_bar_s(snapshot, now_ns) or 0.0) < COUNTDOWN_S_MIN:
             return []
-        self._is_skewed = bool(warning)
-        return [warning or "the clock agrees with the exchange's again"]
+        self._is_reported = True
+        return [f"the first bar closes in {age(left_s)}"]
 
 
 class CheckNotices:
@@ -194,22 +137,6 @@ class CheckNotices:
             return []
         self._reported = checks
         return [checks.text]
-
-
-class StrategyFailures:
-    """Reports the first failure of each of the user's strategies. The run's last lines count all of them."""
-
-    def __init__(self) -> None:
-        self._reported: set[str] = set()
-
-    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
-        faults = {each.name: each.fault for node in snapshot.nodes for each in node.strategies if each.fault}
-        for fit in node_fits(snapshot):
-            if fit.status.state is FitState.FAILED:
-                faults.setdefault(fit.strategy, f"on node {fit.node}, {fit.text}")
-        new = [name for name in faults if name not in self._reported]
-        self._reported.update(new)
-        return [plain(f"{name} failed, and gives no signals while it does: {faults[name]}") for name in new]
 
 
 class GpuNotices:
@@ -276,9 +203,15 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
     from core.observe.recorder.process import complete_recording
 
     interrupted = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    loop.add_signal_handler(signal.SIGINT, interrupted.set)
-    loop.add_signal_handler(signal.SIGTERM, interrupted.set)
+    is_ordered = False
+
+    def interrupt(number: signal.Signals) -> None:
+        nonlocal is_ordered
+        is_ordered = number is signal.SIGINT  # A machine that shuts down sends SIGTERM, and nothing restarts the bot.
+        interrupted.set()
+
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, interrupt, number)
     client = SwarmClient(session, owns_swarm=True, keep_cycles=cycles + 100)
     try:
         await client.connect()
@@ -290,19 +223,18 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
             work.cancel()
             raise KeyboardInterrupt
         measured = await work if work.done() else None
+        is_ordered = is_ordered or work.done()
         work.cancel()
         last = client.snapshot() if measured is None else measured.snapshot
     finally:
         remarks(console).print("stopping the swarm", style="dim")
         stopping_ns = time.time_ns()
         await client.close()
+        await stop_session(session, is_ordered=is_ordered)
         await started.stop()
         for line in read_exit_problems(session, stopping_ns):
             remarks(console).print(line, style="yellow", markup=False)
-        # A position on a recording is at no risk once the run has ended.
-        read_left = read_left_open if settings.market else read_left_stops
-        left = read_left(session, int(began_s * 1e9)) or []
-        for line in (*left, *describe_undelivered(session)):
+        for line in (*describe_left(session, int(began_s * 1e9)), *describe_undelivered(session)):
             remarks(console).print(line, markup=False)
     if measured is not None:
         _report_times(measured, settings, json_file, console)
@@ -355,6 +287,8 @@ async def _trade(
 
     `began_s` is the Unix time at which the supervisor got the session.
     """
+    from core.commands.launch.alert_lines import AlertLines  # Imported late, like the client.
+
     counts = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn()) if cycles else ()
     columns = (TextColumn("{task.description}", markup=False), *counts)
     with Progress(*columns, console=remarks(console), transient=True, auto_refresh=False) as progress:
@@ -363,37 +297,26 @@ async def _trade(
         earlier = swarm.earlier or EarlierTotals()
         goal = CycleGoal(cycles, earlier=earlier.cycles)
         asked_s = 0.0
-        clock = ClockNotices()
-        disk: FullDisk | None = None
-        reported: set[str] = set()
-        trouble = MarketTrouble()
-        waits = WaitNotices()
+        alerts = AlertLines()
+        first_bar = FirstBarNotice()
         checks = CheckNotices()
         stops = StopNotices()
-        failures = StrategyFailures()
         gpu = GpuNotices()
         errors = ProcessErrors(swarm.session, int(began_s * 1e9))
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
-                reason = why_it_stopped(swarm.session)
+                end = read_end(swarm.session)
+                reason = end.cause if end is not None and end.cause else why_it_stopped(swarm.session)
                 if not cycles and reason == RunState.STOPPED.value:
                     return None
                 raise SessionError(early_end_text(reason, snapshot, cycles))
-            if disk != (disk := FullDisk.in_phase(client.phase)):
-                text = "disk space is available again" if disk is None else disk.message
-                progress.console.print(text, style="yellow", markup=False)
+            now_ns = time.time_ns()
             for text in (*checks.lines(snapshot), *stops.lines(snapshot)):
                 progress.console.print(text, markup=False)
-            for text in clock.lines(snapshot):
-                progress.console.print(text, style="yellow")
-            for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
+            for text in (*first_bar.lines(snapshot, now_ns), *errors.lines(snapshot), *gpu.lines(snapshot)):
                 progress.console.print(text, style="yellow", markup=False)
-            for text in (*failures.lines(snapshot), *errors.lines(snapshot), *gpu.lines(snapshot)):
+            for text in alerts.lines(snapshot, now_s=time.monotonic(), now_ns=now_ns):
                 progress.console.print(text, style="yellow", markup=False)
-            for each in instruments_out(snapshot):
-                if each.is_notable and (text := plain(f"{each.symbol} is {each.state}: {each.reason}")) not in reported:
-                    reported.add(text)
-                    progress.console.print(text, style="yellow", markup=False)
             if goal.look(snapshot) > earlier.cycles + cycles and time.monotonic() - asked_s > ASK_AGAIN_S:
                 await client.trade_on(goal.cycles)
                 asked_s = time.monotonic()

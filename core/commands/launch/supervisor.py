@@ -34,6 +34,7 @@ from core.session.process.waiting import is_set_within
 from core.session.registry.index import register_or_warn
 from core.session.settings import Settings
 from core.session.store import ProcessState, Session, SessionError, SupervisorStatus
+from core.session.store.ending import read_end
 from core.session.store.presence import FolderWatch
 from core.session.store.use import in_use
 from net.storage.rotation import rotate_logs
@@ -141,6 +142,8 @@ class Supervisor:
         self._phase = "starting"
         self._failure = ""
         """Why the swarm is stopping by itself. The final status keeps this text."""
+        self._cause = ""
+        """What told the supervisor to stop."""
         self._compiling = ""
         """The kernel compiler's progress, while it runs."""
         self._started_ns = time.time_ns()
@@ -151,7 +154,10 @@ class Supervisor:
         self._unsaid: asyncio.TimerHandle | None = None
         """The timer for retrying a failed write of the status."""
 
-    def stop(self) -> None:
+    def stop(self, cause: str = "") -> None:
+        """End the swarm. Given a `cause`, that raises an alert, unless a command has recorded its order."""
+        if not self._stopping.is_set():
+            self._cause = self._phase if cause and RunState.of(self._phase) is RunState.FAILED else cause
         self._stopping.set()
 
     def look_again(self) -> None:
@@ -214,8 +220,6 @@ class Supervisor:
             cause = str(error) if isinstance(error, StartError) else in_words(error)
             self._session.add_event(Severity.ERROR, "supervisor", cause)
             self._failure = f"failed: {cause}"
-            if self._settings.on_alert and "recorder" not in self._watchers:  # The recorder sends the alert.
-                self._watch([child for child in self._children if child.name == "recorder"])
             raise
         finally:
             self._stopping.set()
@@ -226,6 +230,10 @@ class Supervisor:
             await self._stop_children()
             if self._forking is not None:
                 self._forking.end()
+            if self._failure or (self._cause and read_end(self._session) is None):
+                from core.observe.recorder.notify.last_word import report_end
+
+                await report_end(self._session, self._failure or self._cause)
 
     def _group(self, group: str) -> list[Child]:
         return [child for child in self._children if child.name.startswith(group.removesuffix("s"))]
@@ -463,13 +471,9 @@ class Supervisor:
         self._say(self._failure or "stopped")
 
     async def _until_back(self, child: Child, timeout_s: float) -> None:
-        """During shutdown, wait up to `timeout_s` for `child` to become ready if it is starting or restarting.
-
-        If the swarm never finished starting, wait only for a recorder that has a failure to report.
-        """
-        reports_failure = child.name == "recorder" and bool(self._failure)
+        """During shutdown, wait up to `timeout_s` for `child` to become ready if it is starting or restarting."""
         is_starting = child.name in self._watchers and child.state in ("restarting", "starting")
-        if is_starting and (self._ready or reports_failure) and not self._folder.is_lost():
+        if is_starting and self._ready and not self._folder.is_lost():
             await is_set_within(child.ready, timeout_s)
 
     async def _stop_stage(self, children: list[Child], more_s: float = 0.0) -> None:
@@ -532,10 +536,10 @@ async def _main(session: Session, owned: bool, forking: Forking | None) -> None:
     supervisor = Supervisor(session, session.settings(to_run=True), forking)
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        loop.add_signal_handler(number, supervisor.stop)
+        loop.add_signal_handler(number, supervisor.stop, f"it received {number.name}")
     loop.add_signal_handler(signal.SIGUSR1, supervisor.look_again)
     if owned:
-        stop_when_closed(loop, supervisor.stop)
+        stop_when_closed(loop, lambda: supervisor.stop("its command was killed, or its terminal was closed"))
     await supervisor.run()
 
 

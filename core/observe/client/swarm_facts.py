@@ -13,6 +13,25 @@ from core.observe.client.fits import awaited_fit
 from core.observe.client.witnesses import Witnesses
 
 STALE_AFTER_S = 3.0
+MENDED_STEPS = 20
+"""Steps without a failure after which a strategy's alert clears."""
+
+
+class StrategyRecovery:
+    """Notices that the user's strategies work again. The nodes only count the failures since their start."""
+
+    def __init__(self) -> None:
+        self._failures = 0
+        self._failed_at = 0
+
+    def update(self, snapshot: SwarmSnapshot) -> bool:
+        """Return whether there have been failures, but none in the last `MENDED_STEPS` steps."""
+        leader = snapshot.leader_status
+        steps = 0 if leader is None else min((each.steps for each in leader.strategies), default=0)
+        failures = sum(each.silent for node in snapshot.nodes for each in node.strategies)
+        if failures != self._failures or steps < self._failed_at:
+            self._failures, self._failed_at = failures, steps
+        return failures > 0 and steps - self._failed_at >= MENDED_STEPS
 
 
 def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:

@@ -11,6 +11,7 @@ from core.model.errors import ConfigError, SessionError
 from core.session.home import sessions_root
 from core.session.process.waiting import wait_until
 from core.session.store.directory import Session
+from core.session.store.ending import read_end, record_end
 
 
 def running_sessions(*, programs: bool = False) -> list[Session]:
@@ -71,20 +72,23 @@ def _how_to_start() -> str:
     with contextlib.suppress(ConfigError):  # Whatever starts that session reports its damaged settings.
         if Session(sessions_root() / last).settings().venue_address:
             return (
-                f"the last one, {last}, traded at an exchange, where its positions stay open. `tradetui pnl` lists "
-                "them; repeat the bot's command to manage or close them"
+                f"the last one, {last}, traded at an exchange, where its positions stay open. `tradetui status "
+                f"{last}` lists them; repeat the bot's command to manage or close them"
             )
     return f"start one with `tradetui`, or restart the last one with `tradetui attach {last}`"
 
 
-async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
+async def stop_session(session: Session, timeout_s: float = 60.0, *, is_ordered: bool = True) -> bool:
     """Stop a session's supervisor and its processes. Return False if none was running.
 
-    Raises SessionError if the supervisor is still running after `timeout_s`.
+    Unless `is_ordered`, the end raises an alert. Raises SessionError if the supervisor is still running after
+    `timeout_s`.
     """
     state = session.running()
     if state is None:
         return False
+    if is_ordered and read_end(session) is None:
+        record_end(session)
     with contextlib.suppress(ProcessLookupError):
         os.kill(state.supervisor_pid, signal.SIGTERM)
         os.kill(state.supervisor_pid, signal.SIGCONT)  # A frozen supervisor would not handle SIGTERM.

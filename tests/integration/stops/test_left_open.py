@@ -12,7 +12,6 @@ from rich.console import Console
 
 from core.commands.hosts.stop import stop
 from core.observe.client.link import SwarmLink
-from core.session.left_stops import read_left_open
 from core.session.store import Session
 from tests.support.agreement.rig import LONG_ABOVE_98, falling, trading
 from tests.support.stops.situation import Stage
@@ -52,10 +51,8 @@ def test_only_an_open_position_is_reported(
                 await rig.account.trade_by_hand("AAAUSDT", -6)
                 await until(lambda: rig.swarm.client.snapshot().positions[0].quantity == 2, what="the booking")
             session = rig.swarm.session
-            assert read_left_open(session, 0) is None
             if hosts == "several":
                 stop_as_if_on_several_hosts(monkeypatch)
-                expected += ["no other stop acts while the swarm is stopped"] if expected else []
             output = io.StringIO()
             await stop(session, Console(file=output, width=200))
             lines = (capsys.readouterr().err + output.getvalue()).splitlines()

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from core.session.left_stops import read_left_stops
+from core.session.left_stops import describe_left
 from tests.support.agreement.rig import steady, trading
 from tests.support.waiting import until
 
@@ -26,6 +26,6 @@ def test_the_stop_orders_are_named_although_the_nodes_were_lost_first(tmp_path, 
                 await swarm.client.stop_swarm()
         return swarm.session
 
-    lines = read_left_stops(asyncio.run(trade()), 0)
-    assert "AAAUSDT" in lines[0]
-    assert "may" in lines[0]
+    lines = describe_left(asyncio.run(trade()), 0)
+    assert lines[0].startswith("as last known at")
+    assert lines[1].startswith("AAAUSDT: a stop order for 100 at 95")

@@ -264,7 +264,7 @@ def test_the_warning_about_stops_comes_last_even_if_the_conclusion_fails(
     monkeypatch.setattr(tui.cli.monitor, "_show", AsyncMock(return_value=(True, None, app)))
     monkeypatch.setattr(tui.cli.commands, "must_have_terminal", lambda: None)
     monkeypatch.setattr("core.session.registry.stranded.stop_swarm", AsyncMock())
-    monkeypatch.setattr("core.session.left_stops.read_left_stops", Mock(return_value=["AAA has no stop"]))
+    monkeypatch.setattr("core.session.left_stops.describe_left", Mock(return_value=["AAA has no stop"]))
     monkeypatch.setattr("core.observe.recorder.notify.files.describe_undelivered", Mock(return_value=["1 alert waits"]))
     (session.directory / "alerts" / "queue").mkdir(parents=True)
 

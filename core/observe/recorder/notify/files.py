@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import io
 import time
@@ -19,6 +20,8 @@ from net.bounded import MIB, read_bytes
 from net.storage.files import PRIVATE, replace_file, try_lock_file
 
 FOLDER: Final = "alerts"
+LOCK_S: Final = 10.0
+_LOCK_POLL_S: Final = 0.05
 
 
 def queue_file(session: Session) -> Path:
@@ -92,3 +95,11 @@ def try_lock(session: Session, name: str = "recorder") -> IO[str] | None:
         return try_lock_file(session.folder(FOLDER) / f"{name}.lock")
     except OSError:  # A full disk must be reported, even without the lock.
         return io.StringIO()
+
+
+async def wait_for_lock(session: Session) -> IO[str] | None:
+    """Return the recorder's lock as `try_lock` does, but wait for a recorder that is just stopping."""
+    deadline_s = time.monotonic() + LOCK_S
+    while (lock := try_lock(session)) is None and time.monotonic() < deadline_s:
+        await asyncio.sleep(_LOCK_POLL_S)
+    return lock

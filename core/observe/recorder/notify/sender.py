@@ -12,6 +12,7 @@ import os
 import shlex
 import signal
 import socket
+import sys
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
@@ -22,12 +23,14 @@ from typing import Final
 from core.model.records import OrderRow, Severity, SwarmSnapshot
 from core.model.text.plain_text import one_line
 from core.observe.client.alerts import Alert, SenderProblem, is_about_stops
+from core.observe.client.swarm_facts import has_failed
 from core.observe.recorder.notify.files import ForgivingSession, current_settings, load_queue, queue_file, save_queue
 from core.observe.recorder.notify.heartbeat import Heartbeat
 from core.observe.recorder.notify.ledger import (
     KINDS_MAX,
     RECENT_LOOKS,
     SAME_OCCURRENCE_S,
+    TEXT_CHARACTERS_MAX,
     TRADE,
     AlertLedger,
     Entry,
@@ -38,6 +41,8 @@ from core.observe.recorder.notify.peers import RecorderPeers
 from core.observe.recorder.notify.trades import TradeWatch, stop_sale_notice
 from core.observe.recorder.notify.watch import AT_ONCE, AlertWatch
 from core.observe.recorder.notify.webhooks import TIMEOUT_S, DeliveryResult, alert_request, send
+from core.session.hosts.systemd import journal
+from core.session.left_stops import describe_left
 from core.session.process.disk_trouble import explained
 from core.session.process.module_command import environment_of
 from core.session.process.process_care import essential
@@ -45,6 +50,7 @@ from core.session.process.web_request import post_request
 from core.session.settings import ConfigError
 from core.session.store import Session, SessionError
 from core.session.store.takeover import StopSale, read_takeover
+from net.bounded import shorten
 from net.tasks import cancel_all
 
 MINUTE_S: Final = 60.0
@@ -326,6 +332,8 @@ class SessionAlerter:
     async def look(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], more: Iterable[Alert] = ()) -> None:
         """Pass the arguments to `Alerter.look`, and call the heartbeat URL if it is due."""
         alerter = self.alerter
+        if has_failed(snapshot):  # The phase is the text of that alert.
+            snapshot = replace(snapshot, phase=with_holdings(snapshot.phase, self._session, is_stopped=False))
         if self._bad_settings:
             text = f"the settings on {socket.gethostname()} are invalid, so no member can restart there: "
             text += self._bad_settings
@@ -365,6 +373,20 @@ class SessionAlerter:
         self._heartbeat.close()
         if self._alerter is not None:
             await self._alerter.close()
+
+
+def record_problem(session: Session, sentence: str) -> None:
+    """Add a problem of the recorder or of an alert's delivery to the session's events and this process's log."""
+    session.add_event(Severity.WARNING, "recorder", sentence)
+    if not journal(Severity.WARNING, sentence):
+        with contextlib.suppress(OSError):  # a full disk
+            print(sentence, file=sys.stderr, flush=True)
+
+
+def with_holdings(text: str, session: Session, *, is_stopped: bool) -> str:
+    """Append what the session holds to an alert's text. A long text is cut, so that the positions fit."""
+    lines = describe_left(session, is_stopped=is_stopped)
+    return "; ".join([shorten(text, TEXT_CHARACTERS_MAX // 2), *lines]) if lines else text
 
 
 def alert_body(session: str, kind: str, entry: Entry) -> dict[str, object]:

@@ -41,7 +41,8 @@ from net.transport.loopback import host_port
 
 STANDS_LOOKS: Final = 3
 """Seconds that a condition must last before it raises an alert. A killed node is back within a second or two."""
-AT_ONCE: Final = frozenset({FAILED, HALTED})
+ENDED: Final = "ended"
+AT_ONCE: Final = frozenset({FAILED, HALTED, ENDED})
 RESUMED: Final = "resumed"
 ORDERS_KNOWN: Final = 8_192
 """Number of refused orders remembered: twice as many as a gateway resends after a reconnect."""
@@ -92,7 +93,7 @@ class AlertWatch:
     @property
     def standing(self) -> set[str]:
         """The kinds of alert that were raised and whose cause persists."""
-        return {kind for kind, looks in self._stood.items() if looks >= _looks_needed(kind)}
+        return {kind for kind, looks in self._stood.items() if looks >= looks_needed(kind)}
 
     def look(
         self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], now_ns: int, more: Iterable[Alert] = ()
@@ -108,7 +109,7 @@ class AlertWatch:
         if closed:  # A delayed refusal would suggest that the position is still open.
             pending = (each for each in self._unexplained if each[1].instrument not in closed)
             self._unexplained = deque(pending, maxlen=ORDERS_KNOWN)
-        if snapshot.run_state in (RunState.STOPPING, RunState.STOPPED):  # Whoever stops the swarm needs no alert.
+        if snapshot.run_state in (RunState.STOPPING, RunState.STOPPED):  # `last_word` reports an unordered end.
             self._stood.clear()
             self.is_trading = False
             return []
@@ -122,7 +123,7 @@ class AlertWatch:
         if FAILED in found and snapshot.leader is None:  # Everything else follows from the failure.
             found = {kind: each for kind, each in found.items() if kind in AT_ONCE}
         self._stood = Counter({kind: self._stood[kind] + 1 for kind in found})
-        new = [*(each for kind, each in found.items() if self._stood[kind] == _looks_needed(kind)), *refused, *ended]
+        new = [*(each for kind, each in found.items() if self._stood[kind] == looks_needed(kind)), *refused, *ended]
         return new + self._closings.follow_up(new, closed)
 
     def _look_at_restriction(self, snapshot: SwarmSnapshot) -> list[Alert]:
@@ -347,7 +348,7 @@ class MemberWatch:
         return [Alert(Severity.WARNING, plain(what + detail), what) for what, detail in changes]
 
 
-def _looks_needed(kind: str) -> int:
+def looks_needed(kind: str) -> int:
     return 1 if kind in AT_ONCE or kind.startswith(Setback.STOP_FIRED) else STANDS_LOOKS
 
 

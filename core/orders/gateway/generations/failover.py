@@ -10,7 +10,6 @@ from typing import Final
 
 from core.exchanges.connectors.connector import Connector
 from core.model.node_status import mode_name
-from core.model.protection import StopCheck
 from core.model.records import Severity, VenueState
 from core.model.rules import NEWEST_RULES
 from core.model.state.generations import encode_candidacy
@@ -57,10 +56,6 @@ class Failover:
         self._is_closed = False
         self.connector = make_connector()  # early, so that bad settings fail before a failover depends on them
         self.active: ActiveGateway | None = None
-        self.stops_when_alone: dict[str, StopCheck] = {}
-        """The stops as they were when this gateway stepped down for lack of nodes; empty once a node is back.
-
-        A swarm that stops slowly causes this too, and its owner must still learn which stop orders may rest."""
         context.feed.is_standby = True
 
     async def start(self) -> None:
@@ -210,10 +205,7 @@ class Failover:
             alone = alone + 1 if self._swarm.signers.has_standby and not self._swarm.reaches_a_node() else 0
             if self.active is not None and alone >= ALONE_CHECKS:
                 self._feed.event(Severity.WARNING, "no node is reachable; this gateway is now a standby")
-                self.stops_when_alone = self.active.check_stops()
                 self._end(DRAIN_S)
-            elif not alone:
-                self.stops_when_alone = {}
             self._check_disk()
             self._check_clock()
             if self._is_waiting() and self._candidate.is_overdue(self._members.membership, time.monotonic()):

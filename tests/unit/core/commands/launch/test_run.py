@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from core.commands.launch import run
-from tests.support.tui.fits import FAILED, READY, fitted_swarm
 
 
 @dataclass
@@ -50,20 +49,3 @@ def test_it_ends_at_once_only_when_the_gateway_has_reported_every_decided_order(
     booked = SimpleNamespace(orders_open=0, step=0)
     assert polls_until_settled(2, [(1, 1, 0), (2, 1, 0), (2, 2, 0)], booked) == 3
     assert polls_until_settled(2, [(1, 1, 0)], booked) >= 2
-
-
-def test_a_failing_strategy_is_reported_once_while_the_run_goes_on():
-    failures = run.StrategyFailures()
-
-    def lines(fault):
-        node = SimpleNamespace(strategies=[SimpleNamespace(name="Mine", fault=fault, fit=None)])
-        return failures.lines(SimpleNamespace(nodes=[node, node]))
-
-    assert lines("") == []
-    assert lines("ValueError") == ["Mine failed, and gives no signals while it does: ValueError"]
-    assert lines("KeyError") == []
-
-
-def test_a_failed_fit_is_reported_even_on_a_follower() -> None:
-    (line,) = run.StrategyFailures().lines(fitted_swarm(READY, followers=FAILED))
-    assert FAILED.problem in line

@@ -13,7 +13,7 @@ import pytest
 from core.commands.launch.start import why_it_stopped
 from core.commands.launch.supervisor import StartError, Supervisor
 from core.session.process.module_command import module_command
-from core.session.settings import load_settings
+from core.session.settings.editing import write_changes
 from core.session.store import Session
 from tests.support.processes.supervised import OBEYS, states_of, supervised, told
 from tests.support.waiting import until
@@ -145,13 +145,11 @@ def test_the_other_nodes_and_the_recorder_start_without_a_damaged_node(
 
 
 @pytest.mark.slow
-def test_a_start_that_fails_still_runs_the_recorder_for_on_alert(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_start_that_fails_raises_an_alert(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     seen = tmp_path / "seen"
-    body = f'case "$*" in *recorder*) cp {tmp_path}/session/swarm.json {seen}; {OBEYS};; *) {DAMAGED};; esac'
-    _, supervisor = supervised(tmp_path, monkeypatch, body)
-    supervisor._ready, supervisor._settings = False, load_settings(on_alert="tell")
+    session, supervisor = supervised(tmp_path, monkeypatch, DAMAGED)
+    write_changes(session.settings_file, {"on_alert": f"tee {seen}"})
+    supervisor._ready = False
     with pytest.raises(StartError):
         asyncio.run(supervisor.run())
     assert "failed: venue cannot run" in seen.read_text(encoding="utf-8")

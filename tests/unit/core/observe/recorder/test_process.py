@@ -17,11 +17,12 @@ from core.model.records import Severity
 from core.observe.client.alerts import Alert
 from core.observe.recorder.notify import heartbeat, sender
 from core.observe.recorder.notify.files import ForgivingSession, queue_file
+from core.observe.recorder.notify.last_word import report_failure
 from core.observe.recorder.notify.ledger import AlertLedger
 from core.observe.recorder.notify.peers import ALIVE_LOOKS, FIRST_NOTE_LOOKS, RecorderPeers
 from core.observe.recorder.notify.sender import SessionAlerter
 from core.observe.recorder.notify.webhooks import DeliveryResult
-from core.observe.recorder.process import RecordingWriter, _Watching, report_failure
+from core.observe.recorder.process import RecordingWriter, _Watching
 from core.observe.recorder.recording import SessionRecording
 from core.session.hosts.service import NoteBoard
 from core.session.settings import load_settings, write_settings
@@ -304,7 +305,7 @@ def test_turning_alerts_off_removes_the_copy_of_their_address(tmp_path):
 
 
 def test_a_recorder_that_cannot_run_says_so(tmp_path, hook):
-    asyncio.run(report_failure(session_in(tmp_path, on_alert=hook.url), "roster.toml is damaged", asyncio.Event()))
+    asyncio.run(report_failure(session_in(tmp_path, on_alert=hook.url), "recorder", "roster.toml is damaged"))
     (text,) = hook.texts()
     assert text.endswith("sends no further alerts: roster.toml is damaged")
 

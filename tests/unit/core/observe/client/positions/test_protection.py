@@ -16,8 +16,7 @@ from core.observe.client.positions.stop_notes import stop_notes
 from core.observe.client.positions.table import open_positions
 from core.observe.client.stop_notices import StopNotices, are_stops_settled, describe_protection, stops_at_start
 from core.observe.recorder.notify.watch import RULES_LOOKS, AlertWatch
-from core.session.left_stops import describe_left_stops, read_left_stops, record_left_stops, record_unprotected
-from core.session.store import Session
+from core.session.left_stops import Holdings
 from tests.support.tui.positions import RESTING, drawn, protected_snapshot
 from tui.dialogs.quit import stop_warning
 from tui.widgets.orders.open_positions import OpenPositionsPanel
@@ -92,8 +91,8 @@ def test_the_ways_out_say_what_stays():
     assert stops_after_halt(SNAPSHOT)[0] == resting
     assert stops_after_halt(SNAPSHOT)[1].startswith("stops are off for AMD, KO;")
     watched = "AMD: no stop order rests: the venue does not support stop-market orders"
-    assert describe_left_stops(SNAPSHOT.stop_checks, is_connected=True) == [resting, watched]
-    assert "may rest" in describe_left_stops(SNAPSHOT.stop_checks, is_connected=False)[0]
+    assert Holdings(0, {}, SNAPSHOT.stop_checks, is_connected=True).lines(is_stopped=False) == [resting, watched]
+    assert "may rest" in Holdings(0, {}, SNAPSHOT.stop_checks, is_connected=False).lines()[0]
     outside = replace(SNAPSHOT, settings={"venue_address": "ws://127.0.0.1:1"})
     assert "Stop resting at the venue: AAPL. Stop watched: AMD (the venue" in stop_warning(outside)
 
@@ -156,13 +155,6 @@ def test_flatten_says_what_protects_the_rest():
     _, lines = asyncio.run(what_remains(SimpleNamespace(snapshot=lambda: SNAPSHOT), [0, 1], 0))
     assert lines[2] == "AAPL: a stop order for 100 at 95 rests at the venue"
     assert lines[3].startswith("AMD: no stop order rests")
-
-
-def test_stop_names_a_position_without_a_check(tmp_path):
-    session = Session(tmp_path)
-    record_left_stops(session, {"AAPL": RESTING}, is_connected=True)
-    record_unprotected(session, {"AAPL": 100.0, "AMD": 0.0, "KO": 10.0}, {"AAPL": RESTING})
-    assert read_left_stops(session, 0)[1] == "still open, with no stop order at the venue: 10 KO"
 
 
 def test_a_cancel_is_reported_as_done_only_once_the_order_has_ended():

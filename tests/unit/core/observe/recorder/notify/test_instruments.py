@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from core.commands.launch.run import MarketTrouble
+from core.commands.launch.alert_lines import AlertLines
 from core.model.node_status import InstrumentStatus, MarketStatus
 from core.model.records import OrderRow, OrderState, PositionRow, SwarmSnapshot
 from core.observe.client.alerts import alerts
@@ -141,8 +141,12 @@ def test_the_others_are_not_said_to_trade_without_prices_or_during_a_halt() -> N
 
 
 def test_a_run_prints_each_outage_once_with_its_cause() -> None:
-    trouble, out = MarketTrouble(), every("late", problem="the stream ended")
+    trouble, out = AlertLines(), every("late", problem="the stream ended")
     seconds = enumerate(([live()] * 60 + [out] * 60) * 2)
-    lines = [line for at, each in seconds for line in trouble.lines(replace(each, cycles_total=at + 1), at)]
+    lines = [
+        line
+        for at, each in seconds
+        for line in trouble.lines(replace(each, cycles_total=at + 1), now_s=at, now_ns=each.taken_ns)
+    ]
     text = "no prices for any instrument (AAA, BBB, CCC): the stream ended; trading resumes when they return"
-    assert lines == [text, text]
+    assert lines == [text, f"no longer true: {text.partition(';')[0]}", text]
