@@ -302,6 +302,18 @@ _OBSTACLE_TEXTS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
+class DailyLoss:
+    """A daily loss limit that has been reached. Both figures are fractions of equity."""
+
+    worst: float
+    limit: float
+
+    @property
+    def text(self) -> str:
+        return f"the day's loss has reached {self.worst:.2%}, beyond its limit of {100 * self.limit:g}%"
+
+
+@dataclass(frozen=True, slots=True)
 class WaitingExit:
     """A position on a live market that `flatten` or the strategy wants to reduce, and that is still too large."""
 
@@ -370,6 +382,7 @@ class NodeStatus:
     """What the repeat check found in the session's trial."""
     outdated_peers: tuple[int, ...] = ()
     """The connected nodes and gateways that run an earlier release than this node."""
+    daily_loss: DailyLoss | None = None
 
     @property
     def duty(self) -> Duty | None:

@@ -143,6 +143,12 @@ class PreTradeRisk:
         """The starting equity and net transfers that `_day_equity` includes, in quanta; None if unknown."""
         self._last_equity: int | None = None
         """The equity at the day's last call of `follow_transfers`."""
+        self.daily_loss_max = limits.daily_loss_fraction_max
+        """The limit in force, which an operator can change."""
+        self.worst_loss = 0.0
+        """The largest fraction that the day had lost at a close. A recovery does not end the limit."""
+        self.resumed_ns = 0
+        """The timestamp of the last `resume` that was applied."""
 
     @property
     def day_equity_quanta(self) -> int:
@@ -153,15 +159,41 @@ class PreTradeRisk:
         """Return whether the step that ends at market time `time_ns` is the first of a new day."""
         return _day_of(time_ns, lap) != self._market_day
 
-    def open_day(self, time_ns: int, lap: int, equity: int, *, paid_in: int | None = None) -> None:
+    def open_day(
+        self, time_ns: int, lap: int, equity: int, *, paid_in: int | None = None, worst_loss: float = 0.0
+    ) -> None:
         """Start a market day at the step that ends at `time_ns`; its loss is measured from `equity`, in quanta.
 
-        `paid_in` is the result of `paid_in_quanta` for the same portfolio as `equity`.
+        `paid_in` is the result of `paid_in_quanta` for the same portfolio as `equity`. A takeover passes on
+        `worst_loss`.
         """
         self._market_day = _day_of(time_ns, lap)
         self._day_equity = equity
         self._paid_in = paid_in
         self._last_equity = None
+        self.worst_loss = worst_loss
+
+    @property
+    def is_daily_loss_reached(self) -> bool:
+        return self.worst_loss > self.daily_loss_max
+
+    def note_close(self, equity: float) -> None:
+        """Record the equity at one of the day's closes, after `follow_transfers`."""
+        if equity > 0 or self._paid_in is None:  # An account that was emptied by a withdrawal has lost nothing.
+            self.worst_loss = max(self.worst_loss, self._loss(equity))
+
+    def follow_resume(self, resumed_ns: int, *, equity: int, paid_in: int) -> None:
+        """Apply an operator's new `resume`. If the limit was reached, the loss then counts from `equity`."""
+        self.resumed_ns = resumed_ns
+        if self.is_daily_loss_reached:
+            self._lift(equity, paid_in)
+
+    def _lift(self, equity: int, paid_in: int) -> None:
+        self.worst_loss = 0.0
+        self._day_equity = equity
+        self._last_equity = equity
+        if self._paid_in is not None:
+            self._paid_in = paid_in
 
     def follow_transfers(self, *, paid_in: int, equity: int, cash: int) -> None:
         """Scale the day's opening equity, so that new deposits and withdrawals leave the lost fraction unchanged."""
@@ -246,7 +278,7 @@ class PreTradeRisk:
             else:
                 adds[row] = at, order.side * order.quantity
         if adds:
-            if self._exceeds_daily_loss(books.equity, self._day_equity):
+            if self._exceeds_daily_loss(books.equity):
                 for row in adds:
                     vetoes[row] = Veto.DAILY_LOSS.value
             else:
@@ -256,13 +288,16 @@ class PreTradeRisk:
 
     def has_reached_daily_loss(self, equity: int, *, paid_in: int) -> bool:
         """Return whether `equity`, without the transfers since the last step, is below an open day's limit."""
-        if self._paid_in is not None:
-            equity -= paid_in - self._paid_in
-        return self._market_day is not None and self._exceeds_daily_loss(equity, self._day_equity)
+        return self._market_day is not None and self._exceeds_daily_loss(equity - self._transferred(paid_in))
 
-    def _exceeds_daily_loss(self, equity: int, day_equity: int) -> bool:
-        loss = 1.0 - equity / day_equity if day_equity > 0 else 1.0
-        return loss > self.limits.daily_loss_fraction_max
+    def _transferred(self, paid_in: int) -> int:
+        return 0 if self._paid_in is None else paid_in - self._paid_in
+
+    def _exceeds_daily_loss(self, equity: int) -> bool:
+        return self.is_daily_loss_reached or self._loss(equity) > self.daily_loss_max
+
+    def _loss(self, equity: float) -> float:
+        return 1.0 - equity / self._day_equity if self._day_equity > 0 else 1.0
 
     def _room(self, now_ns: int) -> int:
         # Future timestamps mean that the clock was set back. Drop them, or they could count for hours.

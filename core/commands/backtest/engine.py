@@ -202,6 +202,8 @@ class _Run:
         """By instrument, a plan with the one order that waits for the open after a gap in its bars."""
         self._limits = starting_limits(settings, spec, self._ledger.portfolio.starting_cash)
         self._planner = Planner(spec, settings)
+        self._unrecorded_row = 0
+        """The first bar whose close the daily loss limit has not seen."""
         self._planner.cash = CashRules(
             reserved_fee_ppm(settings, backtester.exchange.fees.taker_ppm),
             at_close=backtester.fill is FillRule.NEXT_OPEN,
@@ -280,7 +282,7 @@ class _Run:
             self._check_short_sale(plan, row)
         if plan.orders:
             times_ns = data.ts_ns.item(row), data.ts_ns.item(row - 1)
-            self._open_day(row)
+            self._update_day(row, has_closed=True)
             vetoes = planner.vetoes(plan.orders, books, limits, recent, *times_ns)
             if any(vetoes):
                 plan = planner.free_exits(plan, books, limits, recent, times_ns)
@@ -331,24 +333,35 @@ class _Run:
                 " cannot do; add --account margin, or --account spot if a negative signal means to hold nothing"
             )
 
-    def _open_day(self, row: int) -> None:
-        """Record the day's opening equity. Call it before each trade, so that the account is as it was at 0:00."""
+    def _update_day(self, row: int, *, has_closed: bool) -> None:
+        """Record the opening equity of the day of `row`, and its closes so far.
+
+        Call it before each trade, so that the account is as it was at each close that has not been recorded.
+        """
         times_ns = self._data.ts_ns
         time_ns = times_ns.item(row)
-        if self._planner.risk.begins_day(time_ns, 0):
+        risk = self._planner.risk
+        portfolio = self._ledger.portfolio
+        if risk.begins_day(time_ns, 0):
             midnight_ns = (time_ns - 1) // _DAY_NS * _DAY_NS
             opening = row
             if times_ns.item(row - 1) > midnight_ns:
                 opening = max(int(times_ns.searchsorted(midnight_ns, "right")), self._period.first)
             closes = self._data.events.closes(opening - 1, opening)[0]
-            self._planner.risk.open_day(time_ns, 0, self._ledger.portfolio.equity(closes))
+            risk.open_day(time_ns, 0, portfolio.equity(closes))
+            self._unrecorded_row = opening
+        stop = row + 1 if has_closed else row
+        if self._unrecorded_row < stop:
+            values = self._data.events.closes(self._unrecorded_row, stop) @ portfolio.positions.astype(np.float64)
+            risk.note_close(portfolio.cash + min(values.tolist()))
+            self._unrecorded_row = stop
 
     def _fill_stops(self, held: Holdings, *, at_open: bool) -> Holdings:
         """Fill the stops that the bar `held.row` triggers, or only its open, and return the account afterwards."""
         triggered = self._stops.trigger(held, at_open=at_open)
         if not triggered:
             return held
-        self._open_day(held.row)
+        self._update_day(held.row, has_closed=False)
         tracks = held.tracks
         for order, reason, price_ticks in triggered:
             fills = self._broker.fill(order, price_ticks)

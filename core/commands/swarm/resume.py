@@ -15,7 +15,7 @@ def add_resume_command(commands: Commands) -> None:
     resume = add_command(
         commands,
         "resume",
-        "resume trading after `tradetui kill`, `reduce` or `flatten`",
+        "resume trading after `tradetui kill`, `reduce`, `flatten` or the daily loss limit",
         example='tradetui resume --reason "prices are right again"',
     )
     add_reason_flag(resume)

@@ -32,6 +32,8 @@ class GatewaySettings:
     """A silent connection is pinged after this time, and closed after three times as long."""
     reconcile_interval_s: float = 30.0
     """Interval between reconciliations of journal and venue; 0: only after a reconnect or a change of leader."""
+    long_outage_s: float = 30.0
+    """After this long without the venue, entries wait for any difference in the balances to be booked; 0: never."""
     backoff_min_ms: float = 25.0
     backoff_max_ms: float = 1_000.0
     """The delay between connection attempts doubles from `backoff_min_ms` up to `backoff_max_ms`."""

@@ -58,6 +58,7 @@ class HashedState(Protocol):
     trading: TradingState
     trading_keys: dict[int, bytes]
     trading_pressed_ns: int
+    resumed_ns: int
 
 
 def hash_state(state: HashedState) -> bytes:
@@ -98,6 +99,8 @@ def hash_state(state: HashedState) -> bytes:
         parts.append(repr(("entries", state.due_targets.entries.to_rows())).encode())
     if state.due_targets.forgotten:
         parts.append(repr(("forgotten", sorted(state.due_targets.forgotten.items()))).encode())
+    if state.resumed_ns:
+        parts.append(repr(("resumed", state.resumed_ns)).encode())
     if state.last_exits:
         parts.append(repr(("last exits", exit_rows(state.last_exits))).encode())
     if state.shortfalls:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import astuple, dataclass, fields
+from dataclasses import asdict, astuple, dataclass, fields
 from typing import Any, Final, Protocol
 
 import numpy as np
@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from core.model.proposals import ProposalRow, Veto, is_absent, unpack_proposals
 
+PPM: Final = 1_000_000
 _VALUE_MAX: Final = 1 << 52
 """A larger notional is refused, so that sums of notionals stay within int64."""
 NO_LIMIT: Final = _VALUE_MAX - 1
@@ -101,6 +102,8 @@ class Limits:
     short_max_bps: int = 10_000
     """Largest short position in one instrument, in basis points of `position_notional_max`; 0 forbids short sales, as
     on a spot account."""
+    daily_loss_fraction_max: int = 0
+    """An operator's daily loss limit, in millionths; 0 while the setting applies. Each node checks it by itself."""
 
     def __post_init__(self) -> None:
         """Raise ValueError for a limit that is out of range, or a soft limit above the hard one."""
@@ -119,6 +122,8 @@ class Limits:
             raise ValueError(f"limits: price_band_bps = {self.price_band_bps}; expected 1 to 10,000")
         if not 0 <= self.short_max_bps <= 10_000:
             raise ValueError(f"limits: short_max_bps = {self.short_max_bps}; expected 0 to 10,000")
+        if not 0 <= self.daily_loss_fraction_max <= PPM:
+            raise ValueError("limits: daily_loss_fraction_max must be a fraction up to 1, such as 0.05 for 5 %")
 
 
 LIMITS_OF_RELEASE_0_1: Final = 6
@@ -137,16 +142,31 @@ def limit_values(limits: Limits) -> tuple[int, ...]:
     return values[:length]
 
 
+def is_amount(name: str) -> bool:
+    """Return whether a field of `Limits` is an amount of money, as opposed to basis points or a fraction."""
+    return not name.endswith(("_bps", "_fraction_max"))
+
+
 def limit_in_money(name: str, units: int, quantum: float) -> float:
-    """Convert a field of `Limits` to the quote currency, unless it is in basis points. No limit is infinity."""
-    if name.endswith("_bps"):
-        return units
+    """Convert a field of `Limits` to the unit of its setting. No limit is infinity."""
+    if not is_amount(name):
+        return units if name.endswith("_bps") else units / PPM
     return math.inf if units == NO_LIMIT else units * quantum
+
+
+def limits_in_money(limits: Limits, quantum: float) -> dict[str, float]:
+    """Return the limits by name, in the units of their settings. The daily loss is absent while its setting applies."""
+    values = asdict(limits)
+    if not limits.daily_loss_fraction_max:
+        del values["daily_loss_fraction_max"]
+    return {name: limit_in_money(name, units, quantum) for name, units in values.items()}
 
 
 def limit_in_units(name: str, value: float, quantum: float) -> int:
     """Invert `limit_in_money`. An amount that the log cannot hold becomes `NO_LIMIT`."""
-    return round(min(value if name.endswith("_bps") else value / quantum, NO_LIMIT))
+    if not is_amount(name):
+        return round(min(value if name.endswith("_bps") else value * PPM, NO_LIMIT))
+    return round(min(value / quantum, NO_LIMIT))
 
 
 def limit_text(value: float) -> str:

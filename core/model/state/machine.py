@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import OrderedDict, deque
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import Final, assert_never
 
@@ -53,7 +53,7 @@ from core.model.state.entries import (
 from core.model.state.generations import Candidacy, Generations
 from core.model.state.hashing import hash_state
 from core.model.state.last_exits import LastExits
-from core.model.state.limits import Limits, assess_proposals, limit_in_money, marked
+from core.model.state.limits import Limits, assess_proposals, limits_in_money, marked
 from core.model.state.portfolio import Portfolio, TradingResults
 from core.model.state.position_tracks import PositionTracks
 from core.model.state.recent_exposure import RecentExposure, exposure_of
@@ -109,6 +109,8 @@ class SwarmState:
     trading_reason: str = ""
     trading_change: TradingChange | None = None
     """The last applied change, with its signature, as proof for processes that do not read the log."""
+    resumed_ns: int = 0
+    """Timestamp of the last `resume` during active trading, which lifts the daily loss limit."""
     limits_signed_ns: int = 0
     """Timestamp of the last applied change of the limits; older changes are ignored."""
     limits_change: LimitsChange | None = None
@@ -394,9 +396,11 @@ class SwarmState:
             return Applied(change, problem=f"the change to {change.state} was superseded by a newer trading state")
         if change.closing and self.trading is TradingState.HALTED:
             return Applied(change, problem="flatten does not lift a halt")
-        # A `resume` that ends a halt may come from somebody who does not know that coins have left the account.
+        # A `resume` that ends a halt may come from somebody who does not know of missing coins or of the day's loss.
         if change.state is self.trading is TradingState.ACTIVE:
             self.shortfalls.allow_purchases()
+            if self.rules >= RULES_OF_DUE_ENTRIES:
+                self.resumed_ns = change.pressed_ns
         self.trading, self.trading_pressed_ns = change.state, change.pressed_ns
         self.trading_reason, self.trading_change = change.reason, change
         self._settle_entries()
@@ -417,10 +421,7 @@ class SwarmState:
             self.trading_reason = "a fill matches no decision"
 
     def limits_in_money(self) -> dict[str, float]:
-        """Return the limits by name: in basis points if the name ends in `_bps`, otherwise in the quote currency."""
-        quantum = self.spec.quantum
-        values = {each.name: getattr(self.limits, each.name) for each in fields(Limits)}
-        return {name: limit_in_money(name, value, quantum) for name, value in values.items()}
+        return limits_in_money(self.limits, self.spec.quantum)
 
     def _apply_limits(self, change: LimitsChange) -> Applied:
         if not self.may_change(change):

@@ -272,7 +272,7 @@ class TradingChange:
 
     @property
     def is_automatic_reduce(self) -> bool:
-        """Whether a gateway has switched entries off, for example after losing the venue.
+        """Whether a gateway has switched entries off, for example after a jump of a price.
 
         Such a change repeats the timestamp of the `resume` that it restricts, or 0 if there was none. Every later
         command of an operator therefore wins over it, whichever of the two reaches the log first.

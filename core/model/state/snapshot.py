@@ -113,6 +113,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["due_entries"] = state.due_targets.entries.to_rows()
     if state.due_targets.forgotten:
         values["forgotten"] = sorted(state.due_targets.forgotten.items())
+    if state.resumed_ns:
+        values["resumed"] = state.resumed_ns
     if state.last_exits:
         values["last_exits"] = exit_rows(state.last_exits)
     if state.shortfalls:
@@ -190,6 +192,7 @@ def _restore_controls(state: SwarmState, values: dict[str, Any]) -> None:
     state.switch_order = None if switch is None else switch_of(switch)
     trading, state.trading_pressed_ns, state.trading_reason = values["trading"]
     state.trading = TradingState(trading)
+    state.resumed_ns = values.get("resumed", 0)
     limits, state.limits_signed_ns = values["limits"]
     state.limits = Limits(*limits)
     trading_change, limits_change = values["operators"]

@@ -19,6 +19,7 @@ from core.model.market.spec import MarketSpec
 from core.model.proposals import BAR_DTYPE, STOP_REASONS, absent_bar, unpack_proposals
 from core.model.rule_history import (
     RULES_OF_CONDITIONS,
+    RULES_OF_DUE_ENTRIES,
     RULES_OF_EXIT_PRICES,
     RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
@@ -44,7 +45,7 @@ from core.model.state.entries import (
     opinion_bytes,
 )
 from core.model.state.generations import Candidacy
-from core.model.state.signed_changes import ConditionChange, TradingChange
+from core.model.state.signed_changes import ConditionChange, LimitsChange, TradingChange
 from core.model.state.venue_rules import RulesUpdate
 from net.consensus.membership import Membership, byzantine_quorum
 from net.identity import verify_signature
@@ -73,6 +74,8 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= RULES_OF_REMEMBERED_VALUES
     if isinstance(value, DecisionBatch) and (value.distances or value.last_report is not None):
         return rules >= RULES_OF_STOPS
+    if isinstance(value, LimitsChange) and value.limits.daily_loss_fraction_max:
+        return rules >= RULES_OF_DUE_ENTRIES
     if isinstance(value, TradingChange) and value.cancels_stops:
         return rules >= RULES_OF_STOPS
     if isinstance(value, Withdrawal) or (isinstance(value, DecisionBatch) and value.planned_index is not None):

@@ -18,8 +18,8 @@ TURN_S: Final = 5.0
 TURNS_MAX: Final = 4
 """Maximum number of times that the gateways replace each other, `TURN_S` apart, while none reaches the venue.
 
-They alternate because the venue may return for only one of them, and a broken standby must not stay active. Without a
-limit, the failovers would postpone the effect of `kill_after_link_loss_s` indefinitely.
+They alternate because the venue may return for only one of them, and a broken standby must not stay active. Each turn
+adds to the log and begins a new journal, so a long outage needs a limit.
 """
 
 

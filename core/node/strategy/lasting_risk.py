@@ -1,4 +1,4 @@
-"""Keeps the day's opening equity on disk, so that a restart does not reset the daily loss limit on a live market."""
+"""Keeps the day's equity and loss on disk, so that a restart does not reset the daily loss limit on a live market."""
 
 from __future__ import annotations
 
@@ -10,21 +10,12 @@ import msgspec
 
 from core.model.records import Severity
 from core.node.events import EventLog
+from core.session.store.day_record import DayRecord, read_day
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
-from net.bounded import read_bytes
 from net.storage.files import replace_file, sync_file, sync_folder
 
-FILE_BYTES_MAX: Final = 1_024
 SYNC_DELAY_S: Final = 0.5
 """The file is synced this long after it was written, so that the cycle's own writes do not wait for the disk."""
-
-
-class _Day(msgspec.Struct, frozen=True):
-    time_ns: int
-    """The market time of the first step that the node saw on that day."""
-    equity_quanta: int
-    paid_in_quanta: int | None = None
-    """None in a file that release 0.5 wrote."""
 
 
 class LastingRisk(PreTradeRisk):
@@ -35,24 +26,24 @@ class LastingRisk(PreTradeRisk):
         self._file = file
         self._events = events
         self._syncing: asyncio.Task[None] | None = None
-
-    def open_day(self, time_ns: int, lap: int, equity: int, *, paid_in: int | None = None) -> None:
-        super().open_day(time_ns, lap, equity, paid_in=paid_in)
-        stored = self._read()
-        if stored is not None and not self.begins_day(stored.time_ns, lap):
-            super().open_day(time_ns, lap, stored.equity_quanta, paid_in=stored.paid_in_quanta)
-        elif stored is None or stored.time_ns < time_ns:
-            if stored is not None:
-                self._leave_out_deposits(since=stored)
-            self._write(_Day(int(time_ns), int(self._day_equity), self._paid_in))
-
-    def has_reached_daily_loss(self, equity: int, *, paid_in: int) -> bool:
-        # After a restart, an entry can be due before any step has opened the day.
-        if self._market_day is None and (stored := self._read()) is not None:
+        self._stored = stored = self._read()
+        if stored is not None:
             super().open_day(stored.time_ns, 0, stored.equity_quanta, paid_in=stored.paid_in_quanta)
-        return super().has_reached_daily_loss(equity, paid_in=paid_in)
+            self.worst_loss = stored.worst_loss
+            self.resumed_ns = stored.resumed_ns
 
-    def _leave_out_deposits(self, since: _Day) -> None:
+    def open_day(
+        self, time_ns: int, lap: int, equity: int, *, paid_in: int | None = None, worst_loss: float = 0.0
+    ) -> None:
+        stored = self._stored
+        if stored is not None and (time_ns < stored.time_ns or not self.begins_day(time_ns, lap)):
+            return
+        super().open_day(time_ns, lap, equity, paid_in=paid_in, worst_loss=worst_loss)
+        if stored is not None:
+            self._leave_out_deposits(since=stored)
+        self._write(int(time_ns), lifted_share=1.0)
+
+    def _leave_out_deposits(self, since: DayRecord) -> None:
         """Open the day without the deposits of its first bar, so that `follow_transfers` counts them like any other."""
         if self._paid_in is None or since.paid_in_quanta is None:
             return
@@ -63,26 +54,41 @@ class LastingRisk(PreTradeRisk):
             self._last_equity = self._day_equity
 
     def follow_transfers(self, *, paid_in: int, equity: int, cash: int) -> None:
-        known = self._paid_in
         super().follow_transfers(paid_in=paid_in, equity=equity, cash=cash)
-        if self._paid_in == known:
-            return
-        stored = self._read()
-        if stored is not None and not self.begins_day(stored.time_ns, lap=0):
-            self._write(_Day(stored.time_ns, int(self._day_equity), paid_in))
+        if self._stored is not None and self._paid_in != self._stored.paid_in_quanta:
+            self._write(self._stored.time_ns, self._stored.lifted_share)
 
-    def _read(self) -> _Day | None:
+    def note_close(self, equity: float) -> None:
+        super().note_close(equity)
+        if self._stored is not None and self.is_daily_loss_reached and self.worst_loss != self._stored.worst_loss:
+            self._write(self._stored.time_ns, self._stored.lifted_share)
+
+    def _lift(self, equity: int, paid_in: int) -> None:
+        share = 1.0 - self._loss(equity - self._transferred(paid_in))
+        super()._lift(equity, paid_in)
+        if self._stored is not None:
+            self._write(self._stored.time_ns, self._stored.lifted_share * share)
+
+    def _read(self) -> DayRecord | None:
         try:
-            return msgspec.json.decode(read_bytes(self._file, FILE_BYTES_MAX), type=_Day)
+            return read_day(self._file)
         except FileNotFoundError:
             return None
-        except (OSError, ValueError, msgspec.MsgspecError) as error:
+        except (OSError, ValueError) as error:
             self._events.add(Severity.WARNING, f"cannot read {self._file} ({error}); the daily loss counts from now")
             return None
 
-    def _write(self, day: _Day) -> None:
+    def _write(self, time_ns: int, lifted_share: float) -> None:
+        self._stored = DayRecord(
+            time_ns=time_ns,
+            equity_quanta=int(self._day_equity),
+            paid_in_quanta=self._paid_in,
+            worst_loss=self.worst_loss,
+            lifted_share=lifted_share,
+            resumed_ns=self.resumed_ns,
+        )
         try:
-            replace_file(self._file, msgspec.json.encode(day), durable=False)
+            replace_file(self._file, msgspec.json.encode(self._stored), durable=False)
             self._sync_later()
         except OSError as error:
             self._events.add(Severity.WARNING, f"cannot write {self._file} ({error}); a restart forgets today's loss")

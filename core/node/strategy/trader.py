@@ -14,6 +14,7 @@ from core.node.market import ExchangeAccess
 from core.node.reporting.signals.keeper import SignalKeeper
 from core.node.strategy.lasting_risk import LastingRisk
 from core.session.store import Session
+from core.session.store.day_record import DAY_FILE
 from core.session.store.takeover import read_opening
 from core.strategy.methods.interface import Intent
 from core.strategy.trader import Trader
@@ -47,11 +48,15 @@ class NodeTrader(Trader):
         )
         if exchange is not None:
             self.clock_ns = exchange.source.clock.now_ns
-            self._planner.risk = LastingRisk(self._planner.risk.limits, folder / "day.json", context.events)
+            self._planner.risk = LastingRisk(self._planner.risk.limits, folder / DAY_FILE, context.events)
         opening = read_opening(session)
         if opening.day_ns:
             self._planner.risk.open_day(
-                opening.day_ns, lap=0, equity=opening.day_equity_quanta, paid_in=context.state.portfolio.starting_cash
+                opening.day_ns,
+                lap=0,
+                equity=opening.day_equity_quanta,
+                paid_in=context.state.portfolio.starting_cash,
+                worst_loss=opening.day_worst_loss,
             )
         self.signals = SignalKeeper(context, data=data, folder=folder, wire=endpoint)
 

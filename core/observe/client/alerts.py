@@ -48,6 +48,7 @@ from core.observe.client.swarm_facts import (
     has_failed,
     has_started,
     market_of,
+    reached_daily_loss,
     voters,
     waiting_exits,
 )
@@ -59,6 +60,7 @@ from net.consensus.membership import byzantine_quorum, majority, weak_quorum
 _SHARED_ACCOUNT = "shared account"
 _EXIT_FROM = "exit from "
 _CLOCK_SKEW = "clock skew"
+_DAILY_LOSS = "daily loss"
 _IN_DOUBT = "orders in doubt"
 _FULL_DISK = "full disk"
 _STATE_OF_NODE = "state of node "
@@ -79,6 +81,7 @@ _KINDS_WITH_REMEDY = (
     _SHARED_ACCOUNT,
     _EXIT_FROM,
     _CLOCK_SKEW,
+    _DAILY_LOSS,
     _IN_DOUBT,
     _FULL_DISK,
     _STATE_OF_NODE,
@@ -200,6 +203,9 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     if snapshot.trading == TradingState.REDUCING:
         text = f"reducing, {snapshot.trading_reason}: entries stay off, exits are allowed"
         found.append(Alert(Severity.WARNING, f"{text}; {restriction_remedy(snapshot)}", REDUCING))
+    if loss := reached_daily_loss(snapshot):
+        text = f"{loss.text}, so entries are off for the rest of that UTC day; `tradetui resume` allows them sooner"
+        found.append(Alert(Severity.ERROR, text, _DAILY_LOSS))
     found += _releases(snapshot)
     if snapshot.venue is VenueState.DOWN:
         text = "venue is down: trading is paused; it resumes by itself when the venue is back"

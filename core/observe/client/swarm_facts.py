@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from core.market.pace import parse_pace
-from core.model.node_status import InstrumentStatus, MarketStatus, WaitingExit
+from core.model.node_status import DailyLoss, InstrumentStatus, MarketStatus, WaitingExit
 from core.model.phase import RunState
 from core.model.records import SwarmSnapshot
 from core.model.state.signed_changes import TradingState
@@ -50,6 +50,13 @@ def has_started(snapshot: SwarmSnapshot) -> bool:
     if any(node.market for node in snapshot.nodes) and awaited_fit(snapshot) is not None:
         return True  # The first bar has closed, and positions that were taken over need their alerts.
     return snapshot.cycles_total > 0 or any(node.market and node.market.awaits_first_bar for node in snapshot.nodes)
+
+
+def reached_daily_loss(snapshot: SwarmSnapshot) -> DailyLoss | None:
+    """Return the day's loss if enough voters have reached its limit to veto every entry."""
+    witnesses = Witnesses.of(snapshot)
+    losses = sorted((each.daily_loss for each in witnesses.statuses if each.daily_loss), key=lambda each: each.worst)
+    return losses[-witnesses.enough] if len(losses) >= witnesses.enough else None
 
 
 def has_failed(snapshot: SwarmSnapshot) -> bool:

@@ -16,7 +16,14 @@ from core.model.state.signed_changes import TradingState
 from core.model.text.plain_text import age
 from core.observe.client.fits import awaited_fit, holding_fits
 from core.observe.client.releases import outdated_members, upgrade_advice
-from core.observe.client.swarm_facts import STALE_AFTER_S, has_failed, has_started, market_of, voters
+from core.observe.client.swarm_facts import (
+    STALE_AFTER_S,
+    has_failed,
+    has_started,
+    market_of,
+    reached_daily_loss,
+    voters,
+)
 from core.session.process.disk_trouble import FullDisk
 from net.consensus.membership import byzantine_quorum, majority
 from net.messages import Mode
@@ -135,6 +142,8 @@ def trading_verdict(snapshot: SwarmSnapshot, observed: Observed | None = None) -
         return TradingVerdict(Activity.FAILED, snapshot.phase) if has_failed(snapshot) else obstacle
     if snapshot.trading == TradingState.REDUCING:
         return TradingVerdict(Activity.REDUCING, f"only orders that reduce positions: {snapshot.trading_reason}")
+    if loss := reached_daily_loss(snapshot):
+        return TradingVerdict(Activity.REDUCING, f"only orders that reduce positions, for this UTC day: {loss.text}")
     if fit is not None:
         return TradingVerdict(Activity.FITTING, f"the next step waits while {fit.text}")
     return TradingVerdict(Activity.TRADING, f"node {snapshot.leader} leads")

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Callable, Sequence
 
 from core.model.control_requests import ChangeTrading
 from core.model.messages import Control, application, unpack
 from core.model.orders.ends import WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE
-from core.model.records import Severity, VenueState
+from core.model.records import Severity
 from core.model.state.entries import decode as decode_payload
 from core.model.state.handover import Handover
 from core.model.state.limits import Limits
@@ -49,9 +48,7 @@ class KillSwitch:
         guard: OrderGuard,
         feed: MonitorFeed,
         swarm: SwarmLink,
-        link_loss_s: float,
     ) -> None:
-        """Entries are switched off `link_loss_s` after the venue connection is lost; 0 means never."""
         self._gate = gate
         self._limits = limits
         self._gateway: OrderGateway[Committed] | None = None
@@ -60,9 +57,6 @@ class KillSwitch:
         self._swarm = swarm
         self._said: dict[tuple[int, type], TradingChange | LimitsChange] = {}
         """The last change that each node reports as applied, by node and kind of change."""
-        self._link_loss_s = link_loss_s
-        self._link_loss: asyncio.TimerHandle | None = None
-        self._was_connected = False
         self._taken_s = 0.0
         self._told = (TradingState.ACTIVE, "")
 
@@ -70,10 +64,6 @@ class KillSwitch:
     def is_attached(self) -> bool:
         """Whether this process is the active gateway."""
         return self._gateway is not None
-
-    def close(self) -> None:
-        if self._link_loss is not None:
-            self._link_loss.cancel()
 
     def attach(self, gateway: OrderGateway[Committed], handover: Handover) -> None:
         """Take control of a gateway that is about to start, and apply the trading state and limits in `handover`.
@@ -87,10 +77,6 @@ class KillSwitch:
         self._guard.set_limits(self._limits.limits)
         if handover.trading_change:
             self._take(lambda: self._gate.agreed(decode_trading(handover.trading_change)))
-        before = handover.predecessor
-        # After a failover, start the link-loss timer at once, because this gateway may never connect.
-        self._was_connected = before.number > 0 and before.gateway != self._swarm.gateway_id
-        self.watch_link(gateway.state)
         self.obey()
 
     def detach(self, *, is_replaced: bool) -> None:
@@ -98,8 +84,7 @@ class KillSwitch:
 
         If another gateway has become active (`is_replaced`), this gateway's own uncommitted halt is withdrawn.
         """
-        self.close()
-        self._gateway, self._link_loss, self._was_connected = None, None, False
+        self._gateway = None
         if is_replaced:
             self._take(self._gate.withdraw_own_halt)
 
@@ -271,22 +256,6 @@ class KillSwitch:
             )
 
     # Restrictions by the gateway itself
-
-    def watch_link(self, state: VenueState) -> None:
-        """Switch entries off if the venue stays disconnected too long.
-
-        Exits need no halt: nothing is sent until the link is back and reconciled, and an order whose outcome is still
-        unknown then blocks its own instrument.
-        """
-        if state is VenueState.CONNECTED:
-            self._was_connected = True
-            if self._link_loss is not None:
-                self._link_loss.cancel()
-                self._link_loss = None
-        elif self._was_connected and self._link_loss is None and self._link_loss_s:
-            loop = asyncio.get_running_loop()
-            reason = f"the venue was lost for at least {self._link_loss_s:g} s"
-            self._link_loss = loop.call_later(self._link_loss_s, self.stop_entries, reason)
 
     def stop_entries(self, reason: str) -> None:
         """Allow only exits until an operator resumes. A halt or a `flatten` stays as it is."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from typing import Final
 
 from core.exchanges.connectors.connector import Connector, ConnectorError, VenueUpdate
@@ -105,6 +106,7 @@ class VenueLink:
     async def _stay_connected(self) -> None:
         settings = self._settings
         backoff_ms = settings.backoff_min_ms
+        lost_s = time.monotonic()
         while True:
             self._attempts += 1
             self._is_lost = False
@@ -113,14 +115,17 @@ class VenueLink:
             try:
                 await self._connector.connect(self)
                 self._set_state(VenueState.RECONCILING, "comparing the journal with the venue")
-                await self._reconciler.run()
+                await self._reconciler.run(follows_outage=0 < settings.long_outage_s <= time.monotonic() - lost_s)
                 if self._is_lost:
                     raise ConnectorError(self.reason)
                 backoff_ms = settings.backoff_min_ms
                 self.placement.settle_known()
                 self._set_state(VenueState.CONNECTED, "")
                 self.placement.commit()  # after a halt while disconnected, this cancels the open orders
-                await self._reconcile_until_lost()
+                try:
+                    await self._reconcile_until_lost()
+                finally:
+                    lost_s = time.monotonic()
             except Exception as error:
                 await self._end_link(error)
                 # Respect the venue's retry delay, or it would ban us.

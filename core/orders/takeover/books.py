@@ -63,6 +63,7 @@ from core.orders.takeover.stop_books import EndedStop, OpenStop, StopReasons
 from core.orders.takeover.unmarked import Unmarked, unmarked_payloads
 from core.session.genesis import genesis_state, session_genesis
 from core.session.store import Session, SessionError, gateway_name
+from core.session.store.day_record import DAY_FILE, DayRecord, read_day
 from core.session.store.market import live_market, market_data
 from core.session.store.takeover import AccountedTrades, Position, SettledFill, SettledOrder, Takeover, read_takeover
 from net.consensus.payload_batch import payloads_of
@@ -513,7 +514,7 @@ class FinalBooks:
         opening = self._takeover.opening
         is_inherited = day_of(opening.day_ns // 1_000_000) == self.day
         try:
-            return self._day_books.result(
+            result = self._day_books.result(
                 self._state.portfolio,
                 marks={at: self._mark(at) for at in range(len(self._symbols))},
                 closes_at=self._closes_at,
@@ -522,6 +523,15 @@ class FinalBooks:
             )
         except KeyError:
             return None
+        return result.after(self._day_records())
+
+    def _day_records(self) -> list[DayRecord]:
+        """Return the nodes' records of `day`. A node has reported its own damaged file, and the others replace it."""
+        records = []
+        for file in self.session.directory.glob(f"node-*/{DAY_FILE}"):
+            with contextlib.suppress(OSError, ValueError):
+                records.append(read_day(file))
+        return [each for each in records if day_of(each.time_ns // 1_000_000) == self.day]
 
     def _closes_at(self, step: int) -> dict[int, int]:
         """Return the known closes in ticks at `step`, or at the session's start if that was later."""
@@ -545,7 +555,7 @@ class FinalBooks:
         state = self._state
         gateway = state.generations.current.gateway
         gate = TradingGate(state.trading_signers, gateway, self.session.directory / gateway_name(gateway) / "trading")
-        # A halt without a timestamp always applies. The `reduce` for a lost venue has that of the last `resume`, or 0.
+        # A halt without a timestamp always applies. A gateway's `reduce` has that of the last `resume`, or 0.
         is_dated = gate.pressed_ns > 0 or gate.state is TradingState.REDUCING
         is_outdated = is_dated and gate.pressed_ns < state.trading_pressed_ns
         is_stricter = STRICTNESS[gate.state] > STRICTNESS[state.trading] and not is_outdated
@@ -564,7 +574,7 @@ class FinalBooks:
         return Controls(
             settings=self._settings,
             limits=limits,
-            operator_limits=frozenset(name for name, value in limits.items() if value != defaults[name]),
+            operator_limits=frozenset(name for name, value in limits.items() if value != defaults.get(name)),
             parameters={name: value for name, value in parameters.items() if value != first.parameters.get(name)},
         )
 

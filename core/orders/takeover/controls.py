@@ -7,10 +7,11 @@ derived again when the user changes what the bot may use or `default_limits`, or
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
+from math import inf
 from typing import Final
 
-from core.model.state.limits import NO_LIMIT, Limits, limit_in_money, limit_in_units, limit_text
+from core.model.state.limits import Limits, limit_in_units, limit_text, limits_in_money
 from core.session.settings import Settings
 from core.session.strategy_source import parse_parameters
 
@@ -28,7 +29,7 @@ class Controls:
 
     settings: Settings
     limits: dict[str, float]
-    """In basis points if the name ends in `_bps`, otherwise in the quote currency. A lower one is stricter."""
+    """In the units of their settings. A lower one is stricter."""
     operator_limits: frozenset[str] = frozenset()
     """The names of the limits that an operator has set, in that session or in one before it."""
     parameters: dict[str, float] = field(default_factory=dict)
@@ -66,10 +67,9 @@ class CarriedControls:
     @property
     def default_limits(self) -> dict[str, float]:
         """The value of `Takeover.default_limits`."""
-        names = (each.name for each in fields(Limits) if each.name not in self._operator_limits)
-        values = {name: getattr(self.limits, name) for name in names}
+        values = limits_in_money(self.limits, self._quantum)
         # JSON has no infinity, and an absent limit always follows from the settings.
-        return {name: limit_in_money(name, value, self._quantum) for name, value in values.items() if value != NO_LIMIT}
+        return {name: value for name, value in values.items() if name not in self._operator_limits and value != inf}
 
     def _take_operator_changes(self, session: str, controls: Controls) -> None:
         kept: dict[str, float] = {}

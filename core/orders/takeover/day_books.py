@@ -9,6 +9,7 @@ from decimal import Decimal
 
 from core.model.state.day_equity import scaled_opening_equity
 from core.model.state.portfolio import Portfolio
+from core.session.store.day_record import DayRecord
 
 ClosesAt = Callable[[int], Mapping[int, int]]
 """Returns the known closes of a step, in ticks by instrument."""
@@ -20,6 +21,15 @@ class DayResult:
 
     opening_equity: Decimal
     equity: Decimal
+    worst_loss: float = 0.0
+
+    def after(self, records: Sequence[DayRecord]) -> DayResult:
+        """Return the result with the limit as the nodes left it: reached, or lifted by the latest `resume`."""
+        if not records:
+            return self
+        record = max(records, key=lambda each: (each.resumed_ns, each.worst_loss))
+        opening_equity = self.opening_equity * Decimal(record.lifted_share)
+        return DayResult(opening_equity=opening_equity, equity=self.equity, worst_loss=record.worst_loss)
 
 
 def carried_loss(results: Sequence[DayResult], equity: Decimal) -> Decimal:

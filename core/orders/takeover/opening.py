@@ -308,4 +308,9 @@ class Conversion:
         day_equity_quanta = self._scale.quantum.count_nearest(equity + loss)
         if day_equity_quanta <= 0:
             return opening
-        return replace(opening, day_ns=first_close_ms * 1_000_000, day_equity_quanta=day_equity_quanta)
+        return replace(
+            opening,
+            day_ns=first_close_ms * 1_000_000,
+            day_equity_quanta=day_equity_quanta,
+            day_worst_loss=max(each.worst_loss for each in results),
+        )

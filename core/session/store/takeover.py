@@ -113,6 +113,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """A market time in the day whose loss carries over; 0 if none does."""
     day_equity_quanta: int = 0
     """The equity from which that day's loss is measured."""
+    day_worst_loss: float = 0.0
+    """The `DayRecord.worst_loss` of that day."""
     exits: tuple[tuple[int, ...], ...] = ()
     """The rows of `core.model.state.due_targets.DueTargets`: what is sold as soon as the swarm runs."""
     last_exits: tuple[tuple[int, ...], ...] = ()

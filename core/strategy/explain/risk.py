@@ -37,7 +37,7 @@ def gauges(facts: StepFacts, spec: MarketSpec, settings: Settings) -> tuple[Gaug
         Gauge(GaugeKind.VALUE_AT_RISK, _value_at_risk(facts, books.held_lots), _if_finite(risk_limits.var_budget)),
         Gauge(GaugeKind.EXPOSURE, sum(values) * spec.quantum, _if_finite(gross_max)),
         Gauge(GaugeKind.LARGEST_POSITION, largest * spec.quantum, _if_finite(position_max), symbol),
-        Gauge(GaugeKind.DAILY_LOSS, loss, settings.daily_loss_fraction_max),
+        Gauge(GaugeKind.DAILY_LOSS, loss, facts.daily_loss_max),
     )
 
 

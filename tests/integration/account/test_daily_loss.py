@@ -1,12 +1,16 @@
-"""Deposits and withdrawals are no part of the day's loss, judged by the exchange's record."""
+"""The daily loss limit lasts, and transfers are no part of the loss, judged by the exchange's record."""
 
 import asyncio
 import re
 from decimal import Decimal
 
 import pytest
+from rich.console import Console
 
+from core.commands.swarm.limits import set_limits
 from core.exchanges.connectors.connector import HISTORY_LAG_MS_MAX
+from core.model.state.signed_changes import TradingState
+from core.observe.client.trading_verdict import Activity, trading_verdict
 from core.observe.ledger.chain import read_ledger
 from core.orders.accounting.verify import verify
 from core.orders.gateway.journal import set_aside
@@ -375,5 +379,42 @@ def test_no_entry_follows_a_loss_by_hand_during_the_start(tmp_path, monkeypatch)
             assert await rig.held("AAA") == 0
             state = rig.nodes[rig.leader]._state
             assert state.portfolio.realised[1] * state.spec.quantum == pytest.approx(-lost, rel=0.02)
+
+    asyncio.run(trade())
+
+
+@pytest.mark.ci_cases("edit")
+@pytest.mark.parametrize("ending", ["edit", "restart", "limits", "next day"])
+@pytest.mark.events_max(80_000, "the limit must outlast a new start, and so must its lifting")
+def test_the_limit_outlasts_a_recovery_until_it_is_lifted(tmp_path, monkeypatch, ending):
+    closes = {"AAA": lambda bar: {2: 90, 3: 96}.get(bar, steady(bar) if bar < 2 else 90.5), "BBB": steady}
+    buys_at_bar_3 = "Targets(np.array([1.0, market.step >= 3]), sizes=np.array([0.6, 0.1]), rebalance=False)"
+
+    async def start_again(rig):
+        await rig.account.stop(rig.swarm)
+        rig.follow(await (rig.account.start() if ending == "edit" else rig.account.resume(rig.swarm.session)))
+
+    def activity(rig):
+        return trading_verdict(rig.swarm.snapshot()).activity
+
+    async def trade():
+        async with trading(tmp_path, monkeypatch, closes, buys_at_bar_3, daily_loss_fraction_max=0.05) as rig:
+            await rig.trade_bars()
+            await until(lambda: any("beyond its limit of 5%" in each for each in rig.alerts), 10, rig.summary)
+            await start_again(rig)
+            await rig.trade_bars()
+            assert await rig.held("BBB") == 0
+            await until(lambda: activity(rig) is Activity.REDUCING, 5, "the status")
+            if ending == "next day":
+                await rig.trade_bars(24)
+            else:
+                if ending == "limits":
+                    await set_limits(rig.swarm.session, {"daily_loss_fraction_max": 0.07}, Console(quiet=True))
+                else:
+                    await rig.swarm.client.change_trading(TradingState.ACTIVE, "")
+                await until(lambda: activity(rig) is Activity.TRADING, 5, "the end of the limit")
+                await start_again(rig)
+                await rig.trade_bars()  # The day has lost over 5 % again, but less since the `resume`.
+            assert await rig.held("BBB") > 0, rig.summary()
 
     asyncio.run(trade())

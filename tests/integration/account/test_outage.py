@@ -11,6 +11,7 @@ import pytest
 from core.model.state.signed_changes import TradingState
 from core.observe.client.alerts import alerts
 from core.observe.client.flatten import flatten
+from tests.support.agreement.rig import LONG_ABOVE_98, steady, trading
 from tests.support.tiers import sized
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.waiting import until
@@ -52,7 +53,7 @@ def test_a_stop_that_was_passed_during_an_outage_sells_when_the_link_is_back(
 
     async def trade() -> None:
         async with virtual_account(tmp_path, prices, "--balance", "USDT=100000", step=step, **flags) as account:
-            swarm = await account.start(gateways=gateways, kill_after_link_loss_s=sized(1, full=30))
+            swarm = await account.start(gateways=gateways)
             await account.trade_bars(swarm, 2)
             assert await account.balance("AAA") > 90
             with swarm.cut("test"):  # the exchange runs in this process
@@ -62,9 +63,28 @@ def test_a_stop_that_was_passed_during_an_outage_sells_when_the_link_is_back(
                 await asyncio.sleep(sized(2 if gateways == 1 else 60, full=300))
                 swarm.kill("gateway")
             await wait_for_sale(account, "AAA", 60)
-            await until(lambda: swarm.snapshot().trading == TradingState.REDUCING, what="entries to be off")
-            assert swarm.snapshot().trading_reason.startswith("the venue was lost")
+            assert swarm.snapshot().trading == TradingState.ACTIVE
             assert await account.balance("BNB") > 90
+
+    asyncio.run(trade())
+
+
+@pytest.mark.ci_cases("None")
+@pytest.mark.parametrize("change", [None, "deposit USDT 5000", "withdraw USDT 5000"])
+@pytest.mark.events_max(60_000, "the outage must outlast the default of 30 s")
+def test_the_entry_of_a_bar_that_closed_in_a_long_outage_follows_by_itself(tmp_path, monkeypatch, change):
+    async def trade() -> None:
+        closes = {"AAA": lambda bar: 97 if bar < 2 else steady(bar)}
+        async with trading(tmp_path, monkeypatch, closes, LONG_ABOVE_98) as rig:
+            with rig.swarm.cut("gateway", ["test"]):  # The exchange runs in this process.
+                await asyncio.sleep(4)  # The gateway gives a silent connection up after 3 s.
+                if change:
+                    rig.account.venue.control.inject(change)
+                await rig.close_bar()
+                await asyncio.sleep(31)
+            await until(rig.all_orders, 60, rig.summary)
+            cash = await rig.held("USDT")
+            await until(lambda: rig.swarm.snapshot().cash == pytest.approx(cash), 2, "books that agree")
 
     asyncio.run(trade())
 

@@ -51,7 +51,6 @@ def test_random_faults(tmp_path: Path, seed: int) -> None:
             "restart_delay_ms": 100,
             "checkpoint_interval_entries": 0,  # every order is compared with its decision, so the log must stay whole
             "order_lifetime_s": 3,  # a stop must have time for a deadline to pass and for one lookup to be dropped
-            "kill_after_link_loss_s": 0,  # a busy machine may take longer to start a venue; this is not about that
         }
         async with running_swarm(tmp_path, **flags) as swarm:
             for _ in range(FAULTS_EACH):

@@ -67,7 +67,7 @@ class FakeWire:
 class Bench:
     """A kill switch with everything around it."""
 
-    def __init__(self, folder: Path, link_loss_s: float = 0.0, mode: Mode = Mode.BFT) -> None:
+    def __init__(self, folder: Path, mode: Mode = Mode.BFT) -> None:
         self.gateway, self.feed, self.wire, self.guard = FakeGateway(), FakeFeed(), FakeWire(), make_guard(mode)
         self.limits = LimitsGate({OPERATOR_ID: OPERATOR.verify_key.encode()}, make_state().limits, folder / "limits")
         swarm = SwarmLink(
@@ -78,9 +78,7 @@ class Bench:
             signers=Mock(),
         )
         gate = TradingGate(TRADING_KEYS, GATEWAY_ID, folder / "trading")
-        self.switch = KillSwitch(
-            gate, self.limits, guard=self.guard, feed=self.feed, swarm=swarm, link_loss_s=link_loss_s
-        )
+        self.switch = KillSwitch(gate, self.limits, guard=self.guard, feed=self.feed, swarm=swarm)
         self.switch._gateway = self.gateway
 
     def press(self, change: TradingChange) -> str:

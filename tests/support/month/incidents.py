@@ -42,8 +42,6 @@ class Incident:
     """The assets whose stops `cause` passes within a bar."""
     cancelling: tuple[str, ...] = ()
     """The assets whose stop orders are cancelled. Every other stop order must stay until it fills."""
-    may_end_entries: bool = False
-    """Whether the swarm may be left in `reduce`."""
 
     @property
     def stopped(self) -> tuple[str, ...]:
@@ -198,7 +196,6 @@ def outage(links: tuple[str, ...], length_s: int, bar_s: int, chance: random.Ran
         cause=partial(lose_links, links=links, length_s=length_s, bars=bars, is_silent=is_silent, move=move),
         bars=bars,
         move=move,
-        may_end_entries="venue" in links,
     )
 
 

@@ -131,10 +131,11 @@ class Reconciler:
             return False
         return self.free_lots[instrument] < self._booked_at_reading[instrument]
 
-    async def run(self, under_way: Callable[[], frozenset[str]] | None = None) -> None:
+    async def run(self, under_way: Callable[[], frozenset[str]] | None = None, *, follows_outage: bool = False) -> None:
         """Reconcile orders, trades and balances. Raises ConnectorError, leaving no partial change, if the link fails.
 
         `under_way` returns the ids of the orders that await a response. It is None for a new connection.
+        If that `follows_outage`, entries wait until the books agree with the account.
         """
         self._left = None
         self._was_busy = False
@@ -146,8 +147,10 @@ class Reconciler:
         left = self._left_without_fees()
         if self._unheard_until_s is not None and began_s >= self._unheard_until_s:
             self._unheard_until_s = None
-        if pause is not None and self._unheard_until_s is not None and min(self._differences()) < 0:
-            pause.noticed()  # What the account lacks may be a loss that its history does not show yet.
+        # What the account lacks may be a loss that its history does not show yet.
+        may_hide_loss = self._unheard_until_s is not None and min(self._differences()) < 0
+        if pause is not None and (may_hide_loss or (follows_outage and any(self._differences()))):
+            pause.noticed()
         self.books.compared(left, time.monotonic())
         if pause is not None and not self.orders.watched():
             pause.compared(began_s, do_books_differ=left is not None and any(_columns(left)))

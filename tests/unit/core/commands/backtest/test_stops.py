@@ -204,6 +204,24 @@ def test_the_loss_at_a_stop_counts_towards_the_daily_limit(tmp_path: Path) -> No
     assert [step for step, _, _ in exits(outcome)[:2]] == [1, 2], "B is bought only on the day after the stop"
 
 
+def test_the_daily_limit_outlasts_a_recovery_between_two_orders(tmp_path: Path) -> None:
+    hours = np.datetime64("2020-01-01T01:00") + np.arange(96) * np.timedelta64(1, "h")
+    dip, signal = 50, 53
+    rows = (
+        f"{hour},{90 if row == dip else 100 + row % 2 / 100},{101 if row >= signal else 100}"
+        for row, hour in enumerate(hours)
+    )
+    data = tmp_path / "a.csv"
+    data.write_text("\n".join(["time,A,B", *rows]) + "\n", encoding="utf-8")
+    strategy = strategy_of(lambda market: Targets([1, market.closes[1, -1] > 100.5], sizes=[0.6, 0.1], rebalance=False))
+
+    def step_of_second_purchase(limit: float) -> int:
+        return exits(run(strategy, data, "close", daily_loss_fraction_max=limit))[0][0]
+
+    first_of_next_day = 72
+    assert step_of_second_purchase(0.05) - step_of_second_purchase(0.07) == first_of_next_day - signal
+
+
 def stating(side: int, *by_step: dict[str, float], **options: Any) -> type[Strategy]:
     """Return a strategy of 100 shares that gives the exits of `by_step` in turn, and then repeats the last."""
     options = {"sizes": 0.01, "rebalance": False} | options

@@ -87,3 +87,25 @@ def test_a_deposit_in_the_bar_of_a_move(tmp_path, begins_day, equity, cash, loss
         risk.open_day(10**18 + 86_400 * 10**9, lap=0, equity=100_000, paid_in=100_000)
     risk.follow_transfers(paid_in=100_000, equity=equity, cash=cash)
     assert 1 - equity / risk.day_equity_quanta == pytest.approx(loss, abs=1e-4)
+
+
+def test_a_reached_limit_and_its_lifting_outlast_a_restart(tmp_path):
+    def started():
+        return LastingRisk(PreTradeLimits(daily_loss_fraction_max=0.05), tmp_path / "day.json", Mock())
+
+    risk = started()
+    risk.open_day(10**18, lap=0, equity=10_000, paid_in=10_000)
+    risk.note_close(9_300)
+    risk.note_close(9_700)
+    risk = started()
+    assert risk.has_reached_daily_loss(9_700, paid_in=10_000)
+
+    risk.follow_resume(1, equity=9_400, paid_in=10_000)
+    risk = started()
+    assert not risk.has_reached_daily_loss(9_000, paid_in=10_000)
+    risk.note_close(8_900)
+    assert started().is_daily_loss_reached
+    assert started().resumed_ns == 1
+
+    risk.open_day(10**18 + 86_400 * 10**9, lap=0, equity=8_900, paid_in=10_000)
+    assert not started().is_daily_loss_reached

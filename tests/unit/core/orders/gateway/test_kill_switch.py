@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from core.model.messages import OrderKind, unpack
-from core.model.records import VenueState
 from core.model.state.entries import encode_limits_change, encode_trading_change
 from core.model.state.signed_changes import (
     TradingChange,
@@ -25,10 +23,8 @@ from net.consensus.membership import all_voters
 from net.messages import Mode
 from tests.support.gateway.guard import led
 from tests.support.gateway.kill_switch import Bench, narrowed
-from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.machine import KEYS, make_state
 from tests.support.state.trading import ACTIVE, HALTED, OPERATOR, press
-from tests.support.waiting import until
 
 
 def test_a_press_is_obeyed_and_answered(tmp_path: Path) -> None:
@@ -148,31 +144,14 @@ def test_in_auto_mode_one_leaders_word_is_not_enough(tmp_path: Path, mode: Mode)
 
 
 @pytest.mark.parametrize("folder", ["", "missing"])
-def test_a_link_that_stays_away_stops_entries_and_tells_the_nodes(tmp_path: Path, folder: str) -> None:
-    async def work() -> None:
-        bench = Bench(tmp_path / folder, link_loss_s=0.01)
-        bench.switch.watch_link(VenueState.CONNECTED)
-        bench.switch.watch_link(VenueState.DOWN)
-        await until(lambda: bench.wire.sent)
-        assert bench.guard.trading is TradingState.REDUCING
-        assert [(node, message.kind) for node, message in bench.wire.sent] == [
-            (0, OrderKind.TRADING),
-            (1, OrderKind.TRADING),
-        ]
-
-    asyncio.run(work())
-
-
-def test_each_loss_of_the_link_gets_its_own_time(tmp_path: Path) -> None:
-    async def work() -> None:
-        bench = Bench(tmp_path, link_loss_s=10)
-        for down_s, is_reducing in ((9, False), (9, False), (11, True)):
-            bench.switch.watch_link(VenueState.CONNECTED)
-            bench.switch.watch_link(VenueState.DOWN)
-            await asyncio.sleep(down_s)
-            assert (bench.guard.trading is TradingState.REDUCING) is is_reducing
-
-    run_virtually(work())
+def test_switching_entries_off_tells_the_nodes(tmp_path: Path, folder: str) -> None:
+    bench = Bench(tmp_path / folder)
+    bench.switch.stop_entries("AAA jumped")
+    assert bench.guard.trading is TradingState.REDUCING
+    assert [(node, message.kind) for node, message in bench.wire.sent] == [
+        (0, OrderKind.TRADING),
+        (1, OrderKind.TRADING),
+    ]
 
 
 @pytest.mark.parametrize("state", list(TradingState))

@@ -1,8 +1,8 @@
 from __future__ import annotations
 
-from dataclasses import asdict, replace
+from dataclasses import replace
 
-from core.model.state.limits import Limits
+from core.model.state.limits import Limits, limits_in_money
 from core.orders.takeover.controls import CarriedControls, Controls
 from core.session.settings import load_settings
 
@@ -18,7 +18,7 @@ OWN = Limits(
 def ended_with(*, defaults: Limits = OWN, parameters=None, **operator_limits: float) -> Controls:
     return Controls(
         settings=load_settings(strategy_parameters="fast=20"),
-        limits=asdict(defaults) | operator_limits,
+        limits=limits_in_money(defaults, quantum=1) | operator_limits,
         operator_limits=frozenset(operator_limits),
         parameters=parameters or {},
     )

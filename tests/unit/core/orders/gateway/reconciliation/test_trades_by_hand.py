@@ -287,6 +287,17 @@ def test_a_new_connection_pauses_entries_for_a_loss_that_the_history_does_not_sh
         assert reconciler.retry_s == 5
 
 
+@pytest.mark.parametrize(("change", "is_paused"), [(LOSS, True), (0, False)])
+def test_after_an_outage_entries_wait_for_any_difference(tmp_path, change, is_paused):
+    account = Account()
+    account.replays = False
+    with started(tmp_path, account) as gateway:
+        reconciler = gateway._reconciler
+        account.cash += change
+        asyncio.run(reconciler.run(follows_outage=True))
+        assert reconciler.by_hand.entry_pause.applies(since_close_s=0) == is_paused
+
+
 def test_with_an_order_in_doubt_the_history_is_read_again_after_its_lag(tmp_path):
     account = Account()
     account.replays = False
