@@ -147,6 +147,21 @@ class Owner:
             await self.await_protection()
             await self.await_books()
 
+    async def await_recovery(self) -> None:
+        """Wait until the signals are followed, and every member, stop and position is back after a fault."""
+
+        def has_recovered() -> bool:
+            snapshot = self.swarm.snapshot()
+            is_whole = snapshot.venue == "connected" and all(node.reachable for node in snapshot.nodes)
+            return (
+                is_whole and not snapshot.orders_in_doubt and self._has_followed_signals() and not self._missing_stops()
+            )
+
+        await until(has_recovered, SALE_S_MAX, what=lambda: f"the recovery; {self._missing_stops()}", every_s=0.2)
+        await self.await_stops()
+        await self.await_protection()
+        await self.await_books()
+
     def last_close(self, asset: str) -> float:
         return self._prices.closes[asset][self.bars_closed - 1]
 
