@@ -40,6 +40,7 @@ def state_of(instruments: int) -> Any:
         rules=NEWEST_RULES,
         trading=TradingState.ACTIVE,
         trading_change=None,
+        resumed_ns=0,
         tracks=PositionTracks(instruments),
         last_exits={},
         shortfalls=Shortfalls(),
