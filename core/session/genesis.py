@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from core.model.market.spec import MarketSpec
+from core.model.state.adopted_orders import adopt_in_doubt
 from core.model.state.condition import InjectedCondition
 from core.model.state.due_targets import DueTargets
 from core.model.state.last_exits import exits_from_rows
@@ -63,6 +64,7 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
     state.kept_lots = dict(opening.kept_lots)
     state.rested_steps = dict.fromkeys(opening.rested, -1)
     state.stops = StopOrders.from_bytes(opening.stops)
+    adopt_in_doubt(state, opening.in_doubt)
     state.remembered = RememberedValues.from_bytes(opening.remembered)
     state.parameters |= opening.parameters
     for at, lots in opening.lots.items():

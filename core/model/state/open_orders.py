@@ -38,8 +38,9 @@ def orders_under_way(state: SwarmState) -> list[OpenDecision]:
 
 
 def orders_of_step(state: SwarmState, step: int) -> list[OpenDecision]:
-    """Return the open orders that count towards a step, which no stop order does."""
-    return [each for each in state.open_decisions.values() if each.step == step and not each.trigger_ticks]
+    """Return the open orders that count towards a step, which neither a stop order nor an adopted order does."""
+    decided = (each for each in state.open_decisions.values() if each.committed.entry.index)
+    return [each for each in decided if each.step == step and not each.trigger_ticks]
 
 
 def open_ids_up_to(state: SwarmState, index: int) -> list[str]:

@@ -328,7 +328,7 @@ def _decision_fields(decision: OpenDecision) -> tuple[Any, ...]:
         decision.side,
         decision.quantity,
         decision.limit_price,
-        *((decision.generation, decision.deadline_ms) if decision.generation else ()),
+        *((decision.generation, decision.deadline_ms) if decision.generation or decision.deadline_ms else ()),
     )
 
 

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, veto_quorum
 from core.model.state.entries import DecisionBatch, Withdrawal, encode_withdrawal
+from core.model.state.open_orders import orders_of_step
 from core.model.state.plan_messages import Objection, PlanRefusedError, StepPlan
 from core.model.toggles import Consensus
 from core.model.verification import Verification
@@ -132,9 +133,7 @@ class LeaderPlans:
         instruments = tuple(batch.proposals["instrument"].tolist())
         epoch, term = agreement.place()
         await agreement.commit(encode_withdrawal(Withdrawal(epoch, term, batch.step, instruments)))
-        decisions = state.open_decisions.values()
-        orders = [each for each in decisions if each.step == batch.step and each.instrument in instruments]
-        orders = [each for each in orders if not each.trigger_ticks]
+        orders = [each for each in orders_of_step(state, batch.step) if each.instrument in instruments]
         # Only the gateway's report closes an order. It denies these, because a node vetoes what it has not signed.
         await self._parts.orders.execute(orders, state.toggles, in_flight=1, fence=Fence(epoch, term))
         await self._parts.orders.journalled()

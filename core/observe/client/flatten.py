@@ -130,7 +130,7 @@ async def what_remains(
     if not snapshot.gateway_connected or snapshot.venue is VenueState.DOWN:
         reasons = {row.instrument: "the gateway or the venue is unreachable" for row in snapshot.positions}
     reasons |= {each.symbol: f"the instrument is {each.state}" for each in (market.instruments if market else ())}
-    reasons |= dict.fromkeys(doubtful, "skipped while an order is in doubt; see `tradetui resolve`")
+    reasons |= dict.fromkeys(doubtful, "an order is in doubt; see `tradetui resolve`")
     lines = [
         f"remains: {row.quantity:,.10g} {row.instrument}: {reasons.get(row.instrument) or 'not filled so far'}"
         for row in (snapshot.positions[at] for at in instruments)

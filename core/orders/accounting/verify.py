@@ -203,7 +203,7 @@ class _Comparison:
 
     def _count_stops(self, counts: Counter[str]) -> None:
         found = {name: counts[name] for name in _STOP_COUNTS}
-        found["stop orders taken over"] = len(self._sources.adopted)
+        found["stop orders taken over"] = sum(name.startswith(STOP_PREFIX) for name in self._sources.adopted)
         settled_stops = sum(each.name.startswith(STOP_PREFIX) for each in self._sources.settled)
         found["stop orders that ended after the session"] = settled_stops
         found["other orders that ended after the session"] = len(self._sources.settled) - settled_stops

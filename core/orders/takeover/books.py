@@ -31,8 +31,10 @@ from core.model.phase import RunState
 from core.model.proposals import Reason, is_absent, unpack_proposals
 from core.model.records import OrderState
 from core.model.scale import scale_of
+from core.model.state.adopted_orders import AdoptedOrder
 from core.model.state.decisions import apply_withdrawal, apply_without_orders
 from core.model.state.entries import DecisionBatch, Withdrawal
+from core.model.state.generations import CountedFills
 from core.model.state.machine import SwarmState
 from core.model.state.order_requests import request_of
 from core.model.state.portfolio import TRADE_IDS_MAX, Fill
@@ -58,6 +60,7 @@ from core.orders.gateway.in_force import TradingGate
 from core.orders.gateway.storage.rows import BALANCED_AT, Cost, cost_row, order_of
 from core.orders.takeover.controls import Controls
 from core.orders.takeover.day_books import DayBooks, DayResult
+from core.orders.takeover.doubts import OpenDoubt
 from core.orders.takeover.positions import PositionConverter
 from core.orders.takeover.stop_books import EndedStop, OpenStop, StopReasons
 from core.orders.takeover.unmarked import Unmarked, unmarked_payloads
@@ -122,7 +125,10 @@ class FinalBooks:
         self.last_filled: OrderRequest | None = None
         self.last_filled_venue_id = 0
         self.last_fill_ms = 0
-        self._reported_trades: set[tuple[str, int]] = set()
+        self._reported_trades: defaultdict[str, CountedFills] = defaultdict(dict)
+        """The fills of each open order that the reports have."""
+        self.doubts: list[OpenDoubt] = []
+        """The orders that were given to `leave_in_doubt`."""
         self._booked_lots: Counter[str] = Counter()
         """The lots of each order that has not ended in the reports so far."""
         self.fractions = Holdings()
@@ -252,8 +258,8 @@ class FinalBooks:
 
     def _read_order_report(self, report: Report, *, is_logged: bool) -> None:
         at = report.instrument
-        if report.name in self.open_orders:
-            self._reported_trades.add((report.name, report.trade_id))
+        if report.name in self.open_orders and report.trade_id:
+            self._reported_trades[report.name].setdefault(report.trade_id, (report.lots, report.price_ticks))
         if report.trade_id:
             self._own_trades[at].append(report.trade_id)
         if report.lots:
@@ -357,13 +363,31 @@ class FinalBooks:
         """
         name = request.client_order_id
         trades = () if update is None else update.trades
-        unreported = [each for each in trades if (name, each.trade_id) not in self._reported_trades]
+        unreported = [each for each in trades if each.trade_id not in self._reported_trades[name]]
         fills = tuple(self._settled_fill(request, each) for each in unreported)
         state = OrderState.EXPIRED if update is None else update.state
         order = SettledOrder(name=name, terms=terms_of(request), reason=reason, state=str(state), fills=fills)
         self._read_settled(order)
         self.settled_orders.append(order)
         return order
+
+    def can_leave_in_doubt(self, request: OrderRequest) -> bool:
+        """Return False for a stop order that has traded, because the successor would book those fills again."""
+        return not (request.trigger_ticks and self._reported_trades[request.client_order_id])
+
+    def leave_in_doubt(self, request: OrderRequest) -> None:
+        """Have the successor find out what became of an order."""
+        name = request.client_order_id
+        at = request.instrument
+        decision = self._state.open_decisions.get(name)
+        reason = self._reasons.get(terms_of(request), Reason.OWN.value) if decision is None else decision.reason
+        doubt = OpenDoubt(
+            symbol=self._symbols[at],
+            order=AdoptedOrder(request, reason, self._reported_trades[name]),
+            lot_size=self.scale.lots[at].step,
+            tick_size=self.scale.ticks[at].step,
+        )
+        self.doubts.append(doubt)
 
     def unreported_firings(self, symbols: Collection[str]) -> dict[str, int]:
         """Return the `Reason` of each stop in `symbols` that has fired, and may have had no alert."""

@@ -95,6 +95,7 @@ class Earlier:
             grant=self.name if takeover is None else takeover.grant or takeover.token,
             needs_confirmation=takeover is None,
             stops=tuple(books.open_stops(symbols)),
+            doubts=tuple(books.doubts),
             fired=books.unreported_firings(symbols),
             stop_sales=tuple(each.sale() for each in books.ended_stops if each.sold and each.order.symbol in symbols),
             dates_daily_bars=settings.beginning.dates_daily_bars,

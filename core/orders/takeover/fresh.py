@@ -18,6 +18,11 @@ from core.session.store.takeover import Cession
 def final_cessions(predecessors: Predecessors, view: ExchangeView) -> list[Cession]:
     """Return cessions that pass nothing on. Raises SessionError if the account still has a position of the bot."""
     for legacy in predecessors.legacies:
+        if legacy.doubts:
+            raise SessionError(
+                f"--fresh would abandon an order in doubt of session {legacy.name}, so nothing was started. Leave out "
+                f"--fresh, or first run `tradetui start {legacy.name}`, `tradetui resolve` and `tradetui stop`"
+            )
         if held := _held(legacy, view):
             raise SessionError(
                 f"--fresh would abandon the {', '.join(held)} of session {legacy.name}, so nothing was started. Leave "

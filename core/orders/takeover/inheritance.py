@@ -25,6 +25,7 @@ from core.orders.takeover.books import Restriction
 from core.orders.takeover.cautious_limits import KEPT_NOTICE, keeps_cautious_limits, with_cautious_limits
 from core.orders.takeover.controls import Controls
 from core.orders.takeover.day_books import DayResult
+from core.orders.takeover.doubts import OpenDoubt
 from core.orders.takeover.stop_books import OpenStop, amounts_of
 from core.session.settings import ConfigError, Settings
 from core.session.store.takeover import AccountedTrades, Position, StopSale
@@ -61,6 +62,7 @@ class Legacy:
     """The symbols whose positions the user has declined to take over."""
     stops: tuple[OpenStop, ...] = ()
     """The stop orders that rest at the venue."""
+    doubts: tuple[OpenDoubt, ...] = ()
     fired: dict[str, int] = field(default_factory=dict)
     """By symbol, the `Reason` of a stop that has fired, and may have had no alert."""
     stop_sales: tuple[StopSale, ...] = ()

@@ -140,11 +140,19 @@ class Conversion:
                     f"{figure(kept.withdrawn)} {self._symbols[at]} have left the account, and are not bought again "
                     "until the signal changes, or you run `tradetui resume` while trading is active"
                 )
+        doubts = [each for legacy in self._inheritance.legacies for each in legacy.doubts]
         for stop in self._inheritance.stops:
-            self._inheritance.note(f"{stop_text(stop)} still rests at the exchange, and this session takes it over")
+            if all(each.order.request != stop.request for each in doubts):
+                self._inheritance.note(f"{stop_text(stop)} still rests at the exchange, and this session takes it over")
+        for doubt in doubts:
+            self._inheritance.warn(
+                f"order {doubt.order.request.client_order_id} in {doubt.symbol} is still in doubt, and this session "
+                "keeps looking it up; see `tradetui resolve`"
+            )
         kept_lots = self._kept_lots()
         return Opening(
             stops=self._stops.to_bytes(),
+            in_doubt=tuple(each.converted(self._scale) for each in doubts if not each.order.request.trigger_ticks),
             tracks=tracks.to_rows() if self._positions else (),
             trading_change=self._trading_change(),
             fired=self._firings(held),

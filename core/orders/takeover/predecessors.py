@@ -181,7 +181,7 @@ class Predecessors:
         if not (owned or wanted) or not self._is_on_account(earlier, owned):
             return
         if owned & wanted:
-            self._settle(earlier)
+            self._settle(earlier, owned & wanted)
             self.legacies.append(earlier.legacy(owned & wanted, self.warnings))
             # A takeover of release 0.7 could split a session. Its other symbols keep waiting for their own successor.
             if not read_handed_over(earlier.session).claims:
@@ -255,10 +255,11 @@ class Predecessors:
             )
         return False
 
-    def _lookup(self, earlier: Earlier) -> OrderLookup:
-        return OrderLookup(earlier.books(), self._settings, self._view.clock_skew_ms)
+    def _lookup(self, earlier: Earlier, passed_on: Collection[str] = ()) -> OrderLookup:
+        instruments = {at for at, symbol in enumerate(earlier.books().symbols) if symbol in passed_on}
+        return OrderLookup(earlier.books(), self._settings, self._view.clock_skew_ms, passed_on=instruments)
 
-    def _settle(self, earlier: Earlier) -> None:
+    def _settle(self, earlier: Earlier, passed_on: Collection[str]) -> None:
         requests = []
         if read_handed_over(earlier.session).positions is None:
             self._say(f"reading the books of session {earlier.name}")
@@ -268,7 +269,7 @@ class Predecessors:
         requests += [each.request for each in books.open_stops(earlier.unclaimed_symbols())]
         if count := len(requests):
             self._say(f"settling its {count:,} open order{'s' if count > 1 else ''} at the venue{waiting}")
-            asyncio.run(self._lookup(earlier).settle(requests))
+            asyncio.run(self._lookup(earlier, passed_on).settle(requests))
         self.settled.append(earlier)
         self.warnings += [end_text(each, earlier.name) for each in books.ended_stops]
         last_fill_s = min(time.time(), (books.last_fill_ms - self._view.clock_skew_ms) / 1e3)

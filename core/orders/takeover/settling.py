@@ -1,7 +1,8 @@
 """Finds out at the venue how a stopped session's open orders ended.
 
 An ordinary order that still rests there is cancelled. A stop order never is: it protects a position that the new
-session may yet fail to take over.
+session may yet fail to take over. An order that stays in doubt passes to the new session with its symbol,
+because no watched stop acts until that session runs.
 """
 
 from __future__ import annotations
@@ -9,12 +10,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Container, Sequence
 from dataclasses import replace
 from typing import Final
 
 from core.exchanges.connectors.connector import (
+    HISTORY_LAG_MS_MAX,
     Connector,
+    ConnectorError,
     RenamesOrders,
     RulesSource,
     VenueClock,
@@ -55,8 +58,12 @@ class OrderLookup:
     Its methods raise ConnectorError or OSError if the venue does not respond.
     """
 
-    def __init__(self, books: FinalBooks, settings: Settings, clock_skew_ms: float) -> None:
+    def __init__(
+        self, books: FinalBooks, settings: Settings, clock_skew_ms: float, *, passed_on: Container[int] = ()
+    ) -> None:
+        """`passed_on` has the instruments that the new session takes over."""
         self._books = books
+        self._passed_on = passed_on
         self._clock = ExchangeClock()
         self._clock.heard(round(time.time() * 1e3 + clock_skew_ms))
         chosen = GatewaySettings(books.session.directory, recv_window_ms=5_000, clock=self._clock)
@@ -81,7 +88,7 @@ class OrderLookup:
     async def settle(self, requests: Sequence[OrderRequest]) -> None:
         """Wait until each order has ended or rests as a stop, and book its fills.
 
-        Raises SessionError if one stays in doubt.
+        Raises SessionError if one stays in doubt, and cannot be passed on.
         """
         began_ms = self._clock.now_ms()
         async with self._connected(requests):
@@ -89,7 +96,27 @@ class OrderLookup:
                 since_ms = request.deadline_ms or began_ms
                 if request.trigger_ticks:  # A stop may have changed just now, and lookups lag behind a change.
                     since_ms = max(since_ms, began_ms)
-                await self._settle(request, since_ms + SETTLE_MS)
+                visible_ms = since_ms + SETTLE_MS
+                if request.instrument in self._passed_on and self._books.can_leave_in_doubt(request):
+                    # A stop order that is gone must not be adopted, because the new session might refuse it.
+                    give_up_ms = visible_ms + 1 if request.trigger_ticks else began_ms + HISTORY_LAG_MS_MAX
+                    await self._settle_or_pass_on(request, visible_ms, give_up_ms=give_up_ms)
+                    continue
+                give_up_ms = max(visible_ms, self._clock.now_ms()) + PATIENCE_MS
+                if not await self._settle(request, visible_ms, give_up_ms=give_up_ms):
+                    raise SessionError(self._refusal(request))
+
+    async def _settle_or_pass_on(self, request: OrderRequest, visible_ms: int, *, give_up_ms: int) -> None:
+        with contextlib.suppress(ConnectorError):
+            if await self._settle(request, visible_ms, give_up_ms=give_up_ms):
+                return
+        self._books.leave_in_doubt(request)
+
+    def _refusal(self, request: OrderRequest) -> str:
+        remedy = f"resume the session with `tradetui start {self._books.session.directory}`, and run `tradetui resolve`"
+        if request.instrument not in self._passed_on:
+            remedy = f"keep {self._books.scale.instruments[request.instrument]} among the symbols, or {remedy}"
+        return f"order {request.client_order_id} is in doubt; {remedy}"
 
     @contextlib.asynccontextmanager
     async def _connected(self, requests: Sequence[OrderRequest]) -> AsyncIterator[None]:
@@ -104,26 +131,26 @@ class OrderLookup:
         finally:
             await connector.close()
 
-    async def _settle(self, request: OrderRequest, visible_ms: int) -> None:
-        """Settle one order. If it reached the venue in time, queries find it from `visible_ms` on."""
+    async def _settle(self, request: OrderRequest, visible_ms: int, *, give_up_ms: int) -> bool:
+        """Return whether an order is settled. If it arrived in time, queries find it from `visible_ms` on."""
         connector = self._connector
         remember_stop_at(connector, request, self._books.acknowledged.get(request.client_order_id, 0))
         enforces_deadlines = isinstance(connector, VenueClock) and connector.enforces_deadlines
         may_have_lost_row = may_precede_sync(request, venue_enforces_deadlines=enforces_deadlines)
         is_unsent = request.client_order_id in self._books.unjournalled and not may_have_lost_row
-        give_up_ms = max(visible_ms, self._clock.now_ms()) + PATIENCE_MS
-        while (asked_ms := self._clock.now_ms()) < give_up_ms:
+        while True:
+            asked_ms = self._clock.now_ms()
             update = await connector.query(request)
             if update is None:
                 if is_unsent:
                     self._end(request, None)
-                    return
+                    return True
                 if asked_ms > visible_ms:
                     # A cancel by the owner replaces the id of a stop order that has rested.
                     if enforces_deadlines or request.client_order_id in self._books.acknowledged:
                         self._end(request, None)
-                        return
-                    break
+                        return True
+                    return False
             elif update.state not in FINAL:
                 if not request.trigger_ticks:
                     connector.cancel(request, lambda answer: None)
@@ -132,16 +159,13 @@ class OrderLookup:
                         self._books.open_orders[request.client_order_id] = replace(
                             request, quantity_lots=update.stop_lots
                         )
-                    return
+                    return True
             elif sum(trade.quantity_lots for trade in update.trades) >= update.cumulative_quantity:
                 self._end(request, update)
-                return
+                return True
+            if asked_ms >= give_up_ms:
+                return False
             await asyncio.sleep(PAUSE_S)
-        directory = self._books.session.directory
-        raise SessionError(
-            f"order {request.client_order_id} is in doubt; resume the session with `tradetui start {directory}`, and "
-            "run `tradetui resolve`"
-        )
 
     def _end(self, request: OrderRequest, update: VenueUpdate | None) -> None:
         if request.trigger_ticks:

@@ -23,6 +23,7 @@ from typing import Final
 import msgspec
 
 from core.model.errors import SessionError
+from core.model.state.adopted_orders import AdoptedOrder
 from core.model.stops import Distances
 from core.session.store.directory import JSON_BYTES_MAX, DamagedSessionError, Session
 from core.session.store.use import exclusive
@@ -129,6 +130,7 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """The rows of `core.model.state.shortfalls.Shortfalls`."""
     stops: bytes = b""
     """The stop orders that rest at the venue, as encoded `core.model.state.stops.StopOrders`."""
+    in_doubt: tuple[AdoptedOrder, ...] = ()
     kept_lots: tuple[tuple[int, int], ...] = ()
     """Each instrument with the lots that the owner keeps aside; empty without `keep`, or before version 7."""
     rested: tuple[int, ...] = ()

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from core.exchanges.connectors.binance.connector import BinanceConnector
+from core.exchanges.connectors.ccxt.order_ids import WAYS
 from core.exchanges.local.rejects import injected_reject
-from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, RESTS, SOLD, Situation, Stage
+from core.orders.gateway.doubts import PAUSE_S_MAX
+from tests.support.agreement.rig import steady, trading
+from tests.support.stops.exchange import Requests
+from tests.support.stops.situation import BOUGHT, CANCELLED, FIRED, RESTS, SOLD, Situation, Stage, at_100
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
@@ -20,6 +26,7 @@ PROMPT_S = 5
 def _without_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
     """No doubt ends by itself, as at most exchanges."""
     monkeypatch.setattr(BinanceConnector, "enforces_deadlines", False)
+    monkeypatch.setitem(WAYS, "binance", replace(WAYS["binance"], enforces_deadlines=False))
 
 
 async def lose_order(swarm: Situation, **changes: object) -> None:
@@ -140,5 +147,54 @@ def test_a_stop_order_that_was_lost_with_its_gateway_is_replaced_at_once(stage: 
             swarm.exchange.move(94, 100)
             await swarm.expect(BOUGHT, FIRED)
             await resolve(swarm)
+
+    asyncio.run(play())
+
+
+@pytest.mark.ci_cases("bft-found")
+@pytest.mark.parametrize("end", ["found", "resolved"])
+def test_a_new_session_takes_a_lost_purchase_over_and_the_stops_act(stage: Stage, end: str) -> None:
+    async def play() -> None:
+        async with stage.situation({"AAA": at_100, "BBB": at_100}) as swarm:
+            await swarm.buy(signals=[0, 1], within_bar=False)
+            await lose_order(swarm, signals=[1, 1])
+            await swarm.account.crash(swarm.rig.swarm)
+            await swarm.start_new_session()
+            assert "is still in doubt" in swarm.account.printed
+            await decide(swarm, signals=0)
+            await swarm.expect(BOUGHT, SOLD, asset="BBB", within_s=PROMPT_S)
+            if end == "found":
+                swarm.requests.deliver_lost()
+                await swarm.expect(BOUGHT, SOLD, within_s=PAUSE_S_MAX + PROMPT_S)
+            else:
+                await resolve(swarm)
+                await swarm.buy(signals=[1, 0])
+                await swarm.expect(BOUGHT)
+
+    asyncio.run(play())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("within_bar", [True, False], ids=["within the bar", "at the close"])
+@pytest.mark.parametrize("side", [1, -1], ids=["long", "short"])
+def test_a_stop_closes_a_margin_position_and_then_the_late_entry(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, side: int, within_bar: bool
+) -> None:
+    sizes = "0.1 + 0.1 * (close > 100.5)"
+    returns = f"Targets({side} * ones, sizes={sizes}, stop_loss=0.05, within_bar={within_bar})"
+    closes = {"AAA": lambda bar: steady(bar) if bar < 2 else 101 if bar == 2 else 100 - 10 * side}
+    flags = {"exchange": ("--account", "margin"), "existing_holdings": "trade", "account": "margin"}
+    requests = Requests(monkeypatch)
+
+    async def play() -> None:
+        async with trading(tmp_path, monkeypatch, closes, returns, **flags) as rig:
+            assert side * await rig.held() > 90
+            requests.lose_next("LIMIT")
+            await rig.bars(2, wait_s=PROMPT_S)
+            assert (rig.swarm.snapshot().orders_in_doubt, await rig.held()) == (1, 0)
+            requests.deliver_lost()
+            assert side * await rig.held() > 50
+            await asyncio.sleep(PAUSE_S_MAX + PROMPT_S)
+            assert (rig.swarm.snapshot().orders_in_doubt, await rig.held()) == (0, 0)
 
     asyncio.run(play())

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -34,10 +36,13 @@ class Requests:
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         self.received: list[Request] = []
         self._actions: dict[str, Callable[[], object]] = {}
+        self._repeat: Callable[[int], object] | None = None
+        self._lost: Callable[[int], object] | None = None
         signed = SpotApi.signed
 
         def record(api: SpotApi, method: str, parameters: dict[str, Any], owner: int, now_ms: int) -> Any:
             request = Request(method, dict(parameters))
+            self._repeat = partial(signed, api, method, parameters, owner)
             self.received.append(request)
             kind = parameters["type"] if method == PLACE else method
             try:
@@ -67,9 +72,15 @@ class Requests:
         """Ignore the next request of `kind`, with an error that leaves its outcome open."""
 
         def lose() -> None:
+            self._lost = self._repeat
             raise VenueReject(TIMEOUT, "Send status unknown; execution status unknown.", 408)
 
         self.before_next(kind, lose)
+
+    def deliver_lost(self) -> None:
+        """Let the request of `lose_next` arrive after all."""
+        assert self._lost is not None
+        self._lost(time.time_ns() // 1_000_000)
 
     @contextlib.contextmanager
     def refusing(self, kind: str) -> Iterator[None]:

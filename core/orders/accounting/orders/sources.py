@@ -119,8 +119,10 @@ class OrderSources:
         """The subject and description of each disagreement between two copies found so far."""
         self.unread: list[str] = []
         """Journals that were set aside because of damage."""
-        self.adopted = StopOrders.from_bytes(read_opening(session).stops).orders
-        """The stop orders that the session took over, by client order id. No entry of its log has decided them."""
+        opening = read_opening(session)
+        stops = StopOrders.from_bytes(opening.stops).orders
+        self.adopted = stops | {each.request.client_order_id: each for each in opening.in_doubt}
+        """The orders that the session took over, by client order id. No entry of its log has decided them."""
         self.settled = tuple({each.name: each for each in (*read_handed_over(session).orders, *ended)}.values())
         """The orders that ended after the session, as takeovers found."""
         # Read the logs first: in a running swarm, the journals and histories then cover at least what the logs count.

@@ -41,6 +41,7 @@ _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANC
 _AT_ONCE: Final = 256
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
+_DEFERRED_LAG_S: Final = _LAGS_S[2]
 
 
 class OrderReconciler:
@@ -156,7 +157,7 @@ class OrderReconciler:
         `signed_until_ms` is the latest time at which this process can have signed the order, on the gateway's clock.
         """
         try:
-            if await self.look_up(order):
+            if await self.look_up(order, may_defer=True):
                 return
         except ConnectorError:
             self._watch(order)
@@ -173,8 +174,12 @@ class OrderReconciler:
             if not await self.look_up(order):
                 self.expire(self._current(order))
 
-    async def look_up(self, order: Order) -> bool:
-        """Query an order, and journal its state and fills. Return whether the venue knows it. Raises ConnectorError."""
+    async def look_up(self, order: Order, *, may_defer: bool = False) -> bool:
+        """Query an order, and journal its state and fills. Return whether the venue knows it. Raises ConnectorError.
+
+        With `may_defer`, the lagging trades of an order in doubt are awaited in the background, because the caller
+        holds up the orders of other instruments.
+        """
         request = order.request
         remember_stop_at(self._connector, request, order.venue_order_id)
         for lag_s in (*_LAGS_S, None):
@@ -185,6 +190,8 @@ class OrderReconciler:
             self._sender.commit()
             if missing is None:
                 break
+            if may_defer and lag_s == _DEFERRED_LAG_S and missing.state is S.UNKNOWN and self._watch(missing):
+                return True
             if lag_s is None:
                 raise ConnectorError(
                     f"the venue reports that {update.cumulative_quantity} lots of {request.client_order_id} are "

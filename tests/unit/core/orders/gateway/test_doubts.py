@@ -181,6 +181,20 @@ def test_a_fill_that_shows_in_the_balances_before_the_lookup_counts_once(
     trade(tmp_path, work)
 
 
+@pytest.mark.slow
+def test_the_lagging_trades_of_an_order_in_doubt_do_not_hold_up_the_connection(tmp_path: Path) -> None:
+    async def work(exchange: ScriptedExchange, trader: FakeTrader) -> None:
+        exchange.fill(LATE_ORDER, "0", "USD")
+        exchange.methods["myTrades"] = lambda params: []
+        trader.gateway.inherit([initialise(due_in(HOUR_MS))])
+        await trader.gateway.start()
+        assert order_of(trader).state is S.UNKNOWN
+        exchange.methods["myTrades"] = exchange.my_trades
+        await until(lambda: order_of(trader).state is S.FILLED)
+
+    trade(tmp_path, work)
+
+
 @pytest.mark.parametrize("is_inherited", [True, False])
 def test_a_fill_that_shows_in_the_balances_late_counts_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_inherited: bool

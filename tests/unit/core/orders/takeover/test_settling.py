@@ -40,7 +40,7 @@ def update(state: OrderState, *trades: VenueTrade) -> VenueUpdate:
 def booked(venue: VenueWithoutDeadlines, unjournalled: tuple[str, ...] = ()) -> list[VenueUpdate]:
     place = {"step": 0, "epoch": 1, "index": 1, "position": 0}
     request = OrderRequest("tt-1", 0, 1, 10, 100, TimeInForce.IOC, deadline_ms=int(time.time() * 1e3), **place)
-    books = mock.Mock(unjournalled=unjournalled, acknowledged={})
+    books = mock.MagicMock(unjournalled=unjournalled, acknowledged={})
     with mock.patch("core.orders.takeover.settling.unchecked_connector", return_value=venue):
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     return [call.args[1] for call in books.end_order.call_args_list]
@@ -53,7 +53,7 @@ def test_a_late_order_that_rests_is_cancelled_and_its_lagging_trades_are_awaited
     venue.cancel.assert_called_once()
 
 
-def test_an_unknown_order_prevents_the_start_unless_it_was_never_sent() -> None:
+def test_an_unknown_order_in_a_dropped_symbol_prevents_the_start_unless_it_was_never_sent() -> None:
     assert booked(VenueWithoutDeadlines(), unjournalled=("tt-1",)) == []
     with pytest.raises(SessionError, match="tradetui resolve"):
         booked(VenueWithoutDeadlines())
@@ -76,3 +76,12 @@ def test_a_stop_order_is_never_cancelled(responses, ends) -> None:
         asyncio.run(OrderLookup(books, mock.Mock(), 0.0).settle([request]))
     assert [call.args[1] for call in books.end_stop.call_args_list] == ends
     venue.cancel.assert_not_called()
+
+
+@pytest.mark.parametrize("trigger_ticks", [0, 95], ids=["purchase", "stop order"])
+def test_an_unknown_order_passes_on_with_its_symbol(trigger_ticks: int) -> None:
+    request = OrderRequest("tt-1", 0, 1, 10, 100, TimeInForce.IOC, 0, 1, 1, 0, trigger_ticks=trigger_ticks)
+    books = mock.Mock(unjournalled=(), acknowledged={})
+    with mock.patch("core.orders.takeover.settling.unchecked_connector", return_value=VenueWithoutDeadlines()):
+        asyncio.run(OrderLookup(books, mock.Mock(), 0.0, passed_on={0}).settle([request]))
+    books.leave_in_doubt.assert_called_once_with(request)
