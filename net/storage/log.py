@@ -55,11 +55,12 @@ class LogDamaged(LogError, DamageError):
     def __init__(self, path: Path, offset: int, reason: str) -> None:
         super().__init__(
             f"{path}: damaged at byte {offset}: {reason}. Do not restore it from a backup, which lacks later votes. On "
-            "one machine, move the file away and let the node catch up from its peers; on several hosts, join this "
-            "host again as a new node"
+            "one machine, move the file away if a quorum of other nodes is intact, and otherwise start a new session "
+            "with `--session NEW_FOLDER`; on several hosts, join this host again as a new node"
         )
         self.path = path
         self.offset = offset
+        self.reason = reason
 
 
 @dataclass(frozen=True, slots=True)

@@ -61,10 +61,13 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     settings = session.settings()
     processes = host_processes(session, settings)
     failure = _wait_until_up(started)
-    outcome = failure or f"started {', '.join(processes)}"
+    left_out = {} if failure else _left_out(session)
+    outcome = failure or f"started {', '.join(name for name in processes if name not in left_out)}"
     console.print(f"{session.directory.name}: {outcome}", soft_wrap=True)
     if failure:
         return 1
+    for text in left_out.values():
+        remarks(console).print(f"the swarm trades, but {text}", style="yellow", soft_wrap=True)
     if any(name.startswith("node") for name in processes):
         checks = asyncio.run(_describe_checks(session, settings))
         remarks(console).print(checks, soft_wrap=True)
@@ -118,8 +121,14 @@ def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
     return absent
 
 
+def _left_out(session: Session) -> dict[str, str]:
+    """Return why each process that the supervisor has left out cannot run, by name."""
+    state = session.running()
+    return {} if state is None else {each.name: each.failure for each in state.processes if each.failure}
+
+
 def _wait_until_up(swarm: StartedSwarm) -> str:
-    """Wait until each process runs or is stopped, and return what failed, or an empty string.
+    """Wait until each process runs or is left out, and return why the start has failed, or an empty string.
 
     Raises SessionError if the supervisor exits first.
     """
@@ -131,6 +140,8 @@ def _wait_until_up(swarm: StartedSwarm) -> str:
             if state.run_state is RunState.FAILED:
                 return state.phase
             lost = ", ".join(each.name for each in state.processes if each.state == "stopped")
-            return lost and f"failed: {lost} could not start; see {swarm.session.directory / 'log'}"
+            if lost and swarm.session.is_spread():  # It may be all that this host is for.
+                return f"failed: {lost} could not start; see {swarm.session.directory / 'log'}"
+            return ""
         time.sleep(POLL_S)
     raise SessionError(f"the session did not start: {why_it_stopped(swarm.session).removeprefix('failed: ')}")

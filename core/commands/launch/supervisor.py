@@ -3,6 +3,8 @@
 The supervisor is a separate process, so closing the monitor does not stop trading. Each child holds the read end of a
 pipe. When the supervisor is gone, for whatever reason, the pipe closes and the child ends. In the same way, a
 supervisor that `tradetui run` started ends with that command.
+
+A process that cannot run is left out, and tried again later. The swarm has failed only while it cannot trade.
 """
 
 from __future__ import annotations
@@ -37,6 +39,8 @@ from core.session.store import ProcessState, Session, SessionError, SupervisorSt
 from core.session.store.ending import read_end
 from core.session.store.presence import FolderWatch
 from core.session.store.use import in_use
+from net.consensus.membership import byzantine_quorum
+from net.consensus.replica.incarnation import is_log_damaged, retire_log
 from net.storage.rotation import rotate_logs
 from net.tasks import cancel_all
 
@@ -58,9 +62,11 @@ PROGRESS_INTERVAL_S = 1.0
 RECORDER_BACK_S = 10.0
 """How long a stopping swarm waits for a starting recorder, which must receive the last cycles."""
 QUICK_DEATHS_MAX = 5
-"""A process is given up after this many consecutive exits within `QUICK_DEATH_S`, or during the swarm's start."""
+"""A process is left out after this many consecutive exits within `QUICK_DEATH_S`, or during the swarm's start."""
 QUICK_DEATH_S = 5.0
 RESTART_DELAY_MAX_S = 60.0
+RETRY_DELAYS_S = (60.0, 300.0, 900.0)
+"""The pauses before each further try of a process that was left out. The last one repeats."""
 ROTATE_INTERVAL_S = 5.0
 """How often the sizes of the processes' logs are checked."""
 DISK_AGAIN_S = 1.0
@@ -95,7 +101,9 @@ class Child:
         self.ready = asyncio.Event()
         self.is_stopping = False
         self.failure = ""
-        """Why the process is no longer restarted; empty while it is."""
+        """Why the process was left out. It is empty again once a later try is ready."""
+        self.retries = 0
+        self.is_retry_due = asyncio.Event()
         self.is_damaged = False
         """Whether the last exit had a cause that a restart cannot fix, such as a damaged file."""
         self.hang_watch: HangWatch | None = None
@@ -121,7 +129,8 @@ class Child:
         return time.monotonic() - self.moved
 
     def row(self) -> ProcessState:
-        return ProcessState(self.name, self.process.pid if self.process else 0, self.state, self.restarts)
+        pid = self.process.pid if self.process else 0
+        return ProcessState(self.name, pid, state=self.state, restarts=self.restarts, failure=self.failure)
 
 
 class Supervisor:
@@ -175,12 +184,28 @@ class Supervisor:
             self._watch(self._children[-1:])
         for child in [child for child in self._children if child.name in wanted and child.failure]:
             child.failure, child.quick_deaths = "", 0
-            self._watch([child])
-        self._say_running()
+            child.is_retry_due.set()
+        self._say_health()
 
-    def _say_running(self) -> None:
-        failures = [child.failure for child in self._children if child.failure and child.name != "recorder"]
+    def _say_health(self) -> None:
+        """Write the status. Between the start and the stop, its phase says whether the swarm can trade."""
+        if not self._ready or self._stopping.is_set():
+            self._say(self._phase)
+            return
+        failures = [child.failure for child in self._children if child.failure and self._is_needed(child)]
         self._say(f"failed: {failures[0]}" if failures else "running")
+
+    def _is_needed(self, child: Child) -> bool:
+        """Return whether the swarm cannot trade without `child`. One of several hosts must assume so."""
+        if child.name == "recorder":  # Positions are safer in a swarm that nobody records than in none.
+            return False
+        peers = self._peers(child)
+        needed = byzantine_quorum(len(peers) + 1) if child.name.startswith("node") else 1
+        return self._is_spread or sum(not each.failure for each in peers) < needed
+
+    def _peers(self, child: Child) -> list[Child]:
+        """Return this host's other processes with the role of `child`."""
+        return [each for each in self._group(child.name.partition("-")[0]) if each is not child]
 
     def _watch(self, children: list[Child]) -> None:
         for child in children:
@@ -208,7 +233,7 @@ class Supervisor:
                 times.append((group, time.time()))
             if not self._stopping.is_set():
                 self._ready = True
-                self._say_running()
+                self._say_health()
                 took = ", ".join(f"{name} {at - before:.2f} s" for (_, before), (name, at) in itertools.pairwise(times))
                 self._session.add_event(Severity.INFO, "supervisor", f"started: {took}")
                 self._watch([child for child in self._children if child.name == "recorder"])
@@ -304,26 +329,32 @@ class Supervisor:
             await task
 
     async def _all_ready(self, children: list[Child]) -> None:
-        """Wait for `children` without a timeout. Raises StartError if one has failed for good or is stuck."""
-        while late := [c for c in children if not c.ready.is_set() and not self._is_spared(c, children)]:
+        """Wait for `children` without a timeout. Raises StartError if a needed one has failed or is stuck."""
+        while late := [c for c in children if not c.ready.is_set() and not (c.failure and self._may_start_without(c))]:
             for child in late:
                 if child.failure:
                     raise StartError(child.failure)
                 if self._folder.is_lost():
                     raise StartError("the session's folder was deleted or moved")
                 if child.idle_s(self._forking.pid if self._forking else 0) > STUCK_S:
-                    log = self._log_file(child)
-                    raise StartError(f"{child.name} is stuck: not ready, and idle for {STUCK_S:g} s; see {log}")
+                    self._leave_out_stuck(child)
             await is_set_within(late[0].ready, PROGRESS_INTERVAL_S)
 
-    def _is_spared(self, child: Child, group: list[Child]) -> bool:
-        """Return whether `child` has failed but the swarm may start without it, as others can trade or send alerts."""
-        if not child.failure:
-            return False
+    def _may_start_without(self, child: Child) -> bool:
+        """Return whether the other processes can trade or, on one of several hosts, at least send alerts."""
         if self._is_spread:
-            return any(not other.failure and other.name != "venue" for other in self._children)
-        left = sum(not other.failure for other in group)
-        return child.is_damaged and left > (len(group) // 2 if child.name.startswith("node") else 0)
+            return any(other is not child and not other.failure and other.name != "venue" for other in self._children)
+        return not self._is_needed(child)
+
+    def _leave_out_stuck(self, child: Child) -> None:
+        """Kill `child`, so that `_keep_alive` leaves it out. Raises StartError if the swarm needs it."""
+        symptom = f"stuck: not ready, and idle for {STUCK_S:g} s"
+        if child.process is None or self._is_needed(child):
+            raise StartError(f"{child.name} is {symptom}; see {self._log_file(child)}")
+        child.cause = f"it was {symptom}"
+        child.quick_deaths = QUICK_DEATHS_MAX
+        with contextlib.suppress(ProcessLookupError):
+            child.process.kill()
 
     async def _compile_kernels(self) -> None:
         """Compile the uncached kernels in a separate process. Nodes use numpy until the cache has them."""
@@ -359,22 +390,63 @@ class Supervisor:
                 cause += "; it restarts once disk space is available"
             lived_s = time.monotonic() - child.started
             # On a busy machine, even a process that fails at once can outlive `QUICK_DEATH_S`.
-            is_quick = (lived_s < QUICK_DEATH_S or not self._ready) and not waits_for_room
+            is_quick = (lived_s < QUICK_DEATH_S or not self._ready or bool(child.failure)) and not waits_for_room
             child.quick_deaths = child.quick_deaths + 1 if is_quick else 0
-            self._session.add_event(Severity.ERROR, child.name, cause)
-            if child.quick_deaths >= QUICK_DEATHS_MAX or (child.is_damaged and not waits_for_room):
-                child.state = "stopped"
-                what = "cannot run" if child.is_damaged else "keeps dying"
-                child.failure = f"{child.name} {what} ({cause}); see {self._log_file(child)}"
-                if child.name == "recorder":  # Trading continues without it.
-                    self._session.add_event(Severity.ERROR, "supervisor", child.failure)
-                    self._say(self._phase)
-                else:
-                    self._say(f"failed: {child.failure}")
-                return
-            child.restarts += 1
-            self._say(self._phase)
-            await asyncio.sleep(DISK_AGAIN_S if waits_for_room else self._restart_delay_s(child))
+            child.retries = child.retries if is_quick else 0
+            if not child.failure:
+                self._session.add_event(Severity.ERROR, child.name, cause)
+            needs_repair = child.is_damaged and not waits_for_room
+            if needs_repair and await self._rebuild(child):
+                needs_repair = False
+                if child.failure:  # A quorum has returned since the node was left out.
+                    child.failure, child.quick_deaths = "", 0
+            if needs_repair or child.quick_deaths >= QUICK_DEATHS_MAX:
+                await self._leave_out(child, cause)
+                child.restarts += 1
+            else:
+                child.restarts += 1
+                self._say(self._phase)
+                await asyncio.sleep(DISK_AGAIN_S if waits_for_room else self._restart_delay_s(child))
+
+    async def _leave_out(self, child: Child, cause: str) -> None:
+        """Report that `child` cannot run, and wait until its next try is due."""
+        what = "cannot run" if child.is_damaged else "keeps dying"
+        failure = f"{child.name} {what} ({cause}); see {self._log_file(child)}"
+        if failure != child.failure and not self._is_needed(child):
+            text = f"{failure}. The swarm trades without it, and tries it again later"
+            self._session.add_event(Severity.ERROR, "supervisor", text)
+        child.state, child.failure = "stopped", failure
+        self._say_health()
+        child.is_retry_due.clear()
+        if self._is_spread and child.is_damaged:  # Its key may have been revoked, which an operator must undo.
+            await child.is_retry_due.wait()
+        else:
+            await is_set_within(child.is_retry_due, RETRY_DELAYS_S[min(child.retries, len(RETRY_DELAYS_S) - 1)])
+        child.retries += 1
+
+    async def _rebuild(self, child: Child) -> bool:
+        """Set a node's damaged log aside, so that it fetches its peers'. Return False if that is not done.
+
+        Only a quorum of the others can readmit the node. Without one, it would never vote again, and the damaged file
+        may hold the only copy of an entry. One of several hosts cannot tell whether the others run.
+        """
+        log = self._session.directory / child.name / "log"
+        if self._is_spread or not child.name.startswith("node") or not await asyncio.to_thread(is_log_damaged, log):
+            return False
+        peers = self._peers(child)
+        quorum = byzantine_quorum(len(peers) + 1)
+        while sum(each.ready.is_set() for each in peers) < quorum:
+            if sum(not (each.failure or each.is_damaged) for each in peers) < quorum:
+                return False
+            await asyncio.sleep(PROGRESS_INTERVAL_S)
+        try:
+            kept = retire_log(log, self._session.started_file(child.name))
+        except OSError as error:
+            self._session.add_event(Severity.ERROR, "supervisor", f"{child.name} cannot be rebuilt: {explained(error)}")
+            return False
+        text = f"{child.name} is being rebuilt from its peers, so nothing needs to be done; its damaged log is {kept}"
+        self._session.add_event(Severity.WARNING, "supervisor", text)
+        return True
 
     def _restart_delay_s(self, child: Child) -> float:
         """Double the delay with each further quick death, so that a transient fault can clear before the last try."""
@@ -410,6 +482,7 @@ class Supervisor:
             )
         child.started = time.monotonic()
         child.state, child.cause = "starting", ""
+        child.is_damaged = False
         if is_watched(child.name):
             child.hang_watch = HangWatch(child.process.pid, allowance_s(child.name, self._settings))
         child.reader = asyncio.create_task(self._read(child, child.process))
@@ -439,8 +512,9 @@ class Supervisor:
                 child.hang_watch.reset()
             elif line.strip() == b"ready":
                 child.state = "running"
+                child.failure = ""
                 child.ready.set()
-                self._say(self._phase)
+                self._say_health()
                 if child.restarts:
                     self._session.add_event(Severity.INFO, child.name, "started again")
 

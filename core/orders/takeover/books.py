@@ -624,6 +624,6 @@ def read_books(session: Session) -> FinalBooks:
             return FinalBooks(session, sources)
     except (OSError, ValueError, RuntimeError, sqlite3.Error, MarketDataError) as error:
         raise SessionError(
-            f"{error}. If one node's log is damaged, move that file away. To give up the session's positions, move "
-            f"{session.directory} away"
+            f"{error}. To take over what the other records hold, move each damaged log away. To give up the session's "
+            f"positions, move {session.directory} away"
         ) from error

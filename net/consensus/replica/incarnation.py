@@ -7,7 +7,7 @@ from pathlib import Path
 
 from net.consensus.membership import INCARNATION_BYTES
 from net.storage.files import sync_file, sync_folder
-from net.storage.log import DurableLog
+from net.storage.log import DurableLog, LogDamaged
 from net.storage.records import IncarnationRecord, encode_record
 
 
@@ -33,11 +33,36 @@ def claim_incarnation(log: DurableLog, marker: Path, first: bytes = b"") -> bool
         lost = marker.exists()
         log.append(encode_record(IncarnationRecord(secrets.token_bytes(INCARNATION_BYTES) if lost else first)))
         log.sync()
+    _mark(marker)  # The record is written first, so that a crash between the two writes does not look like a lost log.
+    return lost
+
+
+def is_log_damaged(path: Path) -> bool:
+    """Return whether the log of a stopped node fails its checksums. Any other error is no evidence of damage."""
+    try:
+        if path.exists():
+            DurableLog(path, "none").close()
+    except OSError as error:
+        return isinstance(error, LogDamaged)
+    return False
+
+
+def retire_log(path: Path, marker: Path) -> Path:
+    """Move a stopped node's log aside, and return its new path. Raises OSError.
+
+    The node then counts as one that lost its disk. It cannot contradict a vote that it has forgotten, because it votes
+    again only in a later epoch, which lists its new incarnation.
+    """
+    _mark(marker)  # Without the marker, the node would take its empty log for its first, and vote at once.
+    kept = path.replace(path.with_suffix(".damaged"))
+    sync_folder(path.parent)
+    return kept
+
+
+def _mark(marker: Path) -> None:
     if not marker.exists():
-        # The record is written first, so that a crash between the two writes does not look like a lost log.
         marker.parent.mkdir(parents=True, exist_ok=True)
         with marker.open("wb") as file:
             sync_file(file.fileno())
     # Sync even if the marker exists: its creator may have been killed before the sync, and a power cut would lose it.
     sync_folder(marker.parent)
-    return lost

@@ -15,7 +15,7 @@ from core.commands.launch.run import follow_run
 from core.model.state.signed_changes import TradingState
 from core.observe.ledger.chain import read_ledger
 from core.session.registry.bots import newest_of_bot
-from core.session.store import SessionError
+from core.session.store import Session, SessionError
 from tests.support.virtual.account import virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until
@@ -69,6 +69,43 @@ def test_the_same_command_resumes_after_a_crash_with_its_position_and_its_halt(t
             )
             await until(lambda: held(second) == positions, what="the position")
             assert (second.snapshot().trading, second.snapshot().trading_reason) == ("halted", "wrong orders")
+
+    asyncio.run(trade())
+
+
+def damage_log(session: Session, node: int) -> None:
+    with (session.folder(f"node-{node}") / "log").open("r+b") as log:
+        log.seek(30)
+        log.write(b"damage")
+
+
+@pytest.mark.parametrize("toggles", ["b,p,m=bft", "b,p,m=raft"])
+@pytest.mark.ci_cases("b,p,m=bft")
+def test_a_damaged_log_prevents_neither_a_restart_nor_a_takeover(tmp_path: Path, toggles: str) -> None:
+    async def trade() -> None:
+        async with account_in(tmp_path, toggles=toggles) as account:
+            first = await account.repeat()
+            await account.trade_bars(first)
+            positions = held(first)
+            await account.stop(first)
+            damage_log(first.session, 0)
+            first.session.started_file("node-0").unlink()
+
+            second = await account.repeat()
+            await second.told("node 0: this node has lost its log")
+
+            def votes_again() -> bool:
+                replica = second.snapshot().nodes[0].replica
+                return replica is not None and replica.epoch > 0 and replica.role != "learner"
+
+            await until(votes_again, what="the readmission")
+            await account.trade_bars(second)
+            await account.stop(second)
+            damage_log(first.session, 1)
+            damage_log(first.session, 2)
+
+            third = await account.start()
+            await until(lambda: held(third) == positions, what="the position")
 
     asyncio.run(trade())
 

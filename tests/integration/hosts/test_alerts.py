@@ -62,12 +62,12 @@ async def damaged_files(folder, hook):
     try:
         command = [*THIS_RELEASE, "start", session.directory]
         started = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
-        assert (started.returncode, "failed: node-1 cannot run" in started.stdout) == (1, True), started
-        for words in ("node-1 cannot run", "nothing is being recorded", "can lose no further voter"):
-            await told(hook, words)
+        assert started.returncode == 0, started
+        await told(hook, "nothing is being recorded")
+        assert (session.directory / "node-1" / "log.damaged").exists()
         async with attached(session, PATIENCE_S) as client:
             cycles = client.snapshot().cycles_total
-            await until(lambda: client.snapshot().cycles_total > cycles + 1, PATIENCE_S, "cycles of three nodes")
+            await until(lambda: client.snapshot().cycles_total > cycles + 1, PATIENCE_S, "further cycles")
             await client.change_trading(TradingState.HALTED, "a test")
         await told(hook, "HALTED, ")
     finally:

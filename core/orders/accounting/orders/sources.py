@@ -37,7 +37,9 @@ from core.session.order_history import HISTORY_FOLDER, EntryOrders, HistoryFile,
 from core.session.store import Session
 from core.session.store.market import market_spec
 from core.session.store.takeover import SettledOrder, read_handed_over, read_opening
+from net.consensus.membership import majority
 from net.storage.compressed import DamagedFileError
+from net.storage.log import LogDamaged
 
 NODES: Final = -1
 """The `source` of a report that is in no journal, only in the nodes' order history."""
@@ -142,8 +144,21 @@ class OrderSources:
             shutil.copy(path, scratch / f"node-{node}" / "log")
         if logs and spec is None:
             spec = market_spec(self._session, self._session.settings())
-        recovered = (RecoveredLog(self._session, node, scratch / f"node-{node}" / "log", spec) for node in sorted(logs))
+        recovered = self._recover_logs(sorted(logs), scratch, spec)
         return [log.replay() for log in (recovered if every_log else covering_logs(recovered))]
+
+    def _recover_logs(self, nodes: list[int], scratch: Path, spec: MarketSpec | None) -> Iterator[RecoveredLog]:
+        """Yield the intact logs. Raises LogDamaged if a majority is damaged: it may hold all copies of an entry."""
+        damaged = 0
+        for node in nodes:
+            name = f"node-{node}/log"
+            try:
+                yield RecoveredLog(self._session, node, scratch / name, spec)
+            except LogDamaged as error:
+                damaged += 1
+                if damaged >= min(majority(len(nodes)), majority(self._session.settings().nodes)):
+                    raise LogDamaged(self._session.directory / name, error.offset, error.reason) from None
+                self._note(self.damage, name, f"at byte {error.offset}: {error.reason}")
 
     def _open_journals(self, scratch: Path, stack: ExitStack, as_written: bool) -> list[Journal]:
         directory, journals = self._session.directory, []

@@ -124,6 +124,13 @@ def test_the_restart_delay_doubles_while_a_process_keeps_dying(tmp_path: Path, m
         delays_s.append(delay_s)
 
     monkeypatch.setattr(Supervisor, "_start", start)
+
+    async def pause(event: asyncio.Event, delay_s: float) -> None:
+        delays_s.append(delay_s)
+        child.is_stopping = len(delays_s) == 8
+
+    child = Child("gateway")
     monkeypatch.setattr(asyncio, "sleep", sleep)
-    asyncio.run(stopped_supervisor(tmp_path)._keep_alive(Child("gateway")))
-    assert delays_s == [0.5, 1.0, 2.0, 4.0]
+    monkeypatch.setattr(supervisor_module, "is_set_within", pause)
+    asyncio.run(stopped_supervisor(tmp_path)._keep_alive(child))
+    assert delays_s == [0.5, 1.0, 2.0, 4.0, 60.0, 300.0, 900.0, 900.0]

@@ -33,8 +33,7 @@ def test_a_node_that_was_given_up_is_started_when_it_is_wanted_again(
     async def work() -> None:
         session.want_nodes((*session.wanted_nodes(), 4))
         supervisor.look_again()
-        await until(lambda: told(session).phase.startswith("failed: node-4 keeps dying (ended with code 3)"))
-        assert states_of(session, "node-4") == ["stopped"]
+        await until(lambda: states_of(session, "node-4") == ["stopped"])
         (tmp_path / "sound").touch()
         supervisor.look_again()
         await until(lambda: states_of(session, "node-4") == ["running"])
@@ -46,18 +45,43 @@ def test_a_node_that_was_given_up_is_started_when_it_is_wanted_again(
     assert len(deaths) == QUICK_DEATHS_MAX
 
 
+@pytest.mark.parametrize(
+    ("lost", "has_failed"), [(["node-0", "recorder"], False), (["node-0", "node-1"], True), (["gateway"], True)]
+)
+def test_a_swarm_has_failed_only_while_it_cannot_trade(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lost: list[str], has_failed: bool
+) -> None:
+    monkeypatch.setattr("core.commands.launch.supervisor.RETRY_DELAYS_S", (0.05,))
+    session, supervisor = supervised(tmp_path, monkeypatch, f"[ -e {tmp_path}/sound ] || exit 3\n{OBEYS}")
+
+    async def work() -> None:
+        supervisor._watch([child for child in supervisor._children if child.name in lost])
+        await until(lambda: [each.name for each in told(session).processes if each.failure] == lost)
+        assert told(session).phase.startswith("failed") == has_failed
+        (tmp_path / "sound").touch()
+        await until(lambda: all(states_of(session, name) == ["running"] for name in lost))
+        assert told(session).phase == "running"
+        await supervisor._stop_children()
+
+    supervisor._say_health()
+    asyncio.run(work())
+
+
 def test_a_swarm_has_not_failed_for_a_node_that_is_no_longer_wanted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     session, supervisor = supervised(tmp_path, monkeypatch, "exit 3")
 
     async def work() -> None:
-        session.want_nodes((*session.wanted_nodes(), 4))
+        session.want_nodes((*session.wanted_nodes(), 4, 5))
         supervisor.look_again()
-        await until(lambda: told(session).phase.startswith("failed: node-4"))
+        supervisor._watch([child for child in supervisor._children if child.name == "node-3"])
+        await until(lambda: sum(bool(each.failure) for each in told(session).processes) == 3)
+        assert told(session).phase.startswith("failed: node-")
         session.want_nodes((0, 1, 2, 3))
         supervisor.look_again()
         assert told(session).phase == "running"
+        await supervisor._stop_children()
 
     asyncio.run(work())
 

@@ -12,26 +12,40 @@ import pytest
 
 from core.commands.launch.start import why_it_stopped
 from core.commands.launch.supervisor import StartError, Supervisor
+from core.model.phase import RunState
 from core.session.process.module_command import module_command
 from core.session.settings.editing import write_changes
-from core.session.store import Session
+from core.session.store import Session, SupervisorStatus
+from net.storage.log import MAGIC
 from tests.support.processes.supervised import OBEYS, states_of, supervised, told
 from tests.support.waiting import until
 
 
-def starting(folder: Path, monkeypatch: pytest.MonkeyPatch, node_1: str) -> tuple[Session, Supervisor]:
-    """A swarm that is not up yet. Node 1 runs the script `node_1`; the others are ready at once."""
-    session, supervisor = supervised(folder, monkeypatch, f'case "$*" in *node-1*) {node_1};; *) {OBEYS};; esac')
+def starting(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, script: str, names: str = "node-1"
+) -> tuple[Session, Supervisor]:
+    """A swarm that is not up yet. The processes that match `names` run `script`; the others are ready at once."""
+    session, supervisor = supervised(folder, monkeypatch, f'case "$*" in *\\ {names}\\ *) {script};; *) {OBEYS};; esac')
     supervisor._ready = False
     monkeypatch.setattr("core.commands.launch.supervisor.PROGRESS_INTERVAL_S", 0.01)
     return session, supervisor
 
 
+async def status_after_start(session: Session, supervisor: Supervisor) -> SupervisorStatus:
+    running = asyncio.create_task(supervisor.run())
+    await until(lambda: running.done() or (supervisor._ready and states_of(session, "recorder") == ["running"]))
+    status = told(session)
+    supervisor.stop()
+    await running
+    return status
+
+
+@pytest.mark.parametrize("name", ["gateway", "node-1"])
 def test_a_process_that_does_nothing_towards_its_start_is_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    session, supervisor = starting(tmp_path, monkeypatch, "exec cat")
-    (idle,) = (child for child in supervisor._children if child.name == "node-1")
+    session, supervisor = starting(tmp_path, monkeypatch, "exec cat", name)
+    (idle,) = (child for child in supervisor._children if child.name == name)
     ticks = itertools.count()
 
     def only_others_work(pid: int) -> float:
@@ -41,9 +55,13 @@ def test_a_process_that_does_nothing_towards_its_start_is_named(
 
     monkeypatch.setattr("core.commands.launch.supervisor.processor_s", only_others_work)
     monkeypatch.setattr("core.commands.launch.supervisor.STUCK_S", 0.1)
-    with pytest.raises(StartError, match="node-1 is stuck"):
+    if name == "node-1":
+        status = asyncio.run(status_after_start(session, supervisor))
+        assert [each.name for each in status.processes if "it was stuck" in each.failure] == [name]
+        return
+    with pytest.raises(StartError, match="gateway is stuck"):
         asyncio.run(supervisor.run())
-    assert why_it_stopped(session).startswith("failed: node-1 is stuck: not ready, and idle for 0.1 s; see ")
+    assert why_it_stopped(session).startswith("failed: gateway is stuck: not ready, and idle for 0.1 s; see ")
 
 
 @pytest.mark.slow
@@ -103,11 +121,11 @@ def test_a_process_that_cannot_run_ends_the_start_with_its_cause(
 ) -> None:
     monkeypatch.setattr("core.commands.launch.supervisor.QUICK_DEATH_S", 0.0)  # however long each attempt takes
     dies = "echo 'ended by OSError: disk is full'; echo 'leaked 47 types' >&2; exit 1"
-    session, supervisor = starting(tmp_path, monkeypatch, dies)
+    session, supervisor = starting(tmp_path, monkeypatch, dies, "node-[12]")
     with pytest.raises(StartError):
         asyncio.run(supervisor.run())
     cause = "ended with code 1: OSError: disk is full"
-    assert why_it_stopped(session).startswith(f"failed: node-1 keeps dying ({cause}); see ")
+    assert re.match(rf"failed: node-[12] keeps dying \({cause}\); see ", why_it_stopped(session))
     assert {event.text for event in session.read_events()[0] if event.source == "node-1"} == {cause}
 
 
@@ -131,17 +149,24 @@ def test_the_other_nodes_and_the_recorder_start_without_a_damaged_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     session, supervisor = starting(tmp_path, monkeypatch, DAMAGED)
-
-    async def work() -> None:
-        running = asyncio.create_task(supervisor.run())
-        await until(lambda: running.done() or (supervisor._ready and states_of(session, "recorder") == ["running"]))
-        assert [each.name for each in told(session).processes if each.state != "running"] == ["node-1"]
-        assert told(session).phase.startswith("failed: node-1 cannot run (ended with code 78: LogDamaged")
-        supervisor.stop()
-        await running
-
-    asyncio.run(work())
+    log = session.folder("node-1") / "log"
+    log.write_bytes(MAGIC)
+    status = asyncio.run(status_after_start(session, supervisor))
+    (left_out,) = (each for each in status.processes if each.state != "running")
+    assert left_out.failure.startswith("node-1 cannot run (ended with code 78: LogDamaged")
+    assert status.run_state is RunState.RUNNING
     assert sum(event.source == "node-1" for event in session.read_events()[0]) == 1, "it is not restarted"
+    assert log.exists(), "another file is damaged"
+
+
+def test_no_damaged_log_is_set_aside_without_a_quorum(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    session, supervisor = starting(tmp_path, monkeypatch, DAMAGED, "node-[12]")
+    logs = [session.folder(name) / "log" for name in ("node-1", "node-2")]
+    for log in logs:
+        log.write_bytes(b"not a log")
+    with pytest.raises(StartError, match="cannot run"):
+        asyncio.run(supervisor.run())
+    assert all(log.exists() for log in logs)
 
 
 @pytest.mark.slow
