@@ -13,9 +13,12 @@ from typing import Final
 
 from core.commands.launch.loading.phase import loading
 from core.commands.usage.overview import COMMANDS, overview
-from core.session.process.interrupts import ended_by_interrupt
+from core.session.process.interrupts import ended_by_interrupt, set_last_words
 
 _STARTING_SWARMS: Final = ("monitor", "tour", "run")
+_INTERRUPTED_EARLY: Final = (
+    "interrupted before a swarm was started; if the bot was stopped, no swarm manages its positions"
+)
 _OPENING_MONITORS: Final = ("monitor", "tour", "attach")
 _EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop")
 """These commands skip Python's shutdown. They run the user's code only in other processes."""
@@ -100,6 +103,8 @@ def _run(command: str, words: list[str]) -> None:
     is_certain = words[:1] == [command] or len(COMMANDS.intersection(words)) <= 1
     if command in _RUNNING_STRATEGIES and is_certain and not only_prints:
         _restart_with_hash_seed(words)
+    if command in (*_STARTING_SWARMS, "start", "attach") and is_certain and not only_prints:
+        set_last_words(_INTERRUPTED_EARLY)
     gc.set_threshold(_YOUNG_OBJECTS_MAX)
     with contextlib.ExitStack() as stack:
         with ended_by_interrupt():

@@ -18,6 +18,7 @@ from core.commands.usage.help import add_help_command
 from core.commands.usage.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
 from core.commands.usage.parser import CommandChoice, CommandParser
 from core.session.process.consoles import ResultsConsole, is_broken_output, show_every_character
+from core.session.process.interrupts import ended_by_interrupt
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
 from tui.cli.profile import profile_with_monitor
 
@@ -135,7 +136,8 @@ def main() -> None:
     has_failed = False
     try:
         try:
-            arguments = _parser_of(_needed(sys.argv[1:])).parse_args()
+            with ended_by_interrupt():  # It imports the command.
+                arguments = _parser_of(_needed(sys.argv[1:])).parse_args()
             if arguments.command in (None, "monitor", "tour", "attach") or (
                 arguments.command == "replay" and arguments.csv is None
             ):

@@ -21,6 +21,7 @@ from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, set
 from core.model.errors import SessionError
 from core.model.phase import RunState
 from core.session.process.consoles import PlainConsole, print_error, remarks
+from core.session.process.interrupts import ended_by_interrupt
 from core.session.settings import ConfigError, Settings
 from core.session.strategy_source import strategy_sources
 from tui.cli.profile import attach_to_program
@@ -267,13 +268,16 @@ def _is_unchanged(arguments: argparse.Namespace, session: Session) -> bool:
 
 def _attend(session: Session, opening: _Opening, console: Console) -> None:
     """Show the monitor, then stop the swarm or say that it keeps running, and print the session's conclusion."""
-    import uvloop
+    from core.commands.early_end import reporting_early_end, unmanaged_text
 
-    from core.commands.hosts.stop import print_undelivered
-    from core.session.left_stops import describe_left
-    from core.session.registry.stranded import stop_swarm
-    from core.session.store.attendance import Attendance, runs_endlessly_at_full_speed
-    from tui.cli.running import print_conclusion
+    with reporting_early_end(session, console):  # These imports can take seconds.
+        import uvloop
+
+        from core.commands.hosts.stop import print_undelivered
+        from core.session.left_stops import describe_left
+        from core.session.registry.stranded import stop_swarm
+        from core.session.store.attendance import Attendance, runs_endlessly_at_full_speed
+        from tui.cli.running import print_conclusion
 
     attendance = Attendance(session)
     opening.was_unattended = attendance.is_unattended()
@@ -297,6 +301,8 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
                     asyncio.run(print_conclusion(app, console))
             finally:  # The user may interrupt that reading, and must still see the warnings.
                 print_undelivered(session, console)
+                if app is None and (text := unmanaged_text(session)):
+                    console.print(f"interrupted; {text}", style="yellow", soft_wrap=True)
                 if is_finished and (text := "\n".join(describe_left(session, began_ns))):
                     PlainConsole(stderr=True).print(text, style="yellow")
         else:
@@ -312,6 +318,7 @@ def _existing_swarm(
 ) -> tuple[Session, _Opening]:
     """Prepare to attach to the session `running` or, if that is None, to the one named on the command line. A stopped
     local swarm is restarted. Return the session and the options for opening the monitor."""
+    from core.commands.early_end import reporting_early_end
     from core.commands.launch import early_supervisor
     from core.commands.trust import confirm_trust
     from tui.keys import own_keys
@@ -325,9 +332,10 @@ def _existing_swarm(
     must_start = session.running() is None and not session.is_remote()
     trust = getattr(arguments, "trust", False)
     if must_start:
-        from core.commands.restart import restart
+        with reporting_early_end(session, console):
+            from core.commands.restart import restart
 
-        restart(session, console, live=arguments.live, trust=trust)
+            restart(session, console, live=arguments.live, trust=trust)
     elif session.running() is None:  # Its settings name the addresses to which the monitor connects.
         confirm_trust(session, trust, console)
     console.print(f"attaching to {session.directory.name}", style="dim")
@@ -338,9 +346,11 @@ def _existing_swarm(
 
 
 def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
-    from core.commands.swarm.starting import start_bot, start_new_swarm
-    from core.model.records import Severity
-    from tui.keys import own_keys, parse_keys
+    with ended_by_interrupt():
+        from core.commands.early_end import reporting_early_end
+        from core.commands.swarm.starting import start_bot, start_new_swarm
+        from core.model.records import Severity
+        from tui.keys import own_keys, parse_keys
 
     settings = settings_of(arguments)
     _check_tour(arguments, settings)
@@ -348,9 +358,10 @@ def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session
     if arguments.command == "tour":
         started = start_new_swarm(settings, arguments.session, console, owned=False, live=arguments.live)
     else:
-        started = start_bot(
-            settings, arguments.session, console, owned=False, live=arguments.live, fresh=arguments.fresh
-        )
+        with reporting_early_end(settings, console):
+            started = start_bot(
+                settings, arguments.session, console, owned=False, live=arguments.live, fresh=arguments.fresh
+            )
     if started.earlier is not None:
         return started.session, _Opening(keymap, owns_swarm=True)
     events, _ = started.session.read_events()

@@ -17,6 +17,7 @@ from core.model.errors import SessionError
 from core.model.phase import RunState
 from core.model.verification import Verification
 from core.session.process.consoles import remarks
+from core.session.process.interrupts import ended_by_interrupt
 from core.session.process.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -42,12 +43,20 @@ def add_start_command(commands: Commands) -> None:
 
 
 def _start(arguments: argparse.Namespace, console: Console) -> int:
+    with ended_by_interrupt():
+        from core.commands.early_end import reporting_early_end
+
+        session = newest_session(arguments.session, console)
+    with reporting_early_end(session, console):
+        return _start_session(session, arguments, console)
+
+
+def _start_session(session: Session, arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.launch.host import host_processes
     from core.commands.restart import restart
     from core.session.hosts.admission import awaited
     from core.session.hosts.systemd import logout_kills_processes
 
-    session = newest_session(arguments.session, console)
     take_permit(session, arguments.permit)
     state = session.running()
     is_idle = state is None or {each.state for each in state.processes} == {"stopped"}

@@ -10,6 +10,7 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_command, add_fresh_flag, add_live_flag, add_new_session_flag
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.session.process.consoles import remarks
+from core.session.process.interrupts import ended_by_interrupt
 from core.session.process.output_file import add_json_flag
 from core.session.settings import ConfigError
 
@@ -36,8 +37,10 @@ def add_run_command(commands: Commands) -> None:
 
 
 def _run(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.launch.run import follow_run
-    from core.commands.swarm.starting import start_bot
+    with ended_by_interrupt():
+        from core.commands.early_end import reporting_early_end, unmanaged_text
+        from core.commands.launch.run import follow_run
+        from core.commands.swarm.starting import start_bot
 
     if arguments.cycles is not None and arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
@@ -48,10 +51,14 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
     if not cycles and arguments.json is not None:
         raise ConfigError("--json reports on a fixed number of cycles; add --cycles N")
     settings = settings.model_copy(update={"cycles": cycles})
-    started = start_bot(
-        settings, arguments.session, remarks(console), owned=True, live=arguments.live, fresh=arguments.fresh
-    )
-    # A resumed session's own limit includes its earlier cycles.
-    settings = started.session.settings().model_copy(update={"cycles": cycles})
-    work = follow_run(started, settings, json_file=arguments.json, console=console)
-    return 0 if asyncio.run(work) else 1
+    with reporting_early_end(settings, console, owned=True):
+        started = start_bot(
+            settings, arguments.session, remarks(console), owned=True, live=arguments.live, fresh=arguments.fresh
+        )
+        # A resumed session's own limit includes its earlier cycles.
+        settings = started.session.settings().model_copy(update={"cycles": cycles})
+        work = follow_run(started, settings, json_file=arguments.json, console=console)
+        is_sound = asyncio.run(work)
+    if not cycles:  # Only a stop ends such a run, possibly before a gateway could report what it leaves.
+        remarks(console).print(unmanaged_text(started.session), soft_wrap=True)
+    return 0 if is_sound else 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import signal
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
@@ -46,6 +47,25 @@ def printed_by(words: list[str]) -> str:
     output = io.StringIO()
     assert arguments.run(arguments, Console(file=output)) == 0
     return output.getvalue()
+
+
+@pytest.mark.parametrize("command", ["start", "attach", "run"])
+def test_a_start_that_ends_early_says_that_no_swarm_manages_the_positions(
+    command: str, spawn: Mock, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    bot_session("bot", **BOT)
+    flags = [f"--{name.replace('_', '-')}={value}" for name, value in BOT.items()]
+    words = ["run", *flags] if command == "run" else [command, "bot"]
+    state = "session bot is stopped: no swarm manages its positions"
+
+    with pytest.raises(ConfigError, match=state):
+        printed_by(words)
+    monkeypatch.setattr("core.commands.restart.confirm_trust", lambda *_: signal.raise_signal(signal.SIGTERM))
+    output = io.StringIO()
+    arguments = build_parser().parse_args(words)
+    with pytest.raises(KeyboardInterrupt):
+        arguments.run(arguments, Console(file=output))
+    assert f"interrupted; {state}" in output.getvalue() + capsys.readouterr().err
 
 
 @pytest.mark.parametrize("command", ["start", "attach", "run"])
