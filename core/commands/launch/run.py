@@ -45,7 +45,7 @@ from core.session.process.gpu import CPU_INSTEAD
 from core.session.process.output_file import write_json
 from core.session.settings import Settings
 from core.session.store import Session, SessionError, machine, stop_session
-from core.session.store.ending import read_end
+from core.session.store.ending import Ending, last_ending, read_end
 from core.timing.tracer import timer_cost_ns
 
 if TYPE_CHECKING:
@@ -200,6 +200,7 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
     began_s = time.time() if status is None else status.started_ns / 1e9
     # Imported here, so that the swarm starts during the import.
     from core.observe.client.client import SwarmClient
+    from core.observe.recorder.notify.last_word import report_end
     from core.observe.recorder.process import complete_recording
 
     interrupted = asyncio.Event()
@@ -232,6 +233,8 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
         await client.close()
         await stop_session(session, is_ordered=is_ordered)
         await started.stop()
+        if last_ending(session)[0] is Ending.CRASHED:  # This command may be the only survivor.
+            await report_end(session, "its supervisor died", is_orphan=True)
         for line in read_exit_problems(session, stopping_ns):
             remarks(console).print(line, style="yellow", markup=False)
         for line in (*describe_left(session, int(began_s * 1e9)), *describe_undelivered(session)):

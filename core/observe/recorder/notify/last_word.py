@@ -1,7 +1,7 @@
 """Sends the alerts that the recorder cannot send, because it is ending or has died.
 
 A supervisor reports its swarm's end once all members have exited. If the supervisor is gone, the first member to finish
-its own shutdown does so. Any surviving process is therefore enough.
+its own shutdown does so, or `tradetui run`. Any surviving process is therefore enough.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ DELIVERY_S: Final = 8.0
 async def report_end(session: Session, cause: str, *, is_orphan: bool = False) -> None:
     """Record and send that the swarm has ended because of `cause`.
 
-    A member that `is_orphan` does nothing if the end was ordered, or if another member reports it.
+    A process that `is_orphan` has outlived the supervisor. It does nothing if the end was ordered, or is reported.
     """
     turn = try_lock(session, "end") if has_folder(session) else None  # A lost folder has raised its own alert.
     if turn is None:

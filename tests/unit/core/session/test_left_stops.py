@@ -64,6 +64,7 @@ def test_status_describes_a_stopped_bot_and_keeps_its_exit_code(
     session: Session, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], name: list[str], code: int
 ) -> None:
     HoldingsFile(session).store(HELD)
+    (session.folder("node-0") / "log").touch()
     exit_code, output, _ = said(capsys, monkeypatch, "status", *name)
     assert exit_code == code
     assert LINES[2] in output
