@@ -59,7 +59,7 @@ class Weakening(StrEnum):
 
 
 WEAKENINGS: Final = {
-    Weakening.WITHDRAWN: "the strategy no longer returns a stop; a distance of NaN means none",
+    Weakening.WITHDRAWN: "the strategy has removed the stop by returning math.inf for it",
     Weakening.ONLY_AT_CLOSE: "the strategy now returns within_bar=False, so the stop acts only at a close",
     Weakening.NOT_TAKEN_OVER: "this session cannot keep the stop of the earlier one",
 }

@@ -77,6 +77,11 @@ class Distances(NamedTuple):
     def has_stop_within_bar(self) -> bool:
         return self.within_bar and self.strength > 0
 
+    def of_side(self, side: int) -> Distances:
+        """Return the exits without the prices of the opposite position."""
+        stop, target, kept = (ticks if side * ticks > 0 else 0 for ticks in self.prices)
+        return self._replace(stop_ticks=stop, target_ticks=target, kept_ticks=kept)
+
 
 NO_DISTANCES: Final = Distances()
 

@@ -545,7 +545,8 @@ class Targets(NamedTuple):
 
     Each field of `Targets` after `signals` is one value for all instruments, or one value per instrument. A dict or a
     pandas Series is aligned by symbol; an omitted instrument gets the signal 0, or the field's default.
-    While a position is open, its stop only tightens. To loosen it, return no stop for one bar.
+    A position keeps each exit that is NaN or left out at a later step, and `math.inf` removes it. While a position is
+    open, its stop only tightens. To loosen it, remove it for one bar.
     """
 
     signals: Any
@@ -555,25 +556,25 @@ class Targets(NamedTuple):
     limit_prices: Any = math.nan
     """Worst price at which an order of this step may fill. NaN sets it slightly beyond the close."""
     stop_loss: Any = math.nan
-    """Exit when the price is worse than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is worse than the entry price by this fraction."""
     take_profit: Any = math.nan
-    """Exit when the price is better than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is better than the entry price by this fraction."""
     trailing_stop: Any = math.nan
-    """Exit when the price is worse than the best close since entry by this fraction. NaN: no such exit."""
+    """Exit when the price is worse than the best close since entry by this fraction."""
     rebalance: Any = True
     """If False, trade to the full size when the signal changes sign, and otherwise leave the position alone."""
     within_bar: Any = True
     """If False, stops and targets act only at a bar's close, and no stop rests at the exchange."""
     stop_price: Any = math.nan
-    """Exit when the price falls to this level, or for a short position, rises to it. NaN: no such exit."""
+    """Exit when the price falls to this level, or for a short position, rises to it."""
     target_price: Any = math.nan
-    """Take the profit at this price. NaN: no such exit."""
+    """Take the profit at this price."""
 
 
 class Weights(NamedTuple):
     """`Weights` describe [a portfolio](../guides/strategy.md#weights): `Weights({"KO": 0.6, "PG": 0.4})`. When a
     weight changes, every position is traded to its weight; otherwise the positions drift. `tolerance` and the exits are
-    one value for all instruments, or one value per instrument.
+    one value for all instruments, or one value per instrument. The exits last like those of `Targets`.
     """
 
     weights: Any
@@ -583,17 +584,17 @@ class Weights(NamedTuple):
     tolerance: Any = math.nan
     """Rebalance when a position has drifted from its weight by more than this fraction of equity. NaN: never."""
     stop_loss: Any = math.nan
-    """Exit when the price is worse than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is worse than the entry price by this fraction."""
     take_profit: Any = math.nan
-    """Exit when the price is better than the entry price by this fraction. NaN: no such exit."""
+    """Exit when the price is better than the entry price by this fraction."""
     trailing_stop: Any = math.nan
-    """Exit when the price is worse than the best close since entry by this fraction. NaN: no such exit."""
+    """Exit when the price is worse than the best close since entry by this fraction."""
     within_bar: Any = True
     """If False, stops and targets act only at a bar's close, and no stop rests at the exchange."""
     stop_price: Any = math.nan
-    """Exit when the price falls to this level, or for a short position, rises to it. NaN: no such exit."""
+    """Exit when the price falls to this level, or for a short position, rises to it."""
     target_price: Any = math.nan
-    """Take the profit at this price. NaN: no such exit."""
+    """Take the profit at this price."""
 
 
 @cache

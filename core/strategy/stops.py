@@ -1,5 +1,8 @@
 """Finds the stops that apply at a step, and the distances that its decisions must carry into the log.
 
+An exit belongs to its position, from the signal that asks for it to its end. In that time, a field that the strategy
+leaves out keeps its logged value, and only infinity removes it.
+
 A stop only tightens while its position is open. Whenever a looser statement, or a fill that changes the entry price,
 could move it back, its level enters the log as `Distances.kept_ticks`. It is dropped with the stop or the position.
 """
@@ -10,6 +13,7 @@ import math
 from collections.abc import Sequence
 from functools import lru_cache
 from itertools import compress
+from operator import ne
 
 import numpy as np
 from numpy.typing import NDArray
@@ -32,17 +36,83 @@ def distances_after(said: Said, books: Books, tick_sizes: Sequence[float]) -> li
         return logged
     wanted = wanted.copy()
     votes = said.votes.sum(axis=1).tolist()
-    for at, lots in compress(enumerate(books.held_lots), books.held_lots):
+    for at in compress(range(len(logged)), map(ne, wanted, logged)):
+        if _omits_exit(wanted[at], logged[at]) and (side := _continued_side(books, at, votes[at])):
+            wanted[at] = _completed(wanted[at], logged[at].of_side(side), _removals(said, at))
+    for at in compress(range(len(logged)), books.held_lots):
         own = wanted[at]
-        is_closing = votes[at] * lots <= 0
-        if own.has_stop:
-            is_open = is_closing or lots * books.expected_lots[at] > 0  # Otherwise these are the next position's.
-            if is_open and at not in books.remainders:
-                side, entry, best = _terms(books, at, is_trailing=bool(own.trailing_stop or logged[at].trailing_stop))
-                wanted[at] = _tightened(side, entry, best, logged[at], own)
-        elif is_closing and own == NO_DISTANCES and _closes_at_any_price(said, at):
-            wanted[at] = logged[at]  # The order may fail, and the strategy after it.
+        before = logged[at]
+        # Even a position that is being reversed keeps its level, because the order may fail.
+        if not own.has_stop and (not before.has_stop or _removals(said, at).has_stop):
+            continue
+        if at in books.remainders or _is_replaced(books, at, votes[at]):
+            continue
+        side, entry, best = _terms(books, at, is_trailing=bool(own.trailing_stop or before.trailing_stop))
+        wanted[at] = _tightened(side, entry, best, before, own)
     return logged if wanted == logged else wanted
+
+
+def _omits_exit(stated: Distances, logged: Distances) -> bool:
+    return bool(
+        (logged.stop_loss and not stated.stop_loss)
+        or (logged.take_profit and not stated.take_profit)
+        or (logged.trailing_stop and not stated.trailing_stop)
+        or (logged.stop_ticks and not stated.stop_ticks)
+        or (logged.target_ticks and not stated.target_ticks)
+    )
+
+
+def _continued_side(books: Books, at: int, vote: float) -> int:
+    """Return the side of the held or awaited position that the logged exits belong to; 0 if `vote` is for another."""
+    tracks = books.tracks
+    held_lots = 0 if at in books.remainders else books.held_lots[at]
+    direction = vote or held_lots or books.buying_lots[at] - books.selling_lots[at]
+    if not direction:
+        return 0
+    side = 1 if direction > 0 else -1
+    if side * held_lots > 0:
+        was_reversing = side * tracks.signals[at] < 0
+        return 0 if was_reversing or _is_replaced(books, at, vote) else side
+    if tracks.signals[at] == side:
+        return 0 if _has_ended(books, at, side) else side
+    # An entry that its own prices have refused leaves no signal in the tracks.
+    may_be_refused = not tracks.signals[at] and (tracks.stops[at] or tracks.sides[at] == -side)
+    logged = tracks.distances[at]
+    return side if may_be_refused and max(side * logged.stop_ticks, side * logged.target_ticks) > 0 else 0
+
+
+def _has_ended(books: Books, at: int, side: int) -> bool:
+    """Return whether a position on this side, which is not held now, has been held since the last decision."""
+    if books.tracks.sides[at]:
+        return books.tracks.sides[at] == side
+    last_exit = books.last_exits.get(at) if books.last_exits else None
+    return last_exit is not None and last_exit.step > books.tracks.steps[at]
+
+
+def _is_replaced(books: Books, at: int, vote: float) -> bool:
+    """Return whether `vote` asks for the next position on the same side, while an open order still closes this one."""
+    lots = books.held_lots[at]
+    return vote * lots > 0 and lots * books.expected_lots[at] <= 0 and lots * books.tracks.signals[at] <= 0
+
+
+def _removals(said: Said, at: int) -> Distances:
+    """Return an instrument's exits with 1 for each that the strategy removes, and 0 for the others."""
+    options = said.options
+    if options is None:
+        return NO_DISTANCES
+    stop_loss, take_profit, trailing_stop, stop, target = (each.item(at) == math.inf for each in options[:5])
+    return Distances(stop_loss, take_profit, trailing_stop, stop_ticks=stop, target_ticks=target)
+
+
+@lru_cache(maxsize=1_024)  # A position keeps the same exits at most steps.
+def _completed(stated: Distances, logged: Distances, removed: Distances) -> Distances:
+    """Return the `stated` exits with those of `logged` that are neither restated nor removed."""
+    each = zip(stated, logged, removed, strict=True)
+    exits = Distances._make(new if new or is_removed else old for new, old, is_removed in each)
+    # A strategy that states no exit has not chosen `within_bar` either.
+    within_bar = logged.within_bar if stated == NO_DISTANCES else stated.within_bar
+    exits = exits._replace(within_bar=False, kept_ticks=0)
+    return exits if exits == NO_DISTANCES else exits._replace(within_bar=within_bar)
 
 
 def _stated(said: Said, books: Books, tick_sizes: Sequence[float]) -> list[Distances]:
@@ -62,9 +132,9 @@ def _stated(said: Said, books: Books, tick_sizes: Sequence[float]) -> list[Dista
         stop_ticks = target_ticks = 0
         if direction:
             side = 1 if direction > 0 else -1
-            if stop_price > 0.0:
+            if 0.0 < stop_price < math.inf:
                 stop_ticks = side * price_level_ticks(-side, stop_price, tick_sizes[at])
-            if target_price > 0.0:
+            if 0.0 < target_price < math.inf:
                 target_ticks = side * price_level_ticks(side, target_price, tick_sizes[at])
         elif not (stop_loss or take_profit or trailing_stop):
             within_bar = False
@@ -74,7 +144,8 @@ def _stated(said: Said, books: Books, tick_sizes: Sequence[float]) -> list[Dista
 
 @lru_cache(maxsize=2)  # Most strategies ask for the same fractions at every step.
 def _converted(fractions: bytes, within_bar: tuple[bool, ...]) -> list[Distances]:
-    columns = np.fmax(np.frombuffer(fractions), 0.0).reshape(-1, len(within_bar)).tolist()
+    values = np.frombuffer(fractions)
+    columns = np.where(np.isfinite(values), values, 0.0).reshape(-1, len(within_bar)).tolist()
     return list(map(Distances, *columns, within_bar))
 
 
@@ -84,7 +155,8 @@ def _tightened(side: int, entry: float, best: float, logged: Distances, wanted: 
     level = levels_of(side, entry, best, logged).stop_ticks or 0
     stated = levels_of(side, entry, best, wanted).stop_ticks or 0
     if level and (not stated or side * (level - stated) > 0):
-        return wanted._replace(kept_ticks=side * level)
+        within_bar = logged.within_bar if wanted == NO_DISTANCES else wanted.within_bar
+        return wanted._replace(within_bar=within_bar, kept_ticks=side * level)
     follows_entry = wanted.stop_loss or (wanted.trailing_stop and side * (entry - best) >= 0)
     return wanted._replace(kept_ticks=side * stated) if follows_entry else wanted
 

@@ -305,7 +305,6 @@ class _Run:
             if at in self._waiting:
                 earlier, earlier_said = self._waiting.pop(at)
                 self._execute(earlier, [0], earlier_said, books.step, books.closes)
-        self._levels.set_exits(books.step, said.options)
         if said.options is not None and said.options.has_prices:
             self._levels.note_refused_entries(books, plan.reasons)
         for cut, instruments in plan.cut_instruments.items():
@@ -319,7 +318,8 @@ class _Run:
         distances = self._planner.distances(books, said)
         if distances is tracks.distances:
             return tracks
-        self._levels.note_changed_stops(books, distances, said.votes)
+        self._levels.note_changed_stops(books, distances)
+        self._levels.set_exits(books.step, distances)
         self._has_exits = distances.count(NO_DISTANCES) < len(distances)
         self._stops.decided(distances)
         return Tracks._make((*tracks[:-1], distances))

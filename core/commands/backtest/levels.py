@@ -5,16 +5,18 @@ from __future__ import annotations
 from array import array
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress
-from operator import ne
+from operator import attrgetter, ne
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import STOP_REASONS
-from core.model.stops import Distances
+from core.model.stops import NO_DISTANCES, Distances
 from core.strategy.plan.books import Books
 from core.strategy.stops import is_loosening
-from core.strategy.user.answers import Options
+
+_IS_WITHIN_BAR: Final = attrgetter("within_bar")
 
 
 class Levels:
@@ -24,30 +26,24 @@ class Levels:
         self._steps = array("q")
         self._exits = bytearray()
         """float64[changes, 3, instruments]: stop loss, take profit and trailing stop as fractions, or NaN."""
-        self._options: Options | None = None
         self._withheld = array("d")
         self._kept_stops: set[tuple[int, int]] = set()
         """The instrument and the entry step of each position for which a looser stop was ignored."""
-        self._removed_stops: set[tuple[int, int]] = set()
-        """The same for each position whose stop the strategy removed."""
         self._has_refused_entry = False
 
     @property
     def has_exits(self) -> bool:
         return not np.isnan(np.frombuffer(self._exits)).all()
 
-    def set_exits(self, step: int, options: Options | None) -> None:
-        """Record the exits of `step` that act only on the close. They apply until the next call."""
-        if options is not self._options:
-            self._options = options
-            if options is None:
-                row = np.full(len(self._exits) // len(self._steps) // 8, np.nan).tobytes()
-            else:
-                exits = (options.stop_loss, options.take_profit, options.trailing_stop)
-                row = np.where(options.within_bar or False, np.nan, exits).tobytes()
-            if not self._exits.endswith(row):
-                self._steps.append(step)
-                self._exits += row
+    def set_exits(self, step: int, distances: Sequence[Distances]) -> None:
+        """Record those of a step's new exits that act only on the close. They apply until the next call."""
+        if not self._steps and distances.count(NO_DISTANCES) + sum(map(_IS_WITHIN_BAR, distances)) == len(distances):
+            return
+        fractions = np.array([(NO_DISTANCES if each.within_bar else each)[:3] for each in distances]).T
+        row = np.where(fractions, fractions, np.nan).tobytes()
+        if not self._exits.endswith(row):
+            self._steps.append(step)
+            self._exits += row
 
     def exits_at(self, steps: NDArray[np.int64], instrument: int) -> NDArray[np.float64]:
         """Return an instrument's stop loss, take profit and trailing stop at `steps`, as float64[3, steps]."""
@@ -55,14 +51,12 @@ class Levels:
         table = np.frombuffer(self._exits).reshape(len(self._steps), 3, -1)
         return np.where(rows < 0, np.nan, table[rows, :, instrument].T)
 
-    def note_changed_stops(self, books: Books, distances: Sequence[Distances], votes: NDArray[np.float64]) -> None:
-        """Record the positions whose new `distances` state a looser stop than they have, or none any more."""
+    def note_changed_stops(self, books: Books, distances: Sequence[Distances]) -> None:
+        """Record the positions whose new `distances` state a looser stop than they have."""
         for at in compress(range(len(distances)), map(ne, distances, books.tracks.distances)):
             own = distances[at]
             if own.kept_ticks and is_loosening(books, at, own):
                 self._kept_stops.add((at, books.tracks.entry_step(at, books.held_lots[at])))
-            elif not own.has_stop and books.tracks.distances[at].has_stop and votes[at].sum() * books.held_lots[at] > 0:
-                self._removed_stops.add((at, books.tracks.entry_step(at, books.held_lots[at])))
 
     def note_refused_entries(self, books: Books, reasons: Sequence[int]) -> None:
         """Record whether a plan with these `reasons` opens no position because the close is beyond a stated price."""
@@ -75,12 +69,7 @@ class Levels:
         if self._kept_stops:
             yield (
                 f"a looser stop was ignored for {_positions(len(self._kept_stops))}, because a stop only tightens;"
-                " to loosen one, return no stop for one bar"
-            )
-        if self._removed_stops:
-            yield (
-                f"the strategy removed the stop of {_positions(len(self._removed_stops))} while it was open;"
-                " to keep a stop, return it at every bar, for example from market.stop_prices"
+                " to loosen one, return math.inf for it at one bar"
             )
         if self._has_refused_entry:
             yield "at some bars no position was opened, because the close was beyond its stop_price or target_price"

@@ -7,6 +7,7 @@ bar.
 from __future__ import annotations
 
 from collections import Counter
+from itertools import compress
 from operator import attrgetter, mul
 from typing import Any, Final, NamedTuple
 
@@ -18,14 +19,13 @@ from core.model.cuts import Cut
 from core.model.state.last_exits import LastExits
 from core.model.state.limits import Limits
 from core.model.state.position_tracks import Tracks
-from core.model.stops import level_ticks
+from core.model.stops import NO_DISTANCES, level_ticks, levels_of
 from core.session.settings import Settings
 from core.strategy.decide import OWN_DECISION
 from core.strategy.ensemble import Said
 from core.strategy.plan.books import Books
 from core.strategy.plan.orders import HEADROOM, ROUNDING_REPORTED_FRACTION, Plan
 from core.strategy.risk import Windows, is_far_below
-from core.strategy.user.answers import Options, unset
 
 _MARGIN: Final = 1e-9
 """Relative distance from a limit within which the planner decides, because it may round differently."""
@@ -33,7 +33,7 @@ _SCAN_BARS: Final = 128
 """Most bars in one scan for stops or rebalancing; the scan is wasted from the bar at which the signals change."""
 _SCAN_COST_BARS: Final = 3
 """A scan of the no-trade band costs about as much as planning this many bars."""
-_KEPT_TICKS: Final = attrgetter("kept_ticks")
+_STATED_PRICES: Final = attrgetter("stop_ticks", "target_ticks")
 
 
 class Holdings(NamedTuple):
@@ -86,9 +86,11 @@ class Skipper:
         if rebalancing is not None and (rebalancing.is_requested or rebalancing.tolerances is not None):
             return row
         is_fixed = (options is not None and not any(options.rebalance.tolist())) or not any(plan.signals)
-        has_exits = options is not None and options.has_exits and any(held.lots)
-        if options is not None and options.has_prices and _awaits_entry(held, said):
+        distances = held.tracks.distances
+        has_exits = distances.count(NO_DISTANCES) < len(distances)
+        if has_exits and _awaits_entry(held, said):
             return row
+        has_exits = has_exits and any(held.lots)
         if is_fixed:
             if plan.targets != held.lots or plan.targets.count(0) != plan.signals.count(0):
                 return row
@@ -107,8 +109,8 @@ class Skipper:
         is_due = worth <= _MARGIN * abs(held.cash) - held.cash
         if causes is not None:
             is_due |= (causes[row:stop] != causes[row - 1]).any(axis=1) | (not is_fixed and causes[row - 1].any())
-        if options and has_exits:
-            is_due |= _reaches_exit(held, options, closes)
+        if has_exits:
+            is_due |= _reaches_exit(held, closes)
         if not is_fixed:
             if abs(held.cash) + worth.max() > 2.0**62:
                 return row
@@ -166,27 +168,38 @@ class Skipper:
         return held._replace(tracks=held.tracks._replace(targets=targets[bars - 1].tolist())) if bars else held
 
 
-def _reaches_exit(held: Holdings, options: Options, closes: NDArray[np.int64]) -> Any:
+def _reaches_exit(held: Holdings, closes: NDArray[np.int64]) -> Any:
     """Return for each bar whether its close triggers an exit. Prices of short positions are negated."""
+    stops = [-np.inf] * len(held.lots)
+    targets = [np.inf] * len(held.lots)
+    trailing_stops = [np.nan] * len(held.lots)
+    is_trailing = False
+    for at in compress(range(len(held.lots)), held.lots):
+        distances = held.tracks.distances[at]
+        side = 1 if held.lots[at] > 0 else -1
+        best = entry = held.entry_prices[at]
+        if distances.trailing_stop:
+            best = held.tracks.best_close(at, side) or entry
+            trailing_stops[at] = distances.trailing_stop
+            is_trailing = True
+        levels = levels_of(side, entry, best, distances)
+        if (stop_ticks := levels.stop_ticks) is not None:
+            stops[at] = side * stop_ticks
+        if levels.take_profit_ticks is not None:
+            targets[at] = side * levels.take_profit_ticks
     sides = np.sign(held.lots)
     prices = closes * sides
-    entry = np.where(sides, held.entry_prices, np.nan)
-    is_reached = prices <= sides * level_ticks(-sides, entry, options.stop_loss)
-    if options.take_profit is not unset(len(sides)):
-        is_reached |= prices >= sides * level_ticks(sides, entry, options.take_profit)
-    if options.trailing_stop is not unset(len(sides)):
-        earlier = [held.tracks.best_close(at, side) or entry[at] for at, side in enumerate(sides.tolist())]
-        best = np.maximum(np.maximum.accumulate(prices), np.maximum(sides * earlier, sides * entry))
-        is_reached |= prices <= sides * level_ticks(-sides, sides * best, options.trailing_stop)
-    if options.has_prices or any(map(_KEPT_TICKS, held.tracks.distances)):
-        levels = np.array([each.prices for each in held.tracks.distances], np.float64).T
-        stop, target, kept = np.where(levels * sides > 0, levels, np.nan)
-        is_reached |= (prices <= np.fmax(stop, kept)) | (prices >= target)
+    is_reached = (prices <= stops) | (prices >= targets)
+    if is_trailing:
+        peaks = sides * np.maximum.accumulate(prices)
+        is_reached |= prices <= sides * level_ticks(-sides, peaks, np.array(trailing_stops))
     return is_reached.any(axis=1)
 
 
 def _awaits_entry(held: Holdings, said: Said) -> bool:
     """Return whether a wanted position is not open. A close beyond its stop price or target price refuses its entry."""
     tracks = held.tracks
+    if not any(map(any, map(_STATED_PRICES, tracks.distances))):
+        return False
     each = zip(tracks.stops, tracks.signals, said.votes.sum(axis=1).tolist(), held.lots, strict=True)
     return any(signal * vote <= 0 if stop else vote and not lots for stop, signal, vote, lots in each)

@@ -57,6 +57,11 @@ class Tracks(NamedTuple):
         zeros = [[0] * instruments] * (_FIELDS_WITHOUT_DISTANCES - 1)
         return cls._make([[-1] * instruments, *zeros, [NO_DISTANCES] * instruments])
 
+    @property
+    def has_exits(self) -> bool:
+        """Whether any instrument has an exit, or is kept flat by one."""
+        return self.distances.count(NO_DISTANCES) < len(self.distances) or any(self.stops)
+
     def best_close(self, at: int, side: int) -> int:
         """Return the best close since a position on this side was opened, or 0 if none has been decided yet."""
         if self.sides[at] != side:
@@ -251,7 +256,8 @@ class PositionTracks:
 
     def former_strength(self, at: int) -> int:
         """Return the `Distances.strength` of a held position's stop before its latest decision; 0 without one."""
-        return self._previous.distances[at].strength if self._latest.sides[at] else 0
+        side = self._latest.sides[at]
+        return self._previous.distances[at].of_side(side).strength if side else 0
 
     def decided(
         self, rows: NDArray[np.void], closes: Sequence[int], positions: Sequence[int], rules: int = NEWEST_RULES

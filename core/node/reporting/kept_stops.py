@@ -50,4 +50,4 @@ class KeptStops(LogFollower):
         if is_reported:
             level = abs(own.kept_ticks) * state.spec.tick_sizes[at]
             text = f"{state.spec.symbols[at]} keeps its stop at {level:,.10g}, although the strategy gave a looser one"
-            self._events.add(Severity.INFO, f"{text}; to loosen a stop, return none for one bar")
+            self._events.add(Severity.INFO, f"{text}; to loosen a stop, return math.inf for it at one bar")

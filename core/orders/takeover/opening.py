@@ -253,8 +253,8 @@ class Conversion:
             inheritance.warn(f"{symbol} loses {exits}: {inheritance.why_no_stops}")
         elif should_rest and at not in self._resting_triggers():
             inheritance.warn(f"{symbol} keeps {exits}, but no order for it rests at the exchange now")
-        elif levels.take_profit_ticks or levels.stop_ticks != self._resting_triggers().get(at):
-            inheritance.note(f"{symbol} keeps {exits}")  # Otherwise the notice of its order says the same.
+        else:
+            inheritance.note(f"{symbol} keeps {exits}, even if the strategy states none; math.inf removes an exit")
 
     def _resting_triggers(self) -> dict[int, int]:
         return {request.instrument: request.trigger_ticks for request, _ in self._stops.orders.values()}

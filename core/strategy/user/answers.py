@@ -26,9 +26,9 @@ _SCALARS: Final = frozenset((float, int, bool))
 _NUMBERS: Final = _SCALARS | {np.float64, np.bool_}
 _BOOLEAN_FIELDS: Final = frozenset(("rebalance", "within_bar"))
 EXIT_FIELDS: Final = ("stop_loss", "take_profit", "trailing_stop", "stop_price", "target_price")
+"""The fields that `Targets`, `Weights` and `Options` share. `Options` begins with them."""
 _PRICE_FIELDS: Final = EXIT_FIELDS[-2:]
 BELOW_EVERY_PRICE: Final = 1e-30
-"""The fields that `Targets`, `Weights` and `Options` share. `Options` begins with them."""
 LEVERAGE_MAX: Final = 4.0
 """Largest sum of absolute weights on a margin account, which is what the embedded venue lends."""
 _SUM_ROUNDING: Final = 1e-3
@@ -48,7 +48,7 @@ class Rebalancing(NamedTuple):
 
 
 class Options(NamedTuple):
-    """The validated exit and rebalancing fields of `Targets`, one value per instrument. NaN means no exit."""
+    """The validated exit and rebalancing fields of `Targets`, one value per instrument. NaN: not stated; inf: removed."""
 
     stop_loss: NDArray[np.float64]
     take_profit: NDArray[np.float64]
@@ -289,7 +289,7 @@ def _with_within_bar(options: Options, value: Any, symbols: Sequence[str]) -> Op
     if value is True and not options.has_exits:
         return options
     is_asked = _for_each("within_bar", value, symbols, missing=1.0) == 1.0
-    has_exit = np.fmax.reduce(np.array(options[: len(EXIT_FIELDS)])) > 0.0
+    has_exit = np.isfinite(options[: len(EXIT_FIELDS)]).any(axis=0)
     within_bar = tuple((is_asked & has_exit).tolist())
     return options._replace(within_bar=within_bar) if any(within_bar) else options
 
@@ -297,11 +297,11 @@ def _with_within_bar(options: Options, value: Any, symbols: Sequence[str]) -> Op
 _EXPECTED: Final = {
     "sizes": "0 or more",
     "limit_prices": "0 or more",
-    "stop_loss": "a fraction above 0 and below 1, such as 0.05 for 5 %",
-    "trailing_stop": "a fraction above 0 and below 1, such as 0.05 for 5 %",
-    "take_profit": "a fraction above 0, such as 0.05 for 5 %",
-    "stop_price": "a price, or NaN for none",
-    "target_price": "a price, or NaN for none",
+    "stop_loss": "a fraction above 0 and below 1, such as 0.05 for 5 %, or math.inf for none",
+    "trailing_stop": "a fraction above 0 and below 1, such as 0.05 for 5 %, or math.inf for none",
+    "take_profit": "a fraction above 0, such as 0.05 for 5 %, or math.inf for none",
+    "stop_price": "a price, or math.inf for none",
+    "target_price": "a price, or math.inf for none",
     "tolerance": "a fraction of equity from 0 to below 1, such as 0.05 for 5 percentage points",
     "rebalance": "True or False",
     "within_bar": "True or False",
@@ -319,7 +319,9 @@ def _is_invalid(name: str, values: Any) -> Any:
         return (values < 0.0) | (values >= 1.0)
     if name in ("sizes", "limit_prices"):
         return (values < 0.0) | (values == math.inf)
-    return (values <= 0.0) | (values >= (1.0 if name in ("stop_loss", "trailing_stop") else math.inf))
+    if name in ("stop_loss", "trailing_stop"):
+        return (values <= 0.0) | ((values >= 1.0) & (values < math.inf))
+    return values <= 0.0
 
 
 def _for_each(name: str, value: Any, symbols: Sequence[str], missing: float = math.nan) -> NDArray[np.float64]:

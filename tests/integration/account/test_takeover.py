@@ -282,7 +282,7 @@ def test_the_start_names_the_last_stop_and_what_becomes_of_it(tmp_path: Path) ->
             await account.crash(first)
             account.machine.suspend(1.5 * 3_600)
             second = await account.create()
-            assert "AAAUSDT keeps its trailing stop at 104.5\n" in account.printed
+            assert "AAAUSDT keeps its trailing stop at 104.5, even if" in account.printed
             assert TAKEOVER in invitation_to(second, mock.MagicMock()).files, "a joining node needs the same state"
             await account.create(strategy=None)
             assert "AAAUSDT loses its trailing stop at 104.5: stops need" in account.printed

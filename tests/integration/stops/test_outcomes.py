@@ -27,7 +27,7 @@ def stage(tmp_path, monkeypatch) -> Stage:
 
 @pytest.mark.parametrize(
     ("change", "loss", "words"),
-    [({"stop_loss": math.nan}, "withdrawn", "NaN"), ({"within_bar": False}, "only_at_close", "only at a close")],
+    [({"stop_loss": math.inf}, "withdrawn", "math.inf"), ({"within_bar": False}, "only_at_close", "only at a close")],
     ids=["nan", "at_close"],
 )
 @pytest.mark.ci_cases("nan")
@@ -102,11 +102,11 @@ def test_a_stop_that_was_lost_just_before_the_swarm_stopped_is_reported_afterwar
     async def play() -> None:
         async with stage.situation() as swarm:
             await swarm.buy(within_bar=False)
-            await swarm.trade(stop_loss=math.nan)
+            await swarm.trade(stop_loss=math.inf)
             await swarm.account.stop(swarm.rig.swarm)
             assert swarm.alerts() == []
             await (swarm.start_new_session() if session == "new" else swarm.resume_session())
-            await swarm.alerted("AAAUSDT has lost protection: the strategy no longer returns a stop")
+            await swarm.alerted("AAAUSDT has lost protection: the strategy has removed the stop")
 
     asyncio.run(play())
 

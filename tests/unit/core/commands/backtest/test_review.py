@@ -54,7 +54,7 @@ def test_the_counts_match_what_a_strategy_sees(tmp_path: Path, monkeypatch: pyte
     random = np.random.default_rng(3)
     paths = np.round(100 * np.exp(random.normal(0, 0.004, 4_000).cumsum()), 2).reshape(-1, 8)
     bars, exits = [(p[0], p.max(), p.min(), p[-1]) for p in paths], random.uniform(0.015, 0.06, (500, 3))
-    exits[::5] = np.nan
+    exits[::5] = np.inf
     stopped, reached, closes = set(), set(), {}
 
     def signals(market: Market) -> Any:

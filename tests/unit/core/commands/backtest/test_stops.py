@@ -272,11 +272,21 @@ def test_a_stop_only_tightens_until_it_is_removed(tmp_path, side, first, then):
     data = prices(tmp_path, QUIET, QUIET, bar_to(side, 100, 90, 100))
     kept = run(stating(side, tight, loose), data, "close")
     assert [each[:2] for each in exits(kept)] == [(3, level)]
-    assert sum("a looser stop was ignored for 1 position," in each for each in kept.warnings) == 1
-    removed = run(stating(side, tight, {}, loose), data, "close")
+    assert sum("a looser stop was ignored for 1 position," in each for each in kept.warnings) == (first == then)
+    removed = run(stating(side, tight, {first: math.inf}, loose), data, "close")
     assert [each[2] for each in exits(removed)] == ["final close"]
     assert not any("looser" in each for each in removed.warnings)
-    assert [any("removed the stop of 1 position" in each for each in ran.warnings) for ran in (kept, removed)] == [0, 1]
+
+
+@both_fills
+@pytest.mark.parametrize("within_bar", [True, False])
+@pytest.mark.parametrize("exit_", [STOP, {"take_profit": 0.05}, {"stop_price": 95}, {"target_price": 105}])
+def test_an_exit_that_is_stated_only_at_the_entry_acts_like_a_repeated_one(tmp_path, fill, within_bar, exit_):
+    options = exit_ | {"within_bar": within_bar}
+    data = prices(tmp_path, *[QUIET] * 6, bar_to(1, 100, 94, 94), bar_to(1, 94, 106, 106))
+    once = exits(run(stating(1, options, {}), data, fill))
+    assert once == exits(run(stating(1, options), data, fill))
+    assert once[0][2] != "final close"
 
 
 def test_a_negative_stop_price_is_only_a_looser_stop(tmp_path):
