@@ -266,6 +266,7 @@ class ExitObstacle(StrEnum):
     RESTRICTED = "restricted"
     DAILY_LOSS = "daily loss"
     OUTDATED = "outdated"
+    TARGET_MISSED = "target missed"
 
     @property
     def text(self) -> str:
@@ -294,6 +295,7 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.IN_DOUBT: "one of its orders is in doubt",
     ExitObstacle.TOO_DEAR: "the price has moved further from the close than price_band_bps or the take-profit allows",
     ExitObstacle.BEYOND_STOP: "the price is already beyond its stop",
+    ExitObstacle.TARGET_MISSED: "the price has fallen back from its take-profit; it keeps that level and any stop",
     ExitObstacle.NO_CASH: "there is too little cash, usually because a sale has not filled",
     ExitObstacle.RESTRICTED: "a limit, a restriction or an unbooked trade by hand forbids entries at the gateway",
     ExitObstacle.DAILY_LOSS: "the daily loss limit has been reached",

@@ -63,3 +63,5 @@ RULES_OF_DUE_ENTRIES: Final = 9
 """The first version in which an entry stays due within its bar (`core.model.state.due_entries`)."""
 RULES_OF_DOUBTS: Final = 9
 """The first version in which an exit may pass an order in doubt (`core.model.state.doubts`)."""
+RULES_OF_TARGET_LIMITS: Final = 9
+"""The first version in which a take-profit waits for its level, and so gives way to a stop and to any other exit."""

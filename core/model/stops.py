@@ -183,10 +183,11 @@ def is_stop_kept(side: int, entry: float, best: float, distances: Distances) -> 
 
 
 def first_reached(side: int, entry: float, best: float, distances: Distances, closes: Iterable[int]) -> int:
-    """Return the `Reason` of the first exit that these consecutive closes trigger, or 0.
+    """Return the `Reason` of the first stop that these consecutive closes trigger, or 0.
 
-    `best` is the position's best close before them.
+    `best` is the position's best close before them. A target does not count, because its price is gone.
     """
+    distances = distances._replace(take_profit=0.0, target_ticks=0)
     levels = levels_of(side, entry, best, distances)
     for close in closes:
         if reason := levels.reached_by(close):
@@ -198,21 +199,18 @@ def first_reached(side: int, entry: float, best: float, distances: Distances, cl
 
 
 def prices_until_touch(
-    side: int, entry: float, best: float, *, distances: Distances, bars: Iterable[tuple[int, int, int]]
+    side: int, entry: float, best: float, *, distances: Distances, bars: Iterable[tuple[int, int]]
 ) -> list[int]:
-    """Return the closes before the first bar that touches a stop or a target, and then that level; empty if none does.
+    """Return the closes before the first bar that touches the stop, and then its level; empty if none does.
 
-    `bars` has each bar's close, low and high. The last two are 0 for a bar that does not count. `best` is the
-    position's best close before them.
+    `bars` has each bar's close and worst price, which is 0 for a bar that does not count. `best` is the position's best
+    close before them.
     """
     closes: list[int] = []
-    for close, low, high in bars:
-        levels = levels_of(side, entry, best, distances)
-        worst, peak = (low, high) if side > 0 else (high, low)
-        if worst and levels.stop_ticks and side * (worst - levels.stop_ticks) <= 0:
-            return [*closes, levels.stop_ticks]
-        if peak and levels.take_profit_ticks and side * (peak - levels.take_profit_ticks) >= 0:
-            return [*closes, levels.take_profit_ticks]
+    for close, worst in bars:
+        stop_ticks = levels_of(side, entry, best, distances).stop_ticks
+        if worst and stop_ticks and side * (worst - stop_ticks) <= 0:
+            return [*closes, stop_ticks]
         closes.append(close)
         if side * (close - best) > 0:
             best = close

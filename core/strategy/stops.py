@@ -11,16 +11,21 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import lru_cache
 from itertools import compress
 from operator import ne
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.proposals import Reason
 from core.model.stops import NO_DISTANCES, Distances, first_reached, is_stop_kept, levels_of, price_level_ticks
 from core.strategy.ensemble import Said
 from core.strategy.plan.books import Books
+
+_TAKE_PROFIT: Final = Reason.TAKE_PROFIT.value
 
 
 def distances_after(said: Said, books: Books, tick_sizes: Sequence[float]) -> list[Distances]:
@@ -188,6 +193,33 @@ def changed_distances(
     if wanted is books.tracks.distances:
         return ()
     return tuple(wanted[at] for at in proposals["instrument"].tolist())
+
+
+def reopened(books: Books, order_lots: Sequence[int]) -> Books:
+    """Return the books in which each position that its take-profit has not closed counts as never having reached it."""
+    tracks = books.tracks
+    if _TAKE_PROFIT not in tracks.stops:
+        return books
+    held = compress(range(len(order_lots)), books.held_lots)
+    missed = [at for at in held if tracks.stops[at] == _TAKE_PROFIT and _is_open(books, at)]
+    missed = [at for at in missed if tracks.signals[at] * books.expected_lots[at] >= order_lots[at]]
+    if not missed:
+        return books
+    stops = tracks.stops.copy()
+    targets = tracks.targets.copy()
+    for at in missed:
+        stops[at] = 0
+        targets[at] = books.expected_lots[at]
+    return replace(books, tracks=tracks._replace(stops=stops, targets=targets))
+
+
+def target_levels(books: Books, stops: Sequence[int], distances: Sequence[Distances]) -> dict[int, int]:
+    """Return, by instrument, the level of each take-profit among `stops` whose position is still held."""
+    levels = {}
+    for at in compress(range(len(stops)), books.held_lots) if _TAKE_PROFIT in stops else ():
+        if stops[at] == _TAKE_PROFIT:
+            levels[at] = levels_of(*_terms(books, at, is_trailing=False), distances[at]).take_profit_ticks or 0
+    return levels
 
 
 def triggered_stops(books: Books, said: Said, signals: list[float], distances: Sequence[Distances]) -> list[int]:

@@ -11,8 +11,8 @@ PAUSE_MAX_S: Final = 30.0
 QUOTE_PAUSE_MAX_S: Final = 2.0
 """The longest pause while only a quote or a report is missing. Such an attempt sends no order."""
 PRICE_PAUSE_MAX_S: Final = 5.0
-"""The longest pause while an entry waits for its price. That may last all day, and each attempt may read the book."""
-_AWAITING_PRICE: Final = frozenset({ExitObstacle.TOO_DEAR, ExitObstacle.BEYOND_STOP})
+"""The longest pause while an order waits for its price. That may last all day, and each attempt may read the book."""
+_AWAITING_PRICE: Final = frozenset({ExitObstacle.TOO_DEAR, ExitObstacle.BEYOND_STOP, ExitObstacle.TARGET_MISSED})
 _PASSING: Final = frozenset(
     {
         ExitObstacle.UNCONFIRMED,

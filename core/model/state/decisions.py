@@ -15,7 +15,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import Veto, is_absent, tally, unpack_proposals
-from core.model.rule_history import RULES_OF_DOUBTS, RULES_OF_DUE_ENTRIES, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
+from core.model.rule_history import (
+    RULES_OF_DOUBTS,
+    RULES_OF_DUE_ENTRIES,
+    RULES_OF_REMAINDERS,
+    RULES_OF_STRATEGY_STATE,
+    RULES_OF_TARGET_LIMITS,
+)
 from core.model.state.agreed_bars import AgreedBars
 from core.model.state.doubts import close_stopped, without_open_orders
 from core.model.state.due_order import DueOrder, is_entry
@@ -123,6 +129,7 @@ def _replace_exits(
             fired=books.stops.fired,
             order_lots=books.spec.order_lots,
             halted={at: targets[at] for at, rules in enumerate(books.venue_rules.instruments) if rules.status},
+            limits_targets=books.rules >= RULES_OF_TARGET_LIMITS,
         )
 
 

@@ -32,6 +32,8 @@ class DueOrder(NamedTuple):
     """A `Reason`."""
     entry: EntryTerms | None = None
     """None for an exit, which only reduces a position."""
+    level_ticks: int = 0
+    """The level of a take-profit, and so its worst price; 0 for any other order."""
 
     def covers(self, row: ProposalRow) -> bool:
         """Return whether this is an entry, and `row` stays within its step, quantity and price."""

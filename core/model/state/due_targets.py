@@ -10,6 +10,8 @@ An exit is also due after a stop has fired, and while `flatten` names its instru
 4. The leader commits that `GatewayBatch`, and sends it back with its certificate like any other decision.
 
 So no single node can add to the due orders, or price them. The batch decides no step and sets no mark price.
+
+A take-profit is due only at its level or better, and only until the next decision (`core.strategy.stops.reopened`).
 """
 
 from __future__ import annotations
@@ -69,13 +71,14 @@ class DueTargets:
         fired: Container[int] = (),
         order_lots: Sequence[int] = (),
         halted: Mapping[int, int],
+        limits_targets: bool = True,
     ) -> None:
         """Replace the exits of the instruments that a cycle has decided on a known, undisputed close.
 
         `vetoes` holds only the first `Veto` of each row, which can hide the peers' veto in `by_peers`. `levels` returns
         a position's levels before this batch. `fired` has the instruments in which a stop has fired within a bar.
         `order_lots` has each instrument's quantity step. `halted` has the last target of each instrument for which the
-        venue takes no orders.
+        venue takes no orders. `limits_targets` is False before `RULES_OF_TARGET_LIMITS`.
         """
         assert batch.bars is not None
         closes = batch.bars["close"].tolist()
@@ -98,9 +101,14 @@ class DueTargets:
                 lots = abs(position)
             if reason in STOP_REASONS and not side:  # the stop's earlier order is still open, and may fail
                 continue
+            is_leaving = row.target * position <= 0
+            unfinished = self._exits.get(at)
+            if limits_targets and unfinished is not None and unfinished.order.reason == Reason.TAKE_PROFIT:
+                # The sale may still be open. If it fails, the strategy's own exit must not wait for the level.
+                if is_leaving and follows_quote and reason != Reason.FLATTEN:
+                    self._exits[at] = unfinished._replace(order=unfinished.order._replace(reason=reason))
             # No row names a stop once its signal has ended. Only a new signal ends that stop's exit.
-            is_still_leaving = self._is_closed_by_stop(at) and row.target * position <= 0
-            if is_still_leaving and (at in fired or _has_logged_stop(levels(at))):
+            elif is_leaving and self._is_closed_by_stop(at) and (at in fired or _has_logged_stop(levels(at))):
                 continue
             if follows_quote and not side and self._is_under_way(at, portfolio):  # The plan counts on that order.
                 continue
@@ -113,6 +121,8 @@ class DueTargets:
                 # If this close or a missed one has also passed the stop, no limit price may hold the sale up.
                 missed = batch.missed[2 * index : 2 * index + 2]
                 reached = [own.reached_by(each) for each in (close, *missed) if each]
+                if limits_targets:
+                    reached = [each for each in reached if each != Reason.TAKE_PROFIT]
                 reason = next(filter(None, reached), reason)
             if reason == Reason.FLATTEN:  # `exits` derives that exit from the trading state.
                 continue
@@ -146,8 +156,15 @@ class DueTargets:
         unfinished = self._exits.get(at)
         return unfinished is not None and unfinished.order.reason in STOP_REASONS and not unfinished.kept_lots
 
+    def closes_at_any_price(self, at: int) -> bool:
+        """Return whether the whole position is due, and neither a limit price nor a target's level binds that."""
+        unfinished = self._exits.get(at)
+        if unfinished is None or unfinished.kept_lots or unfinished.limit_ticks:
+            return False
+        return unfinished.order.reason != Reason.TAKE_PROFIT
+
     def close(self, at: int, side: int, reason: int, portfolio: Portfolio) -> None:
-        """Make the whole position due at any price, if it is on this side, and end any entry."""
+        """Make the whole position due, if it is on this side, and end any entry."""
         self.entries.end([at])
         held = side * portfolio.positions.item(at)
         if held > 0:

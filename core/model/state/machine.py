@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from core.model.market.spec import MarketSpec
 from core.model.members import GATEWAY_ID
-from core.model.proposals import unpack_proposals
+from core.model.proposals import Reason, unpack_proposals
 from core.model.records import OrderState
 from core.model.rule_history import (
     RULES_OF_DOUBTS,
@@ -254,8 +254,15 @@ class SwarmState:
         if not self.exits_between_bars or self.trading is TradingState.HALTED:
             return []
         due = self.due_targets.exits(self.trading_change.closing if self.trading_change else (), self.portfolio)
-        # A finished exit can leave less than one order step.
-        return [each for each in due if each.lots >= self.spec.order_lots[each.instrument]]
+        found = []
+        for each in due:
+            if each.lots < self.spec.order_lots[each.instrument]:  # A finished exit can leave this.
+                continue
+            if each.reason != Reason.TAKE_PROFIT:
+                found.append(each)
+            elif (levels := self.stop_levels(each.instrument)) is not None and levels.take_profit_ticks:
+                found.append(each._replace(level_ticks=levels.take_profit_ticks))
+        return found
 
     def due_orders(self) -> list[DueOrder]:
         """Return the due exits and entries. The entry of a reversal follows its exit."""

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from core.model.orders.rules import OrderGrid
 from core.model.orders.weights import REBALANCE_REASONS, recorded_weight_ppm
 from core.model.proposals import STOP_REASONS, Reason, unpack_proposals
-from core.model.rule_history import RULES_OF_WEIGHTS
+from core.model.rule_history import RULES_OF_TARGET_LIMITS, RULES_OF_WEIGHTS
 from core.model.rules import NEWEST_RULES
 from core.model.stops import NO_DISTANCES, Distances
 
@@ -174,12 +174,13 @@ class Tracks(NamedTuple):
         has_target = self.steps[at] >= 0 or self.signals[at] != 0  # It may come from an earlier session.
         return self.targets[at] if has_target else held_lots, self.stops[at]
 
-    def stopped(self, at: int, side: int, reason: int) -> Tracks:
+    def stopped(self, at: int, side: int, reason: int, *, replaces_target: bool = True) -> Tracks:
         """Return the tracks after the stop of a position on this side has fired between two decisions.
 
         A signal that has already left the position needs no stop, which would swallow its next entry.
         """
-        if self.signals[at] != side or self.stops[at]:
+        is_replaced = replaces_target and self.stops[at] == Reason.TAKE_PROFIT
+        if self.signals[at] != side or (self.stops[at] and not is_replaced):
             return self
         targets = self.targets.copy()
         targets[at] = 0
@@ -286,10 +287,11 @@ class PositionTracks:
             self._latest = self._latest.replaced(instruments, now)
         self._newest_step = max(self._newest_step, *steps)
 
-    def fire(self, at: int, side: int, reason: int) -> None:
+    def fire(self, at: int, side: int, reason: int, rules: int = NEWEST_RULES) -> None:
         """Record that a position's stop has fired. This outlasts a withdrawal of the latest decision."""
-        self._latest = self._latest.stopped(at, side, reason)
-        self._previous = self._previous.stopped(at, side, reason)
+        replaces_target = rules >= RULES_OF_TARGET_LIMITS
+        self._latest = self._latest.stopped(at, side, reason, replaces_target=replaces_target)
+        self._previous = self._previous.stopped(at, side, reason, replaces_target=replaces_target)
 
     def widen(self, at: int, high: int, low: int) -> None:
         """Extend the extremes of a position that `decided` has just recorded by those of its missed closes."""

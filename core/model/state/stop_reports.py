@@ -14,6 +14,7 @@ from core.model.orders import FINAL
 from core.model.orders.reports import TOUCH, Touch
 from core.model.proposals import Reason
 from core.model.records import OrderState
+from core.model.rule_history import RULES_OF_TARGET_LIMITS
 from core.model.state.due_targets import DueTargets
 from core.model.state.entries import Applied, OpenDecision
 from core.model.state.generations import Generations
@@ -27,6 +28,7 @@ class StopBooks(Protocol):
     """The fields of `core.model.state.machine.SwarmState` that a stop's reports read or change."""
 
     spec: MarketSpec
+    rules: int
     generations: Generations
     portfolio: Portfolio
     open_decisions: OrderedDict[str, OpenDecision]
@@ -73,7 +75,10 @@ def firing_of_touch(books: StopBooks, touch: Touch) -> Firing | None:
 def fire(books: StopBooks, firing: Firing) -> None:
     """Keep the instrument flat, and have the rest of the position closed. On a recording, the next step closes it."""
     books.stops.fired[firing.instrument] = firing
-    books.tracks.fire(firing.instrument, firing.side, firing.reason)
+    is_limited = firing.reason == Reason.TAKE_PROFIT and books.rules >= RULES_OF_TARGET_LIMITS
+    if is_limited and books.due_targets.closes_at_any_price(firing.instrument):
+        return
+    books.tracks.fire(firing.instrument, firing.side, firing.reason, books.rules)
     if books.spec.is_live:
         books.due_targets.close(firing.instrument, firing.side, firing.reason, books.portfolio)
 

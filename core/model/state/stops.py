@@ -6,8 +6,9 @@
 4. The gateway reports a stop order's fill, or the touch of a watched level. Either *fires* the stop: the instrument
    stays flat until its signal changes, and the rest of the position is due (`core.model.state.due_targets`).
 
-A target fires in the same way. On a live market it is always watched, because the stop order locks the coins. On a
-recording, it takes the place of the stop order for the one bar that reaches it (`core.node.gateways.next_bar`).
+A target fires in the same way, but is sold only at its level or better, and its stop stays in force until then. On a
+live market it is always watched, because the stop order locks the coins. On a recording, it takes the place of the stop
+order for the one bar that reaches it (`core.node.gateways.next_bar`).
 
 A stop order may rest for weeks. So it reserves no exposure, and is an open decision only until it is acknowledged.
 """

@@ -37,6 +37,7 @@ from core.orders.gateway.sending.cancel_first import (
     SaleOutlook,
     closing_sales,
     objecting_to_halts,
+    objecting_to_missed_targets,
     sales_awaiting_price,
 )
 from core.orders.gateway.sending.end_times import EndTimes
@@ -325,6 +326,8 @@ class OrderDesk:
             awaiting_price = sales_awaiting_price(sendable, batch, self._quotes.books.book)
             listings = self._quotes.books.listings
             objection = objecting_to_halts(objection, self._ledger.stops, rules=self._gateway.rules, listings=listings)
+            book = self._quotes.books.book
+            objection = objecting_to_missed_targets(objection, self._ledger.stops, batch=batch, book=book)
         outlook = None
         if self._ledger.stops:
             outlook = SaleOutlook(self.left_lots, awaiting_price, closing_sales(sendable, batch))

@@ -222,6 +222,8 @@ class Conversion:
     def _announce_sale(self, sale: DueOrder) -> None:
         amount = figure(sale.lots * self._scale.lots[sale.instrument].step)
         when = "at once" if self._sells_at_once else "at its first close, if its strategy has stops"
+        if sale.reason == Reason.TAKE_PROFIT:
+            when = "only at that level or better" if not self._inheritance.why_no_stops else "only on a signal"
         if self._inheritance.restriction.state is TradingState.HALTED:
             when = "only after `tradetui reduce` or `tradetui resume`, because trading is halted"
         self._inheritance.warn(

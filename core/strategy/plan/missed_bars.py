@@ -1,6 +1,7 @@
 """Finds the closes that passed while a position was held but no step was decided, as during a restart.
 
-If a bar touched a level that acts within the bar while nobody watched, that level counts as one more missed close.
+If a bar touched a stop that acts within the bar while nobody watched, its level counts as one more missed close. A
+target that was missed is only reported.
 """
 
 from __future__ import annotations
@@ -102,6 +103,9 @@ class _Prices(NamedTuple):
     low: int
     close: int
 
+    def extreme(self, direction: int) -> int:
+        return self.high if direction > 0 else self.low
+
 
 class MissedBars:
     """Supplies a node with missed closes: recent ones from the node's feed, older ones from the exchange."""
@@ -126,6 +130,8 @@ class MissedBars:
         self._first_entry_prices: list[float] = []
         """The average entry prices at this node's first plan; 0 without a position."""
         self._has_unwatched_bars = True
+        self._reported_steps: dict[int, int] = {}
+        """By instrument, the step at which a missed target was last reported."""
         self._asked_until: dict[int, int] = {}
         """By instrument, the step before which no close is requested again."""
 
@@ -157,7 +163,7 @@ class MissedBars:
     def closes(self, step: int, traded: Callable[[int], bool], basis: Basis | None = None) -> dict[int, list[int]]:
         """Return the missed closes in ticks, oldest first, of each held instrument that is `traded` at `step`.
 
-        A follower passes the leader's `basis`, and leaves the warning about unavailable bars to the leader.
+        A follower passes the leader's `basis`, and leaves the warnings to the leader.
         """
         found = {}
         for at, first in self._gaps(step, basis).items():
@@ -165,12 +171,14 @@ class MissedBars:
                 continue
             if closes := [bar.close for bar in self._known(at, range(first, step)).values()]:
                 found[at] = closes
+                if basis is None and not self._state.tracks.latest.distances[at].within_bar:
+                    self._report_target(at, step, closes)
             lacking = step - first - len(closes)
             if lacking and basis is None:
                 text = f"{self._market.traded.symbols[at]}: {lacking:,} of the {step - first:,} bars since its last"
                 self._event(Severity.WARNING, f"{text} decision are not available, so its stops ignore those bars")
         if self._has_unwatched_bars:
-            found |= self._touches(step, traded, basis or Basis.of(self._state))
+            found |= self._touches(step, traded, basis or Basis.of(self._state), is_reported=basis is None)
         return found
 
     def _known(self, at: int, steps: range) -> dict[int, _Prices]:
@@ -182,8 +190,10 @@ class MissedBars:
                 known[step] = _Prices(*bar[1:4])
         return {step: prices for step, prices in sorted(known.items()) if step in steps}
 
-    def _touches(self, step: int, traded: Callable[[int], bool], basis: Basis) -> dict[int, list[int]]:
-        """Return `prices_until_touch` for each position whose level an unwatched bar, up to `step`, has touched."""
+    def _touches(
+        self, step: int, traded: Callable[[int], bool], basis: Basis, *, is_reported: bool
+    ) -> dict[int, list[int]]:
+        """Return `prices_until_touch` for each position whose stop an unwatched bar, up to `step`, has touched."""
         if self._watched_from is None:
             self._watched_from = step + 2
             self._first_entry_prices = basis.entry_prices
@@ -206,16 +216,26 @@ class MissedBars:
                 continue
             entry = self._loosest_entry_price(at, side, basis)
             best = tracks.best_close(at, side) or entry
-            # The entry price of the looser stop gives the nearer target, which may not have been in force.
-            counts_target = self._first_entry_prices[at] in (0.0, basis.entry_prices[at])
-            bars = []
-            for number, bar in self._known(at, range(first, step + 1)).items():
-                low = bar.low if number in unwatched and (side > 0 or counts_target) else 0
-                high = bar.high if number in unwatched and (side < 0 or counts_target) else 0
-                bars.append((bar.close, low, high))
+            known = self._known(at, range(first, step + 1))
+            bars = [(bar.close, bar.extreme(-side) if number in unwatched else 0) for number, bar in known.items()]
             if prices := prices_until_touch(side, entry, best, distances=tracks.distances[at], bars=bars):
                 found[at] = prices
+            elif is_reported and (peaks := [bar.extreme(side) for number, bar in known.items() if number in unwatched]):
+                self._report_target(at, step, peaks)
         return found
+
+    def _report_target(self, at: int, step: int, prices: list[int]) -> None:
+        """Warn if prices that nobody saw have reached a position's target, and the close of `step` has not."""
+        levels = self._state.stop_levels(at)
+        latest = self._known(at, range(step, step + 1))
+        if levels is None or not levels.take_profit_ticks or not latest or self._reported_steps.get(at) == step:
+            return
+        side = levels.side
+        if max(side * price for price in prices) >= side * levels.take_profit_ticks > side * latest[step].close:
+            self._reported_steps[at] = step
+            level = levels.take_profit_ticks * self._state.spec.tick_sizes[at]
+            text = f"{self._market.traded.symbols[at]} passed its take-profit at {level:,.10g} while no swarm ran"
+            self._event(Severity.WARNING, f"{text}; unlike in a backtest, the position stays open with its exits")
 
     def _loosest_entry_price(self, at: int, side: int, basis: Basis) -> float:
         """Return the entry price that gives the looser stop: the current price, or the price at the first plan.

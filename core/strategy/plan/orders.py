@@ -132,6 +132,8 @@ class Orders:
         self._price_factor = 1.0 + config.limit_offset_bps * 1e-4
         self.targets = [0] * len(books.closes)
         """Signed lots to hold, by instrument."""
+        self.worst_ticks: Mapping[int, int] = {}
+        """By instrument, a price that bounds the order's limit price, such as the level of a take-profit."""
         self._changes: dict[int, int] = {}
         """Signed lots to order, by instrument."""
         self._cuts: defaultdict[Cut, set[int]] = defaultdict(set)
@@ -464,6 +466,11 @@ class Orders:
                 if own < -furthest:
                     continue
                 offset = reach = min(own, furthest)
+            if self.worst_ticks.get(at):
+                reach = min(reach, side * (self.worst_ticks[at] - close))
+                if reach < 0:
+                    continue
+                offset = min(offset, reach)
             reason = Reason.REDUCE_RISK.value if at in self._shrunk_by_risk else reasons[at]
             price, confidence = max(close + side * offset, 1), min(abs(signals[at]), 1.0)
             if self._grids and not (price := self._venue_price(at, change, price, reach, furthest)):

@@ -48,7 +48,7 @@ class Rebalancing(NamedTuple):
 
 
 class Options(NamedTuple):
-    """The validated exit and rebalancing fields of `Targets`, one value per instrument. NaN: not stated; inf: removed."""
+    """The validated exit and rebalancing fields of `Targets`, by instrument. NaN keeps an exit, and inf removes it."""
 
     stop_loss: NDArray[np.float64]
     take_profit: NDArray[np.float64]
@@ -289,7 +289,7 @@ def _with_within_bar(options: Options, value: Any, symbols: Sequence[str]) -> Op
     if value is True and not options.has_exits:
         return options
     is_asked = _for_each("within_bar", value, symbols, missing=1.0) == 1.0
-    has_exit = np.isfinite(options[: len(EXIT_FIELDS)]).any(axis=0)
+    has_exit = np.isfinite(np.array(options[: len(EXIT_FIELDS)])).any(axis=0)
     within_bar = tuple((is_asked & has_exit).tolist())
     return options._replace(within_bar=within_bar) if any(within_bar) else options
 

@@ -141,7 +141,8 @@ class Rig:
         }
 
         def has_work(state: SwarmState) -> bool:
-            is_due = any(not (each.entry and each.instrument in waiting) for each in state.due_orders())
+            due = state.due_orders()
+            is_due = any(not ((each.entry or each.level_ticks) and each.instrument in waiting) for each in due)
             return is_due or bool(state.open_decisions)
 
         states = [node._state for node in self.nodes.values()]

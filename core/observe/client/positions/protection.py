@@ -110,7 +110,8 @@ def _obstacles(snapshot: SwarmSnapshot, positions: list[PositionRow]) -> dict[st
             reason += "; `tradetui reduce` lets stops act"
         return {row.instrument: reason for row in positions}
 
-    only_for_strategy = (ExitObstacle.LIMIT_PRICE, ExitObstacle.FAR_STOP)  # Neither binds a stop.
+    # None of these binds a stop.
+    only_for_strategy = (ExitObstacle.LIMIT_PRICE, ExitObstacle.FAR_STOP, ExitObstacle.TARGET_MISSED)
     stuck = (each for each in waiting_exits(snapshot) if each.obstacle not in only_for_strategy)
     known = {each.instrument: each.obstacle.text for each in stuck if each.is_notable}
     known |= {each.symbol: f"the symbol is {each.state}" for each in instruments_out(snapshot)}

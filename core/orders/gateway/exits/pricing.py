@@ -52,6 +52,10 @@ def price_order(
             return ExitObstacle.TOO_DEAR
         if due.entry.stop_ticks and due.side * (middle - due.entry.stop_ticks) <= 0:
             return ExitObstacle.BEYOND_STOP
+    if due.level_ticks:
+        offset = min(offset, due.side * (due.level_ticks - best))
+        if offset < 0:
+            return ExitObstacle.TARGET_MISSED
     limit = max(best + due.side * offset, 1)
     limit -= due.side * (due.side * limit % grid.price_ticks)
 

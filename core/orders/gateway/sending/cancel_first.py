@@ -28,7 +28,7 @@ from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.source import Book
 from core.model.orders import Order, OrderRequest
-from core.model.orders.ends import FAR_STOP, STOP_FIRED, STOP_NOT_REDUCED
+from core.model.orders.ends import FAR_STOP, STOP_FIRED, STOP_NOT_REDUCED, TARGET_MISSED
 from core.model.proposals import STOP_REASONS, Reason
 from core.model.records import OrderState
 from core.model.state.entries import DecisionBatch
@@ -301,6 +301,25 @@ def closing_sales(requests: Iterable[OrderRequest], batch: DecisionBatch) -> set
         if request.side < 0 and (has_no_target or int(row["reason"]) in URGENT_REASONS):
             closing.add(request.client_order_id)
     return closing
+
+
+def objecting_to_missed_targets(
+    other: Objection, stops: OpenStops, *, batch: DecisionBatch, book: Callable[[int], Book]
+) -> Objection:
+    """Extend an objection to each take-profit that the quote cannot fill, if it would cost a resting stop order."""
+
+    def objection(request: OrderRequest) -> str:
+        if reason := other(request):
+            return reason
+        if request.trigger_ticks or batch.proposals["reason"].item(request.position) != Reason.TAKE_PROFIT:
+            return ""
+        if not any(each.state is OrderState.ACCEPTED for each in stops.in_instrument(request.instrument)):
+            return ""
+        bids, asks = book(request.instrument)
+        levels = asks if request.side > 0 else bids
+        return TARGET_MISSED if levels and request.side * (levels[0][0] - request.limit_ticks) > 0 else ""
+
+    return objection
 
 
 def objecting_to_halts(

@@ -32,7 +32,7 @@ from tests.support.state.machine import SPEC, batch, committed, encoded, make_st
         ("trailing_stop=0.1", 1, [98, 110], Reason.OWN),
         ("trailing_stop=0.1", -1, [90], Reason.TRAILING_STOP),
         ("stop_loss=0.1", 1, [89], Reason.STOP_LOSS),
-        ("take_profit=0.1", 1, [111], Reason.TAKE_PROFIT),
+        ("take_profit=0.1", 1, [111], Reason.OWN),
     ],
 )
 def test_missed_closes_are_replayed_in_order(
