@@ -418,6 +418,10 @@ class Supervisor:
         child.state, child.failure = "stopped", failure
         self._say_health()
         child.is_retry_due.clear()
+        if child.name == "recorder" and not child.retries:  # A recorder that is killed cannot report that itself.
+            from core.observe.recorder.notify.last_word import report_failure
+
+            await report_failure(self._session, child.name, cause)
         if self._is_spread and child.is_damaged:  # Its key may have been revoked, which an operator must undo.
             await child.is_retry_due.wait()
         else:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from core.session.settings.editing import write_changes
 from tests.support.processes.supervised import states_of, supervised
 from tests.support.waiting import until
 
@@ -35,3 +36,17 @@ def test_no_node_ends_before_a_recorder_that_is_being_started_hears_it(
 
     asyncio.run(work())
     assert ended.exists()
+
+
+@pytest.mark.slow
+def test_the_supervisor_reports_a_recorder_that_cannot_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    seen = tmp_path / "seen"
+    session, supervisor = supervised(tmp_path, monkeypatch, "exit 78")
+    write_changes(session.settings_file, {"on_alert": f"tee {seen}"})
+
+    async def work() -> None:
+        supervisor._watch([child for child in supervisor._children if child.name == "recorder"])
+        await until(lambda: seen.exists() and "sends no further alerts" in seen.read_text(encoding="utf-8"))
+        await supervisor._stop_children()
+
+    asyncio.run(work())

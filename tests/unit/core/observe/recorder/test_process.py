@@ -25,6 +25,7 @@ from core.observe.recorder.notify.webhooks import DeliveryResult
 from core.observe.recorder.process import RecordingWriter, _Watching
 from core.observe.recorder.recording import SessionRecording
 from core.session.hosts.service import NoteBoard
+from core.session.left_stops import Holdings, HoldingsFile
 from core.session.settings import load_settings, write_settings
 from core.session.settings.editing import write_changes
 from core.session.store import Session, SessionError
@@ -302,6 +303,22 @@ def test_turning_alerts_off_removes_the_copy_of_their_address(tmp_path):
     write_changes(session.settings_file, {"on_alert": ""})
     assert ForgivingSession(tmp_path).settings().on_alert == ""
     assert not any(b"tell secret" in file.read_bytes() for file in tmp_path.rglob("*.toml"))
+
+
+def test_the_alert_about_a_failed_swarm_says_what_is_held(tmp_path, hook):
+    session = session_in(tmp_path, on_alert=hook.url)
+    HoldingsFile(session).store(Holdings(0, {"AAA": 5.0}, stops={}, is_connected=True))
+    failed = replace(FakeSession(seed=3, cycles=1).snapshot(), phase="failed: gateway keeps dying " + "x" * 1_000)
+
+    async def look() -> None:
+        alerts = SessionAlerter(session, print)
+        await alerts.look(failed, ())
+        await alerts.close()
+
+    asyncio.run(look())
+    (text,) = hook.texts()
+    assert "failed: gateway keeps dying" in text
+    assert text.endswith("no stop order at the venue: 5 AAA")
 
 
 def test_a_recorder_that_cannot_run_says_so(tmp_path, hook):
