@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import time
 from dataclasses import dataclass
 from typing import Final
 
-from core.model.records import ResultsRow
+from core.model.records import SwarmSnapshot
 from core.observe.ledger.bot_results import BotResults, LedgerReader
 from core.session.store import SessionError
 
@@ -25,6 +26,16 @@ class LedgerReading:
     read_ns: int = 0
     turnover: float = 0.0
     """The session's turnover when the reading began. A different turnover means that there are newer trades."""
+    paid_in: float = 0.0
+    """The session's first equity and transfers when the reading began."""
+
+    def has_transfers_of(self, snapshot: SwarmSnapshot) -> bool:
+        """Return whether every change of equity since the reading is profit or loss."""
+        return math.isclose(_paid_in(snapshot), self.paid_in, rel_tol=1e-7)
+
+
+def _paid_in(snapshot: SwarmSnapshot) -> float:
+    return snapshot.equity - sum(row.realised + row.unrealised for row in snapshot.positions)
 
 
 class LedgerPoll:
@@ -34,32 +45,37 @@ class LedgerPoll:
         self._is_in_flight = False
         self._ended_ns = 0
         self._pause_ns = 0
-        self._read_at: tuple[int, float] | None = None
-        """The market step and the turnover of the last successful reading."""
+        self._read_step = -1
         self.latest = LedgerReading()
         if reader is None:
             self.latest = LedgerReading(problem="this is a replay" if is_replay else "it is on another host")
 
-    def begin_if_due(self, results: ResultsRow, now_ns: int) -> bool:
+    def begin_if_due(self, snapshot: SwarmSnapshot, now_ns: int) -> bool:
         """Return whether the caller is to call `read` now."""
-        if self._reader is None or self._is_in_flight or self._read_at == (results.step, results.turnover):
+        results = snapshot.results
+        if self._reader is None or self._is_in_flight or results is None:
             return False
-        is_idle = self._read_at is not None and self._read_at[1] == results.turnover
+        latest = self.latest
+        has_all_trades = latest.results is not None and latest.turnover == results.turnover
+        is_idle = has_all_trades and latest.has_transfers_of(snapshot)
+        if is_idle and self._read_step == results.step:
+            return False
         pause_ns = IDLE_PAUSES * self._pause_ns if is_idle else self._pause_ns
         self._is_in_flight = abs(now_ns - self._ended_ns) >= pause_ns
         return self._is_in_flight
 
-    async def read(self, results: ResultsRow, now_ns: int) -> None:
+    async def read(self, snapshot: SwarmSnapshot, now_ns: int) -> None:
+        results = snapshot.results
         assert self._reader is not None
+        assert results is not None
         began_ns = time.monotonic_ns()
         try:
             found = await self._reader.read(results.step)
         except (SessionError, OSError) as error:
             self.latest = LedgerReading(problem=str(error))
-            self._read_at = None
         else:
-            self.latest = LedgerReading(found, read_ns=now_ns, turnover=results.turnover)
-            self._read_at = (results.step, results.turnover)
+            self.latest = LedgerReading(found, read_ns=now_ns, turnover=results.turnover, paid_in=_paid_in(snapshot))
+            self._read_step = results.step
         took_ns = time.monotonic_ns() - began_ns
         self._ended_ns = now_ns + took_ns
         self._pause_ns = max(PAUSE_NS_MIN, PAUSE_FACTOR * took_ns)

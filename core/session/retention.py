@@ -11,6 +11,7 @@ import contextlib
 import os
 import shutil
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
@@ -136,6 +137,35 @@ def remove_session(stored: StoredSession) -> None:
             shutil.rmtree(directory)
     except OSError as error:
         raise SessionError(f"{directory} could not be removed completely: {error}") from None
+
+
+def trim_recordings(earlier: Sequence[Session], mb_max: int) -> list[str]:
+    """Delete the recordings of a bot's `earlier` sessions, newest first, that exceed `mb_max` together.
+
+    The first is always kept. Neither the ledger nor `verify` needs a recording. Return messages for the user.
+    """
+    removed = []
+    sentences = []
+    total_bytes = 0
+    for session in earlier:
+        files = list(session.directory.glob(f"{session.recording_file.name}*"))
+        try:
+            total_bytes += sum(file.stat().st_size for file in files if file.is_file())
+            if not files or session is earlier[0] or total_bytes <= mb_max * 1_000_000:
+                continue
+            with exclusive(session.directory) as free:
+                if free:  # Otherwise a replay has it open, and the next takeover tries again.
+                    for file in filter(Path.is_file, files):
+                        file.unlink()
+                    removed.append(session.directory.name)
+        except OSError as error:
+            sentences.append(f"the recording of session {session.directory.name} could not be removed: {error}")
+    if removed:
+        sentences.append(
+            f"removed the recording, but not the trades, of {', '.join(removed)}: this bot's earlier sessions keep "
+            f"{mb_max:,} MB of recordings together (recording_mb_max)"
+        )
+    return sentences
 
 
 def prune_sessions(kept: int, *, programs: bool = False) -> list[str]:

@@ -95,7 +95,7 @@ def ledger_sections(ledger: Ledger, earned: EquityCurve | None, subject: str) ->
 def _curves(ledger: Ledger) -> Curves:
     history = ledger.history
     held = ledger.buy_and_hold_returns
-    exposure = np.vecdot(np.abs(history.positions), history.prices)
+    exposure = history.exposure
     curves = Curves(
         times_ns=history.times_ns,
         growth=ledger.growth,

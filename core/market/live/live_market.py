@@ -170,12 +170,8 @@ class LiveMarket:
             step_ms=step_ms,
         )
 
-    def data(self, folder: Path, since: NDArray[np.int64] | None = None) -> MarketData:
-        """Return the market data: the history stored in `folder`, followed by the bars in `since`.
-
-        `since` is int64 [steps, instruments, OHLCV] and starts at step 0. Add later bars to the result's `events`, a
-        `LiveBars`.
-        """
+    def data(self, folder: Path) -> MarketData:
+        """Return the market data with the history stored in `folder`. Add later bars to its `events`, a `LiveBars`."""
         try:
             # Mapping checks the header's shape against the size of the file before anything is allocated.
             mapped = np.lib.format.open_memmap(folder / _HISTORY, mode="r")
@@ -184,15 +180,14 @@ class LiveMarket:
         if mapped is None or not mapped.ndim or mapped.nbytes > _HISTORY_BYTES_MAX:
             raise DamagedMarketDataError(folder / _HISTORY, *_DAMAGED)
         history = np.array(mapped)
-        rows = history if since is None else np.concatenate([history, since])
-        ends_ms = self.start_ms + np.arange(1 - len(history), len(rows) - len(history) + 1) * self.step_ms
+        ends_ms = self.start_ms + np.arange(1 - len(history), 1) * self.step_ms
         layout = Layout(_ENDLESS, len(history) - HISTORY, HISTORY)
         firsts = first_rows(history)
         return MarketData(
             spec=self.spec,
             layout=layout,
             ts_ns=ends_ms.astype(np.int64) * 1_000_000,
-            events=LiveBars(rows),
+            events=LiveBars(history),
             first_rows=firsts if firsts.any() else None,
             steps_before=self.steps_before,
         )

@@ -6,6 +6,9 @@ The line of an unknown bar has a time and a symbol, but neither prices nor a vol
 from __future__ import annotations
 
 import os
+from bisect import bisect_left
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -17,6 +20,8 @@ from core.market.live.live_market import LiveMarket
 
 NAME: Final = "market.csv"
 _HEADER: Final = b"ts_ns,instrument,open,high,low,close,volume\n"
+_LINE_BYTES_MAX: Final = 200
+_BLOCK_BYTES: Final = 1 << 20
 
 
 class MarketFile:
@@ -44,7 +49,7 @@ class MarketFile:
         """Truncate the file after its last complete step, and return the next step; None if no step is complete."""
         instruments = len(self._market.traded.symbols)
         size = self._file.seek(0, os.SEEK_END)
-        begin = max(0, size - 200 * (2 * instruments + 1))
+        begin = max(0, size - _LINE_BYTES_MAX * (2 * instruments + 1))
         self._file.seek(begin)
         tail = self._file.read()
         lines = tail[: tail.rfind(b"\n") + 1].splitlines(keepends=True)
@@ -78,26 +83,80 @@ class MarketFile:
         self._file.close()
 
 
-def read_steps(path: Path, market: LiveMarket) -> NDArray[np.int64]:
-    """Read the bars from step 0 onward, int64 [steps, instruments, OHLCV]; empty if the file does not exist yet.
+@dataclass(frozen=True, slots=True, eq=False)
+class StoredCloses:
+    """The closes of consecutive steps in a market file."""
 
-    An unknown bar repeats the last known close, with `UNKNOWN_VOLUME`.
+    prices: NDArray[np.float64]
+    """float64[steps, instruments]. An unknown bar repeats the close before it."""
+    unknown_steps: NDArray[np.int64]
+    """For each instrument, how many of its last bars are unknown."""
+    is_damaged: bool = False
+    """Whether the file has further lines, which cannot be read."""
+
+
+def read_closes(path: Path, market: LiveMarket, before: NDArray[np.float64], first_step: int = 0) -> StoredCloses:
+    """Read the closes from `first_step` on; there are none if the file does not exist yet. Raises OSError.
+
+    `before` has the close that stands for each instrument's unknown bars until its first known one.
     """
-    instruments = len(market.traded.symbols)
-    if not path.is_file():
-        return np.zeros((0, instruments, 5), np.int64)
-    with path.open(encoding="utf-8") as file:
-        lines = (line.replace(",,,,,", ",0,0,0,0,-1") for line in file)
-        rows = np.loadtxt(lines, delimiter=",", skiprows=1, usecols=(0, 2, 3, 4, 5, 6), ndmin=2)
-    rows = rows[: len(rows) // instruments * instruments].reshape(-1, instruments, 6)
-    unknown = rows[:, :, 5] < 0
-    for at in np.flatnonzero(unknown.any(axis=0)):
-        last_known = np.maximum.accumulate(np.where(unknown[:, at], 0, np.arange(len(rows))))
-        rows[unknown[:, at], at, 1:5] = rows[last_known[unknown[:, at]], at, 4, None]
-    is_traded = rows[:, 0, 0] > market.start_ms * 1e6
-    rows, unknown = rows[is_traded], unknown[is_traded]
-    prices = rows[:, :, 1:5] / np.array(market.traded.tick_sizes)[None, :, None]
-    lots = rows[:, :, 5:] / np.array(market.traded.lot_sizes)[None, :, None]
-    steps: NDArray[np.int64] = np.rint(np.concatenate([prices, lots], axis=2)).astype(np.int64)
-    steps[unknown, 4] = UNKNOWN_VOLUME
-    return steps
+    instruments = len(before)
+    prices = np.empty((0, instruments))
+    unknown_steps = np.zeros(instruments, np.int64)
+    try:
+        with path.open("rb") as file:
+            _seek(file, market.closing_ms(first_step) * 1_000_000)
+            for block in _blocks(file, instruments):
+                known_rows = np.where(np.isnan(block), 0, np.arange(1, len(block) + 1)[:, None])
+                last_known = np.maximum.accumulate(known_rows)
+                block = np.take_along_axis(np.vstack([before, block]), last_known, axis=0)
+                before = block[-1]
+                unknown_steps = np.where(last_known[-1], -last_known[-1], unknown_steps) + len(block)
+                # Growing in place needs half the memory of joining the blocks.
+                prices.resize((len(prices) + len(block), instruments), refcheck=False)
+                prices[-len(block) :] = block
+    except FileNotFoundError:
+        pass
+    except ValueError:
+        return StoredCloses(prices, unknown_steps, is_damaged=True)
+    return StoredCloses(prices, unknown_steps)
+
+
+def _seek(file: BinaryIO, time_ns: int) -> None:
+    """Move to the first line whose bar ends at `time_ns` or later. Raises ValueError for a line without a time."""
+
+    def precedes_such_line(offset: int) -> bool:
+        file.seek(offset)
+        file.readline()
+        line = file.readline()
+        return not line.endswith(b"\n") or int(line.partition(b",")[0]) >= time_ns
+
+    file.seek(bisect_left(range(file.seek(0, os.SEEK_END)), True, key=precedes_such_line))
+    file.readline()
+
+
+def _blocks(file: BinaryIO, instruments: int) -> Iterator[NDArray[np.float64]]:
+    """Yield the closes of the following whole steps, with NaN for an unknown bar. Raises ValueError.
+
+    A year of 20 instruments has ten million lines, and a CSV parser would spend most of its time on the other columns.
+    """
+    rest = b""
+    while more := file.read(_BLOCK_BYTES + _LINE_BYTES_MAX * instruments):
+        text = np.frombuffer(rest + more, np.uint8)
+        line_ends = np.flatnonzero(text == ord("\n"))
+        lines = len(line_ends) - len(line_ends) % instruments
+        if not lines:
+            return
+        end = line_ends[lines - 1] + 1
+        rest = text[end:].tobytes()
+        commas = np.flatnonzero(text[:end] == ord(",")).reshape(lines, _HEADER.count(b","))
+        starts = commas[:, -2] + 1
+        lengths = commas[:, -1] - starts
+        width = int(np.clip(lengths.max(), 1, _LINE_BYTES_MAX))
+        offsets = np.arange(width)
+        fields = text.take(starts[:, None] + offsets, mode="clip")
+        fields[offsets >= lengths[:, None]] = 0
+        fields[lengths == 0, 0] = ord("0")
+        closes = fields.view(f"S{width}").astype(np.float64)
+        closes[lengths == 0] = np.nan
+        yield closes.reshape(-1, instruments)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -32,6 +32,7 @@ class BotResults:
     began_ns: int
     is_complete: bool
     """False if the records of an earlier session are lost."""
+    equity: float
     profit: float
     total_return: float | None
     statistics: TradeStatistics
@@ -42,10 +43,19 @@ class BotResults:
             sessions=len(ledger.records),
             began_ns=ledger.began_ns,
             is_complete=not ledger.missing,
+            equity=float(ledger.equity),
             profit=float(ledger.profit),
             total_return=ledger.total_return,
             statistics=ledger.statistics,
         )
+
+    def at_equity(self, equity: float) -> BotResults:
+        """Return the results after the equity has changed without a transfer. The statistics stay as they are."""
+        gain = equity - self.equity
+        total_return = self.total_return
+        if total_return is not None and self.equity > 0.0:
+            total_return = (1.0 + total_return) * equity / self.equity - 1.0
+        return replace(self, equity=equity, profit=self.profit + gain, total_return=total_return)
 
     def to_dict(self) -> dict[str, Any]:
         totals = {"sessions": self.sessions, "complete": self.is_complete, "profit": self.profit}

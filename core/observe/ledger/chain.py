@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
+import numpy as np
 from msgspec.structs import replace
 
 from core.model.market.errors import MarketDataError
@@ -87,6 +88,12 @@ def inherited_past(cessions: Iterable[Cession]) -> Past:
     return _joined(pasts)
 
 
+def sessions_in(past: Past) -> list[Session]:
+    """Return the sessions of `past` whose folders are on this machine, newest first."""
+    by_token = {_token_of(each) or each.directory.name: each for each in _Chains().sessions}
+    return [by_token[record.token] for record in reversed(past.sessions) if record.token in by_token]
+
+
 def secure_ledgers(earlier: Session) -> None:
     """Store the ledger of each successor that still depends on the folder of `earlier`. Raises SessionError."""
     chains = _Chains()
@@ -103,14 +110,14 @@ class _Chains:
     """Follows the claims between this user's sessions."""
 
     @cached_property
-    def _sessions(self) -> list[Session]:
+    def sessions(self) -> list[Session]:
         return [swarm.session for swarm in known_swarms() if swarm.has_folder]
 
     @cached_property
     def _links(self) -> dict[str, list[_Link]]:
         """The claims on books that were up to date, by the successor's token."""
         links = defaultdict(list)
-        for session in self._sessions:
+        for session in self.sessions:
             handed = _handed_over(session)
             for claim in () if handed.positions is None else handed.claims:
                 others = handed.symbols.difference(claim.symbols)
@@ -119,7 +126,7 @@ class _Chains:
 
     def successors_of(self, earlier: Session) -> list[Session]:
         tokens = {claim.token for claim in _handed_over(earlier).claims}
-        return [each for each in self._sessions if _token_of(each) in tokens] if tokens else []
+        return [each for each in self.sessions if _token_of(each) in tokens] if tokens else []
 
     def past_of(self, session: Session) -> Past:
         """Return the ledger before `session`. A damaged one is built again, if the predecessors' folders remain."""
@@ -202,7 +209,7 @@ def store_past(session: Session, past: Past) -> None:
     folder = session.directory / FOLDER
     if folder.exists() or not (past.sessions or past.missing):
         return
-    content = msgspec.json.encode(past)
+    content = msgspec.json.encode(past, enc_hook=np.ndarray.tolist)
     with tempfile.TemporaryDirectory(prefix=f"{FOLDER}-", dir=session.directory) as scratch:
         written = Path(scratch, FOLDER)
         for number, start in enumerate(range(0, len(content), _PIECE_BYTES)):

@@ -9,12 +9,9 @@ from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
 import msgspec
-import numpy as np
-from numpy.typing import NDArray
 
 from core.exchanges.local.events import OrderAccepted, StepAdvanced, Traded, VenueEvent
 from core.exchanges.local.journal import TRADER
-from core.market.events import MarketData
 from core.market.feed import Feed
 from core.market.market_time import close_time_ns, is_date, step_time_ns
 from core.model.closed_trades import reason_word
@@ -24,6 +21,7 @@ from core.model.orders.reports import ExternalEvent, Transfer
 from core.model.orders.rules import OrderGrid
 from core.model.scale import scale_of
 from core.observe.ledger.records import BEFORE_ALL_STEPS, ZERO, Commission, Entry, Kind
+from core.observe.ledger.session_closes import SessionCloses
 from core.orders.accounting.orders.sources import Report
 from core.orders.gateway.storage.rows import Cost, cost_of
 
@@ -65,14 +63,6 @@ class _Fees(NamedTuple):
 _NO_FEES: Final = _Fees()
 
 
-def closes_at(data: MarketData, step: int) -> NDArray[np.int64]:
-    """Return each instrument's close in ticks. Step -1 is the last bar before the session began."""
-    row = data.layout.row_of(step) if step >= 0 else data.layout.first_trading_row + step
-    row = min(row, len(data.ts_ns) - 1)  # A live venue outlives the recorder.
-    closes: NDArray[np.int64] = data.events.closes(row, row + 1)[0]
-    return closes
-
-
 @lru_cache(maxsize=4_096)
 def _is_base_asset(asset: str, symbol: str) -> bool:
     plain = plain_symbol(symbol)
@@ -82,8 +72,8 @@ def _is_base_asset(asset: str, symbol: str) -> bool:
 class EntryWriter:
     """Collects the entries of one session, in order."""
 
-    def __init__(self, data: MarketData, last_step: int) -> None:
-        self.data = data
+    def __init__(self, prices: SessionCloses, last_step: int) -> None:
+        self.data = data = prices.data
         self.scale = scale_of(data.spec)
         self.entries: list[Entry] = []
         self.step = -1
@@ -93,7 +83,7 @@ class EntryWriter:
         """What to subtract from a bar's time to get the date that its file shows."""
         self._is_live = data.spec.is_live
         self._close_ns = lru_cache(maxsize=1)(lambda step: close_time_ns(data, step) - self.shift_ns)
-        self._closes = lru_cache(maxsize=1)(lambda step: closes_at(data, step).tolist())
+        self.closes = lru_cache(maxsize=1)(prices.ticks)
         self.began_ns = self._close_ns(-1)
         self._last_step = last_step
         self._feed = Feed(data) if data.spec.has_depth else None
@@ -129,7 +119,7 @@ class EntryWriter:
         delay = 1 if self._is_live else 0
         orders: dict[int, _Order] = {}
         bar = 0
-        closes: Sequence[int] = self._closes(-1)
+        closes: Sequence[int] = self.closes(-1)
         for event in events:
             if isinstance(event, StepAdvanced):
                 bar = event.step
@@ -170,7 +160,7 @@ class EntryWriter:
         at = report.instrument
         lots = report.lots
         cash_quanta = report.cash_quanta
-        price_ticks = self._closes(self.step)[at]
+        price_ticks = self.closes(self.step)[at]
         if priced is not None:
             lots = priced.lots
             cash_quanta += priced.cash_quanta
@@ -202,7 +192,7 @@ class EntryWriter:
         if self._is_live and not decided and 0 < report.ts_ns < step_time_ns(self.data, 0) - _CLOCK_ERROR_NS:
             decided = -1  # `flatten` or a stop before the first bar
         self.step = max(self.step, decided)
-        reference = trigger_ticks or self._middle(decided, at, self._closes(self.step)[at])
+        reference = trigger_ticks or self._middle(decided, at, self.closes(self.step)[at])
         order = _Order(report.name, at, side, reference, trigger_ticks)
         self._add_fill(order, self._trade_of(report), after_step=self.step, unix_ns=report.ts_ns)
 

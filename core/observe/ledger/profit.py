@@ -114,9 +114,9 @@ def equity_curve(session: Session, ledger: Ledger | None = None) -> EquityCurve:
     return EquityCurve(
         name=session.directory.name,
         market=settings.market or settings.data,
-        steps=np.array(record.closes.steps, np.int64),
+        steps=record.closes.steps,
         equity=history.equity - history.transferred,
-        exposure=np.abs(history.positions * history.prices).sum(axis=1),
+        exposure=history.exposure,
         fees=np.bincount(rows, [float(each.fee) for each in fills], count).cumsum(),
         turnover=np.bincount(rows, [float(abs(each.quantity) * each.price) for each in fills], count).cumsum(),
         steps_per_year=spec.annualisation,

@@ -10,6 +10,8 @@ from enum import StrEnum
 from typing import Final
 
 import msgspec
+import numpy as np
+from numpy.typing import NDArray
 
 ZERO: Final = Decimal(0)
 BEFORE_ALL_STEPS: Final = -2
@@ -77,9 +79,9 @@ class Closes(msgspec.Struct, frozen=True, kw_only=True):
     A step's equity comes before its orders. The last row repeats the last close as one step later, after all entries.
     """
 
-    steps: list[int]
-    times_ns: list[int]
-    prices: list[list[float]]
+    steps: NDArray[np.int64]
+    times_ns: NDArray[np.int64]
+    prices: NDArray[np.float64]
     """By row and symbol. The first row has 0 for a symbol that was listed later."""
 
 

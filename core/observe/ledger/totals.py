@@ -6,6 +6,7 @@ changed `capital`, or a deposit while no swarm ran, is a transfer.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -50,10 +51,8 @@ class History:
     equity: NDArray[np.float64]
     transferred: NDArray[np.float64]
     """The net transfers that `equity` includes."""
-    prices: NDArray[np.float64]
-    """float64[closes, symbols], in the order of `Ledger.symbols`; 0 before a symbol's first price."""
-    positions: NDArray[np.float64]
-    """float64[closes, symbols]."""
+    exposure: NDArray[np.float64]
+    """The absolute value of all positions."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,12 +79,14 @@ class Ledger:
         self._entries: list[list[Entry]] = []
         """The entries that count, by session."""
         self._spellings = _newest_spellings(records)
+        self._columns = [{self._spellings[name]: at for at, name in enumerate(each.symbols)} for each in records]
+        """By session, the column of each symbol in its closes."""
         for record in records:
             self._book(record)
 
     def _book(self, record: SessionRecord) -> None:
         entries = list(self._entries_of(record))
-        for symbol, price in zip(record.symbols, record.closes.prices[-1], strict=True):
+        for symbol, price in zip(record.symbols, record.closes.prices[-1].tolist(), strict=True):
             self.symbols.setdefault(self._spellings[symbol], SymbolTotals()).price = Decimal(repr(price))
         for entry in entries:
             self.cash += entry.cash
@@ -199,35 +200,42 @@ class Ledger:
 
     @cached_property
     def history(self) -> History:
-        columns = {symbol: column for column, symbol in enumerate(self.symbols)}
         count = sum(len(record.closes.steps) for record in self.records)
-        prices = np.zeros((count, len(columns)))
-        # The last column takes the entries without a symbol.
-        bought = np.zeros((count, len(columns) + 1))
         cash = np.zeros(count)
         transferred = np.zeros(count)
         transferred[0] = -float(self.first_equity)
+        changes: defaultdict[str, list[tuple[int, float]]] = defaultdict(list)
         first = 0
         for record, entries in zip(self.records, self._entries, strict=True):
-            stop = first + len(record.closes.steps)
-            prices[first:stop] = prices[first - 1] if first else 0.0
-            prices[first:stop, [columns[self._spellings[each]] for each in record.symbols]] = record.closes.prices
             rows = first + rows_of(entries, record.closes)
-            symbols = np.array([columns.get(each.symbol, -1) for each in entries], np.intp)
-            np.add.at(bought, (rows, symbols), [float(each.quantity) for each in entries])
             np.add.at(cash, rows, [float(each.cash) for each in entries])
             for row, entry in zip(rows.tolist(), entries, strict=True):
                 if entry.kind in _TRANSFERS:
                     transferred[row] += float(entry.worth)
-            first = stop
-        positions = bought[:, :-1].cumsum(axis=0)
-        return History(
-            times_ns=np.concatenate([record.closes.times_ns for record in self.records]),
-            equity=cash.cumsum() + np.vecdot(positions, prices),
-            transferred=transferred.cumsum(),
-            prices=prices,
-            positions=positions,
-        )
+                if entry.quantity:
+                    changes[entry.symbol].append((row, float(entry.quantity)))
+            first += len(record.closes.steps)
+
+        # One symbol at a time, because a year of minute bars has 4 MB of closes per symbol.
+        equity = cash.cumsum()
+        exposure = np.zeros(count)
+        for symbol, changed in changes.items():
+            changed_rows, quantities = zip(*changed, strict=True)
+            values = np.bincount(changed_rows, quantities, count).cumsum() * self._prices(symbol)
+            equity += values
+            exposure += np.abs(values)
+        times_ns = np.concatenate([record.closes.times_ns for record in self.records])
+        return History(times_ns=times_ns, equity=equity, transferred=transferred.cumsum(), exposure=exposure)
+
+    def _prices(self, symbol: str) -> NDArray[np.float64]:
+        """Return a symbol's price at each close of `history`: 0 at first, and constant while not traded."""
+        parts = [np.zeros(1)]
+        for record, columns in zip(self.records, self._columns, strict=True):
+            if symbol in columns:
+                parts.append(record.closes.prices[:, columns[symbol]])
+            else:
+                parts.append(np.full(len(record.closes.steps), parts[-1][-1]))
+        return np.concatenate(parts[1:])
 
     @cached_property
     def growth(self) -> NDArray[np.float64]:
@@ -249,15 +257,18 @@ class Ledger:
         On a live market, a starting holding is bought at its price in the first equity. The result is None if recorded
         prices have started again.
         """
-        history = self.history
-        paid = history.prices[0].copy()
+        first_prices = self.records[0].closes.prices[0].tolist()
+        paid = {symbol: first_prices[at] for symbol, at in self._columns[0].items()}
         for entry in self._entries[0] if self.is_live else ():
             if entry.kind is Kind.OPENING and entry.symbol:
-                paid[list(self.symbols).index(entry.symbol)] = float(entry.price)
-        is_bought = paid > 0.0
-        if not is_bought.any() or (not self.is_live and (np.diff(history.times_ns) < 0).any()):
+                paid[entry.symbol] = float(entry.price)
+        bought = {symbol: price for symbol, price in paid.items() if price > 0.0}
+        if not bought or (not self.is_live and (np.diff(self.history.times_ns) < 0).any()):
             return None
-        return buy_and_hold(paid[is_bought], history.prices[:, is_bought])
+        returns = np.zeros(len(self.history.equity))
+        for symbol, price in bought.items():
+            returns += buy_and_hold([price], self._prices(symbol)[:, None])
+        return returns / len(bought)
 
     @property
     def buy_and_hold_return(self) -> float | None:
@@ -290,11 +301,7 @@ class Ledger:
         for rows in np.split(np.arange(len(equity)), np.flatnonzero(is_new_day | has_transfer) + 1):
             kept.update(rows[_turning_points(equity[rows])].tolist())
         order = sorted(kept)
-        thinned = Closes(
-            steps=[closes.steps[row] for row in order],
-            times_ns=[closes.times_ns[row] for row in order],
-            prices=[closes.prices[row] for row in order],
-        )
+        thinned = Closes(steps=closes.steps[order], times_ns=closes.times_ns[order], prices=closes.prices[order])
         return replace(record, closes=thinned)
 
 

@@ -13,16 +13,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import Final
 
-import numpy as np
-
 from core.exchanges.local.journal import JournalError, journal_path, read_events
-from core.market.events import MarketData
-from core.market.live.live_bars import LiveBars
-from core.market.market_time import market_time, step_time_ns
+from core.market.live.market_file import NAME, read_closes
 from core.model.market.symbols import plain_symbol
 from core.model.state.portfolio import Portfolio
-from core.observe.ledger.entries import EntryWriter, closes_at
-from core.observe.ledger.records import ZERO, Closes, SessionRecord
+from core.observe.ledger.entries import EntryWriter
+from core.observe.ledger.records import ZERO, SessionRecord
+from core.observe.ledger.session_closes import SessionCloses
 from core.observe.ledger.totals import SymbolTotals
 from core.orders.accounting.orders.sources import OrderSources, complete_reports, order_sources
 from core.orders.gateway.release import GatewayJournalError
@@ -30,7 +27,7 @@ from core.orders.gateway.storage.rows import JOURNAL_NAME
 from core.session.genesis import starting_portfolio
 from core.session.settings import Settings
 from core.session.store import Session, SessionError
-from core.session.store.market import market_data
+from core.session.store.market import live_market, market_data
 from core.session.store.takeover import SettledOrder, read_takeover
 
 ALL_BARS: Final = sys.maxsize
@@ -53,17 +50,22 @@ def read_record(
     trades are missing or damaged, or, unless `may_be_empty`, if the session never ran. Raises MarketDataError.
     """
     settings = session.settings()
-    data = market_data(session, settings, with_steps=True)
+    data = market_data(session, settings)
+    stored = None
+    if data.spec.is_live:
+        before = data.closes(len(data.ts_ns) - 1, len(data.ts_ns))[:, 0]
+        stored = read_closes(session.directory / NAME, live_market(session), before)
+    prices = SessionCloses(data, stored)
     why_unknown = ""
     if last_step is None:
         last_step, why_unknown = _last_recorded_step(session)
     if data.spec.is_live and (why_unknown or last_step == ALL_BARS):
-        last_step = len(data.ts_ns) - data.layout.first_trading_row - 1
+        last_step = prices.stored_steps - 1
         why_unknown = ""
     elif last_step == ALL_BARS:
         last_step = -1
     start = starting_portfolio(settings, data.spec)
-    writer = EntryWriter(data, last_step)
+    writer = EntryWriter(prices, last_step)
     _write_opening(writer, start, inherited)
     try:
         lack = _write_trades(session, settings, writer, ended)
@@ -73,6 +75,9 @@ def read_record(
         raise SessionError(f"{session.directory.name} has no {lack}; nothing was traded")
     step = max(writer.step, last_step, 0)
     takeover = read_takeover(session)
+    closes = prices.take_until(step, writer.shift_ns)
+    if writer.entries:
+        closes.times_ns[-1] = max(closes.times_ns[-1], writer.entries[-1].time_ns)
     return SessionRecord(
         name=session.directory.name,
         token=session.directory.name if takeover is None else takeover.token,
@@ -81,8 +86,8 @@ def read_record(
         step_ms=data.spec.step_ms,
         starting_cash=start.cash * writer.scale.quantum.step,
         entries=writer.entries,
-        closes=_closes(writer, step),
-        notes=_notes(writer, step, why_unknown),
+        closes=closes,
+        notes=prices.notes(step, why_unknown),
     )
 
 
@@ -107,7 +112,7 @@ def _write_opening(writer: EntryWriter, start: Portfolio, inherited: Mapping[str
         _, before = left.pop(plain_symbol(symbol), (symbol, None))
         lots = start.positions.item(at) - (ZERO if before is None else before.position / scale.lots[at].step)
         if abs(lots) >= 1:  # A fraction of a lot is still in the account, although the books cannot hold it.
-            price_ticks = round(start.average_price(at)) if before is None else closes_at(writer.data, -1).item(at)
+            price_ticks = round(start.average_price(at)) if before is None else writer.closes(-1)[at]
             writer.add_opening(symbol, lots * scale.lots[at].step, price_ticks * scale.ticks[at].step)
     for symbol, before in left.values():
         if before.position:
@@ -144,42 +149,3 @@ def _write_trades(session: Session, settings: Settings, writer: EntryWriter, end
 def _learn_orders(writer: EntryWriter, sources: OrderSources) -> None:
     grids = () if sources.longest is None else sources.longest.state.venue_rules.grids
     writer.learn(dict(sources.reasons()), grids)
-
-
-def _closes(writer: EntryWriter, last_step: int) -> Closes:
-    data = writer.data
-    layout = data.layout
-    steps = np.arange(last_step + 2)
-    rows = layout.first_trading_row + np.minimum(steps, last_step) % (layout.steps_total - layout.first_trading_row)
-    rows = np.minimum(rows, len(data.ts_ns) - 1)  # A live venue outlives the recorder.
-    first = int(rows.min())
-    prices = data.spec.price(data.events.closes(first, int(rows.max()) + 1))[rows - first]
-    is_listed = data.listed(layout.first_trading_row)
-    if is_listed is not None:
-        prices[0, ~is_listed] = 0.0
-    times_ns = (data.ts_ns[rows] - writer.shift_ns).tolist()
-    if writer.entries:
-        times_ns[-1] = max(times_ns[-1], writer.entries[-1].time_ns)
-    return Closes(steps=steps.tolist(), times_ns=times_ns, prices=prices.tolist())
-
-
-def _notes(writer: EntryWriter, step: int, why_unknown: str) -> tuple[str, ...]:
-    data = writer.data
-    if data.spec.is_live and len(data.ts_ns) <= data.layout.first_trading_row:
-        return ("no bar of this session is recorded, so open positions are valued at the last close before it began",)
-    when = market_time(step_time_ns(data, step), with_zone=True)
-    valued = f"open positions are valued at the close of step {step:,} ({when})"
-    if why_unknown:
-        valued += f", the last with an order; equity and drawdown leave out any later steps, because {why_unknown}"
-    return (valued, *_stale_prices(data, step))
-
-
-def _stale_prices(data: MarketData, step: int) -> list[str]:
-    if not isinstance(data.events, LiveBars):
-        return []
-    known = data.events.known(0, data.layout.row_of(step) + 1)
-    return [
-        f"the price of {symbol} is stale: its last {int(is_known[::-1].argmax()):,} bars are unknown"
-        for symbol, is_known in zip(data.spec.symbols, known.T, strict=True)
-        if not is_known[-1]
-    ]

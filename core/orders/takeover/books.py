@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from core.exchanges.connectors.connector import VenueTrade, VenueUpdate
 from core.exchanges.connectors.holdings import Holdings
 from core.market.live.live_market import Continuation
-from core.market.live.market_file import NAME, read_steps
+from core.market.live.market_file import NAME, read_closes
 from core.model.market.errors import MarketDataError
 from core.model.market.symbols import plain_symbol
 from core.model.orders import FINAL, STOP_PREFIX, OrderRequest
@@ -565,14 +565,22 @@ class FinalBooks:
         bars = bars[(bars["step"] == step) & ~is_absent(bars)]
         closes = dict(zip(bars["instrument"].tolist(), bars["close"].tolist(), strict=True))
         if len(closes) < len(self._symbols):
-            with contextlib.suppress(OSError, ValueError, IndexError):
-                return dict(enumerate(self._recorded_closes[step].tolist())) | closes
+            with contextlib.suppress(OSError, IndexError):
+                prices = self._recorded_closes[step - self._first_recorded_step] / self._data.spec.tick_sizes
+                return {at: round(ticks) for at, ticks in enumerate(prices.tolist()) if ticks} | closes
         return closes
 
+    @property
+    def _first_recorded_step(self) -> int:
+        assert self._day_books is not None
+        return max(self._day_books.midnight_step, 0)
+
     @cached_property
-    def _recorded_closes(self) -> NDArray[np.int64]:
+    def _recorded_closes(self) -> NDArray[np.float64]:
+        """The closes of `day`, from that of its midnight on; 0 until an instrument has a known bar."""
         assert self._market is not None
-        return read_steps(self.session.directory / NAME, self._market)[:, :, 3]
+        unknown = np.zeros(len(self._symbols))
+        return read_closes(self.session.directory / NAME, self._market, unknown, self._first_recorded_step).prices
 
     def restriction(self) -> Restriction:
         """Return the log's trading state, or one that the active gateway had applied ahead of the log."""

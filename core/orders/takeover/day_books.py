@@ -55,17 +55,17 @@ class DayBooks:
     """Collects the changes since the close of `midnight_step`. Each has the last step that had closed before it."""
 
     def __init__(self, midnight_step: int) -> None:
-        self._midnight_step = midnight_step
+        self.midnight_step = midnight_step
         self._changes: defaultdict[int, _Changes] = defaultdict(_Changes)
 
     def trade(self, step: int, at: int, *, lots: int, cash_quanta: int) -> None:
-        if step >= self._midnight_step:
+        if step >= self.midnight_step:
             self._changes[step].lots[at] += lots
             self._changes[step].cash_quanta += cash_quanta
 
     def transfer(self, step: int, at: int, *, lots: int, cash_quanta: int) -> None:
         self.trade(step, at, lots=lots, cash_quanta=cash_quanta)
-        if step >= self._midnight_step:
+        if step >= self.midnight_step:
             self._changes[step].transferred_lots[at] += lots
             self._changes[step].transferred_cash_quanta += cash_quanta
 
@@ -87,7 +87,7 @@ class DayBooks:
         for changes in self._changes.values():
             lots.subtract(changes.lots)
             cash -= changes.cash_quanta
-        opening = inherited_quanta or cash + _value(lots, closes_at(self._midnight_step))
+        opening = inherited_quanta or cash + _value(lots, closes_at(self.midnight_step))
 
         transferred = 0
         for step, changes in sorted(self._changes.items()):

@@ -9,7 +9,6 @@ from pathlib import Path
 from core.market.choices import Wanted
 from core.market.events import MarketData
 from core.market.live.live_market import LiveMarket
-from core.market.live.market_file import NAME, read_steps
 from core.market.load import load_market
 from core.model.market.errors import MarketDataError
 from core.model.market.spec import MarketSpec
@@ -39,19 +38,17 @@ def live_market(session: Session) -> LiveMarket:
         raise MarketDataError(session.market_folder, str(error), "Start a new session") from error
 
 
-def market_data(session: Session, settings: Settings, *, with_steps: bool = False) -> MarketData:
+def market_data(session: Session, settings: Settings) -> MarketData:
     """Load the market data that strategies see. Raises MarketDataError.
 
-    For a live market this is the history before step 0, followed by the recorded steps if `with_steps`.
+    For a live market this is the history before step 0.
     """
     if session.directory in _shared:
         return _shared[session.directory]
     if not settings.market:
         wanted = Wanted(as_released=True) if settings.wanted_units.as_released else settings.wanted_units
         return load_market(settings.data, session.instruments(), settings.data_reading, wanted)
-    market = live_market(session)
-    since = read_steps(session.directory / NAME, market) if with_steps else None
-    return market.data(session.market_folder, since)
+    return live_market(session).data(session.market_folder)
 
 
 def starting_holdings(

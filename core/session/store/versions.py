@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
+import numpy as np
 
 from core.model.errors import NewerFormatError
 
@@ -26,11 +27,14 @@ Record = TypeVar("Record", bound=Versioned)
 
 
 def decode_versioned(content: bytes, shape: type[Record], path: Path) -> Record:
-    """Decode the JSON that was read from `path`. Raises NewerFormatError, or msgspec's errors if it is damaged."""
+    """Decode the JSON that was read from `path`. Raises NewerFormatError, or msgspec's errors if it is damaged.
+
+    The only type of a field that msgspec does not know may be an array.
+    """
     stated = msgspec.json.decode(content, type=_Header).format
     if stated > NEWEST_FORMAT:
         raise NewerFormatError(
             f"{path} was written by a newer release of tradetui, in format {stated}, and this release reads formats up "
             f"to {NEWEST_FORMAT}; keep it as it is, and upgrade tradetui"
         )
-    return msgspec.json.decode(content, type=shape)
+    return msgspec.json.decode(content, type=shape, dec_hook=lambda _, values: np.array(values))

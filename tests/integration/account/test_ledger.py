@@ -14,8 +14,10 @@ from rich.console import Console
 from core.observe.ledger.chain import FOLDER, read_ledger
 from core.observe.ledger.round_trips import ROUND_TRIP_COLUMNS
 from core.observe.ledger.totals import Ledger
+from core.orders.accounting.verify import verify
 from core.session.home import sessions_root
 from core.session.store import Session
+from tests.support.agreement.rig import HOLD_WITH_STOP, steady, trading
 from tests.support.sessions.past import flip_a_bit
 from tests.support.sessions.pnl import pnl_json, pnl_text
 from tests.support.sessions.stored import stored_account, unpack
@@ -158,3 +160,25 @@ def test_what_cannot_be_read_is_named(tmp_path: Path) -> None:
     assert "whose ledger is damaged" in found["not_included"][0]
     assert "in one session" in pnl_text(session)
     assert read_ledger(session).began_ns > whole.began_ns
+
+
+@pytest.mark.virtual
+@pytest.mark.full
+def test_an_edit_bounds_the_earlier_recordings_and_keeps_the_ledger(tmp_path, monkeypatch):
+    async def trade():
+        async with trading(tmp_path, monkeypatch, {"AAA": steady}, HOLD_WITH_STOP, recording_mb_max=1) as rig:
+            sessions = []
+            for _ in range(2):
+                sessions.append(rig.swarm.session)
+                await rig.account.stop(rig.swarm)
+                with sessions[-1].recording_file.open("ab") as file:
+                    file.write(bytes(1_000_000))
+                rig.follow(await rig.account.start())
+                await rig.trade_bars()
+            assert f"removed the recording, but not the trades, of {sessions[0].directory.name}" in rig.account.printed
+        assert [each.recording_file.exists() for each in sessions] == [False, True]
+        assert len(pnl_json(rig.swarm.session)["sessions"]) == 3
+        assert pnl_json(sessions[0])["fees"] > 0
+        assert verify(sessions[0]).findings == []
+
+    asyncio.run(trade())

@@ -49,7 +49,5 @@ def _figures(bot: BotResults, equity: float) -> list[tuple[str, Part]]:
             ("average win", money(trips.average_win)),
             ("average loss", money(trips.average_loss)),
         ]
-    if bot.sessions > 1:  # The profit panel has the drawdown of one session.
-        figures.append(("largest drawdown", Part(f"{statistics.curve.max_drawdown:.2%}")))
     by_reason = statistics.by_exit_reason.items()
     return figures + [(f"{each.count:,} by {reason}", money(each.profit)) for reason, each in by_reason]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 from unittest import mock
 
+import numpy as np
 import pytest
 
 from core.commands.swarm.exact_legacy import exact_legacy
@@ -58,7 +59,7 @@ def corrected(entries: list[Entry], *, booked: int, account: str, offered: int =
         step_ms=60_000,
         starting_cash=Decimal(10_000),
         entries=entries,
-        closes=Closes(steps=[0], times_ns=[0], prices=[[100.0]]),
+        closes=Closes(steps=np.array([0]), times_ns=np.array([0]), prices=np.array([[100.0]])),
     )
     fractions = Holdings([Decimal(0), Decimal(account) % 1])
     books = mock.Mock(FinalBooks, symbols=("AAA",), scale=MarketScale.of(["AAA"], [0.01], [1.0]), fractions=fractions)

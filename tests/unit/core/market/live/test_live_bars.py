@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from core.market.feed import Feed
-from core.market.live.live_bars import ROWS_KEPT, LiveBars
+from core.market.live.live_bars import ROWS_KEPT, UNKNOWN_VOLUME, LiveBars
 from core.market.live.live_market import LiveMarket, parse_market, parse_step
-from core.market.live.market_file import MarketFile, read_steps
+from core.market.live.market_file import MarketFile, read_closes
 from core.market.live.pause import Pause
 from core.market.load import load_market
 from tests.support.market.live_bars import MARKET, ROWS, START_MS, TRADED, history
@@ -73,7 +73,7 @@ def test_the_market_file_is_read_as_data_and_goes_on_after_a_kill(tmp_path: Path
     assert again.next_step == 2
     again.append(steps[2])
     again.close()
-    assert read_steps(path, MARKET).tolist() == np.array(steps).tolist()
+    assert read_closes(path, MARKET, np.zeros(2)).prices.tolist() == [[50.5, 0.0007]] * 3
     data = load_market(path, reading="jumps=real")
     assert data.spec.symbols == TRADED.symbols
     assert len(data.ts_ns) == ROWS + 3
@@ -112,3 +112,28 @@ def test_a_pause_holds_for_every_process_of_a_session(tmp_path: Path) -> None:
     assert 29.0 < other.left_s() < 30.1
     other.begin(5.0)
     assert one.left_s() > 29.0
+
+
+@pytest.mark.parametrize("block_bytes", [1, 1 << 20])
+def test_closes_are_read_from_any_step_up_to_a_cut_or_damage(tmp_path, monkeypatch, block_bytes):
+    monkeypatch.setattr("core.market.live.market_file._BLOCK_BYTES", block_bytes)
+    path = tmp_path / "market.csv"
+    file = MarketFile(path, MARKET, history())
+    for step in range(40):
+        is_known = 5 <= step < 20
+        file.append(np.array([[1, 1, 1, 990 + step, 1], [1, 1, 1, step, 1 if is_known else UNKNOWN_VOLUME]]))
+    file.close()
+    expected = [[(990 + step) / 100, min(step, 19) / 10_000 if step >= 5 else 0.5] for step in range(40)]
+    before = np.array([0.0, 0.5])
+
+    stored = read_closes(path, MARKET, before)
+    assert (stored.prices.tolist(), stored.unknown_steps.tolist(), stored.is_damaged) == (expected, [0, 20], False)
+    assert read_closes(path, MARKET, before, first_step=7).prices.tolist() == expected[7:]
+    assert not len(read_closes(path, MARKET, before, first_step=40).prices)
+    whole = path.read_bytes()
+    path.write_bytes(whole[:-3] + bytes(100))
+    assert read_closes(path, MARKET, before).prices.tolist() == expected[:-1]
+    path.write_bytes(whole.replace(b"10.28", b"10,28"))
+    stored = read_closes(path, MARKET, before)
+    assert stored.is_damaged
+    assert stored.prices.tolist() == expected[: len(stored.prices)]

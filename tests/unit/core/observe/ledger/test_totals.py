@@ -48,9 +48,9 @@ def record(
         starting_cash=Decimal(cash),
         entries=list(entries),
         closes=Closes(
-            steps=list(range(len(closes) + 1)),
-            times_ns=[*times_ns, times_ns[-1]],
-            prices=[[float(close)] for close in (*closes, closes[-1])],
+            steps=np.arange(len(closes) + 1),
+            times_ns=np.array([*times_ns, times_ns[-1]]),
+            prices=np.array([*closes, closes[-1]], np.float64)[:, None],
         ),
     )
 

@@ -17,6 +17,7 @@ from core.market.load import load_market
 from core.observe.ledger.chain import read_ledger
 from core.observe.ledger.entries import EntryWriter
 from core.observe.ledger.records import Commission
+from core.observe.ledger.session_closes import SessionCloses
 from core.orders.gateway.journal import OrderJournal
 from core.session.settings import load_settings
 from core.session.store import Session, SessionError, create_session
@@ -117,7 +118,7 @@ def test_a_transfer_changes_position_and_equity_but_not_profit(tmp_path: Path, m
 def test_a_stop_order_trades_before_the_close_of_its_bar_and_slips_from_its_trigger() -> None:
     data = load_market(load_settings().data)
     closes = (100,) * len(data.spec.symbols)
-    writer = EntryWriter(data, last_step=5)
+    writer = EntryWriter(SessionCloses(data), last_step=5)
     writer.add_events(
         [
             StepAdvanced(2, 0, 0, closes),

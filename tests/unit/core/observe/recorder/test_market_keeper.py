@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from core.market.live.live_bars import UNKNOWN_VOLUME
-from core.market.live.market_file import NAME, MarketFile, read_steps
+from core.market.live.live_market import LiveMarket
+from core.market.live.market_file import NAME, MarketFile
 from core.market.load import load_market
 from core.observe.recorder.market_keeper import StepWriter
 from tests.support.market.bad_day import HISTORY_ROWS, BadDayExchange, true_bar
@@ -17,6 +17,19 @@ from tests.support.simulation.virtual_network import run_virtually
 
 pytestmark = pytest.mark.slow
 Wait = Callable[[int], Awaitable[None]]
+
+
+def stored_bars(path: Path, market: LiveMarket) -> list[list[tuple[int, ...] | None]]:
+    """Return the file's bars from step 0 on, in ticks and lots; None for an unknown bar."""
+    steps: dict[str, list[tuple[int, ...] | None]] = {}
+    for line in path.read_text(encoding="utf-8").splitlines()[1:]:
+        time_ns, symbol, *values = line.split(",")
+        at = market.traded.symbols.index(symbol)
+        units = [market.traded.tick_sizes[at]] * 4 + [market.traded.lot_sizes[at]]
+        if int(time_ns) > market.start_ms * 10**6:
+            bar = tuple(round(float(value) / unit) for value, unit in zip(values, units, strict=True) if value)
+            steps.setdefault(time_ns, []).append(bar or None)
+    return list(steps.values())
 
 
 def recorded(
@@ -44,13 +57,13 @@ def recorded(
         file.close()
         return exchange
 
-    steps = read_steps(folder / NAME, run_virtually(main()).market)
+    steps = stored_bars(folder / NAME, run_virtually(main()).market)
     lines = ["", ""]
-    for step, row in enumerate(steps.tolist()):
+    last_closes = [true_bar(-1, at)[3] for at in range(2)]
+    for step, row in enumerate(steps):
         for at, bar in enumerate(row):
-            last_close = int(steps[step - 1, at, 3]) if step else true_bar(-1, at)[3]
-            forms = {true_bar(step, at): "t", (*[last_close] * 4, 0): "e", (*[last_close] * 4, UNKNOWN_VOLUME): "?"}
-            lines[at] += forms[tuple(bar)]
+            lines[at] += {true_bar(step, at): "t", (*[last_closes[at]] * 4, 0): "e", None: "?"}[bar]
+            last_closes[at] = bar[3] if bar else last_closes[at]
     return lines, warnings
 
 
@@ -93,7 +106,7 @@ def test_a_symbol_without_bars_does_not_hold_up_the_file_and_the_file_can_be_tra
         await wait(2)
         exchange.halt(1, status)
         await wait(100)
-        assert len(read_steps(tmp_path / NAME, exchange.market)) >= 40
+        assert len(stored_bars(tmp_path / NAME, exchange.market)) >= 40
         assert len(exchange.requests) <= 8
         assert exchange.readings <= 20
 
