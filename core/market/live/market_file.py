@@ -21,7 +21,8 @@ from core.market.live.live_market import LiveMarket
 NAME: Final = "market.csv"
 _HEADER: Final = b"ts_ns,instrument,open,high,low,close,volume\n"
 _LINE_BYTES_MAX: Final = 200
-_BLOCK_BYTES: Final = 1 << 20
+_BLOCK_BYTES: Final = 1 << 19
+_POWERS_OF_TEN: Final = 10.0 ** np.arange(16)
 
 
 class MarketFile:
@@ -150,13 +151,23 @@ def _blocks(file: BinaryIO, instruments: int) -> Iterator[NDArray[np.float64]]:
         end = line_ends[lines - 1] + 1
         rest = text[end:].tobytes()
         commas = np.flatnonzero(text[:end] == ord(",")).reshape(lines, _HEADER.count(b","))
-        starts = commas[:, -2] + 1
-        lengths = commas[:, -1] - starts
-        width = int(np.clip(lengths.max(), 1, _LINE_BYTES_MAX))
-        offsets = np.arange(width)
-        fields = text.take(starts[:, None] + offsets, mode="clip")
-        fields[offsets >= lengths[:, None]] = 0
-        fields[lengths == 0, 0] = ord("0")
-        closes = fields.view(f"S{width}").astype(np.float64)
-        closes[lengths == 0] = np.nan
-        yield closes.reshape(-1, instruments)
+        yield _decimals(text, starts=commas[:, -2] + 1, stops=commas[:, -1]).reshape(-1, instruments)
+
+
+def _decimals(text: NDArray[np.uint8], starts: NDArray[np.intp], stops: NDArray[np.intp]) -> NDArray[np.float64]:
+    """Parse the numbers between `starts` and `stops`, such as `100.25`; an empty one is NaN. Raises ValueError."""
+    lengths = stops - starts
+    digits = np.where(lengths, 0.0, np.nan)
+    places = np.zeros(len(starts), np.intp)
+    for offset in range(min(lengths.max(), _LINE_BYTES_MAX)):
+        characters = text.take(starts + offset, mode="clip")
+        values = characters - np.uint8(ord("0"))
+        is_inside = offset < lengths
+        is_point = is_inside & (characters == ord("."))
+        is_digit = is_inside & ~is_point
+        if (is_digit & (values > 9)).any():
+            raise ValueError("a close is not a number")
+        np.copyto(digits, 10.0 * digits + values, where=is_digit)
+        np.copyto(places, lengths - offset - 1, where=is_point)
+    numbers: NDArray[np.float64] = digits / _POWERS_OF_TEN.take(places, mode="clip")
+    return numbers
