@@ -414,6 +414,8 @@ class Supervisor:
         failure = f"{child.name} {what} ({cause}); see {self._log_file(child)}"
         if failure != child.failure and not self._is_needed(child):
             text = f"{failure}. The swarm trades without it, and tries it again later"
+            if child.name.startswith("node"):
+                text += "; if it cannot be repaired, `tradetui members add` replaces it"
             self._session.add_event(Severity.ERROR, "supervisor", text)
         child.state, child.failure = "stopped", failure
         self._say_health()
