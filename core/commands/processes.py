@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
+import os
+import shlex
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_live_flag, add_number
-from core.commands.session_argument import add_session_argument, running_session
+from core.commands.session_argument import add_session_argument, bot_chain, running_session
 from core.model.errors import SessionError
 from core.model.text.masking import mask_text
-from core.session.process.consoles import print_error
+from core.session.process.consoles import print_error, remarks
+
+if TYPE_CHECKING:
+    from core.session.store import Session
 
 
 def add_process_commands(commands: Commands) -> None:
@@ -82,16 +89,27 @@ def _run_foreground(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.launch.companion import recorder_beside
     from core.commands.launch.process import run_process
     from core.commands.other_swarms import check_restart
+    from core.exchanges.connectors.live_permit import pass_permit_on
     from core.exchanges.connectors.live_venue import confirm_live, give_leave
-    from core.session.store import GATEWAY_ID, gateway_name
+    from core.session.store import GATEWAY_ID, Session, gateway_name
+    from core.session.store.takeover import must_own_positions
 
-    name, session = arguments.command, running_session(arguments.session)
+    name = arguments.command
+    # A unit's command outlasts the bot's edits, and the folder that it names.
+    named = Session(arguments.session.resolve()) if arguments.session else running_session(None)
+    chain = bot_chain(named, console)
+    session = running_session(chain[-1].directory)
+    must_own_positions(session)
     if name == "node" and arguments.id is not None:
         name = f"node-{arguments.id}"
     elif name == "node" and not session.is_joined:
         raise SessionError("add --id N to say which of the session's nodes to run")
     if name == "gateway":
         name = gateway_name(GATEWAY_ID + getattr(arguments, "id", 0))
+    if len(chain) > 1:
+        _check_successor(name, chain, console)
+    if name.startswith("gateway"):
+        pass_permit_on(chain)
         confirm_live(session.settings(), arguments.live, session=session)
         check_restart(session, session.settings(), console)
         give_leave(session, session.settings(), arguments.live)
@@ -99,3 +117,22 @@ def _run_foreground(arguments: argparse.Namespace, console: Console) -> int:
     with recorder_beside(name, session):
         run_process(name, session, owned=False, listen=listen, health=health)
     return 0
+
+
+def _check_successor(name: str, chain: list[Session], console: Console) -> None:
+    """End a process that was meant for the first session of `chain`, unless it can serve the last one."""
+    from core.commands.launch.host import host_processes
+    from core.observe.recorder.notify.last_word import report_failure
+    from core.session.process.process_care import EXIT_STOPPED
+
+    session = chain[-1]
+    if not os.access(session.directory, os.W_OK):
+        reason = (
+            f"the bot does not trade, because this process may not write to its newest session; run `sudo tradetui "
+            f"service {shlex.quote(str(session.directory))} --start`"
+        )
+        asyncio.run(report_failure(chain[0], name, reason))  # The alert needs a folder that can be written.
+        raise SessionError(reason)
+    if name not in host_processes(session, session.settings()):
+        remarks(console).print(f"the bot no longer has a {name}")
+        raise SystemExit(EXIT_STOPPED)

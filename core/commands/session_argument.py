@@ -1,4 +1,4 @@
-"""The SESSION argument of commands: a directory or a session's name; the default is the running session."""
+"""The SESSION argument of commands: a directory or a session's name, and the session that is meant without it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 
 from core.model.errors import SessionError
+from core.model.text.plain_text import plain
 from core.session.home import sessions_root
 from core.session.process.consoles import PlainConsole, remarks
 
@@ -18,8 +19,8 @@ if TYPE_CHECKING:
     from core.session.store import Session
 
 RUNNING = "the running one"
-NEWEST = "the running one, else the newest"
-FINISHED = "the newest finished one"
+NEWEST = "your bot's newest session, else the running or the newest one"
+RIVALS_NAMED = 3
 
 
 def add_session_argument(parser: argparse.ArgumentParser, default: str = RUNNING, *, word: bool = True) -> None:
@@ -142,35 +143,71 @@ def session_and_changes(arguments: argparse.Namespace) -> tuple[Session, list[st
     return running_session(directory), changes
 
 
-def newest_session(directory: Path | None, console: Console, *, ended: bool = False, programs: bool = False) -> Session:
-    """Return the session in `directory`. If that is None, choose a session and print its name.
+def default_session(*, programs: bool = False) -> Session | None:
+    """Return the first of `ranked_sessions`, including bots outside the home directory. Raises SessionError."""
+    return next(iter(_candidates(programs=programs)), None)
 
-    The choice is the running session (unless `ended`), or else the newest. Sessions of `tradetui profile` count only if
-    `programs` is set. Raises SessionError if there is no session.
+
+def _candidates(*, programs: bool) -> list[Session]:
+    from core.session.registry.index import read_entries
+    from core.session.store.finding import default_sessions, ranked_sessions
+
+    default_sessions()  # Refuses to choose among joined swarms.
+    return ranked_sessions((Path(entry.directory) for entry in read_entries()), programs=programs)
+
+
+def newest_session(directory: Path | None, console: Console, *, programs: bool = False) -> Session:
+    """Return the session in `directory`, or else the `default_session`, whose name is then printed.
+
+    Sessions of `tradetui profile` count only if `programs` is set. Raises SessionError if there is no session.
     """
-    from core.session.store import Session, default_sessions, running_sessions
-
     if directory is not None:
         session = named_session(directory)
         if not programs:
             session.must_be_swarm()
         return session
-    running = default_sessions()
-    kept = sorted((path.parent for path in sessions_root().glob("*/session.toml")), key=lambda path: path.name)
-    if programs:
-        running += running_sessions(programs=True)
-    stored = (session for session in map(Session, reversed(kept)) if programs or not session.is_program)
-    rest = [session for session in stored if session not in running]
-    found = rest if ended else running + rest
-    if ended and running and running[0].is_spread():  # A swarm on several hosts never counts as ended on this host.
-        found = running
-    if not found and running:
-        name = running[0].directory.name
-        raise SessionError(
-            f"{name} is still running, and there is no finished session; add {name} to the command to read it as it "
-            "is now"
-        )
+    found = _candidates(programs=programs)
     if not found:
         raise SessionError(f"there is no session in {sessions_root()}; give the path of a session directory")
-    remarks(console).print(f"session {found[0].directory.name}", style="dim")
+    text = f"session {_argument(found[0])}{_passed_over(found[0], found[1:])}"
+    remarks(console).print(plain(text), style="dim", markup=False, soft_wrap=True)
     return found[0]
+
+
+def bot_chain(session: Session, console: Console) -> list[Session]:
+    """Return `session` and its bot's later sessions, and print the newest one's name if it is another."""
+    from core.session.store.lineage import chain_from
+
+    chain = chain_from(session)
+    if len(chain) > 1:
+        text = f"using session {_argument(chain[-1])}, which continues {_argument(session)}"
+        remarks(console).print(plain(text), markup=False, soft_wrap=True)
+    return chain
+
+
+def _passed_over(chosen: Session, others: list[Session]) -> str:
+    """Return a clause that names what the user may have meant instead: another bot, or what runs or ran later."""
+    from core.session.store.finding import is_active, is_bot, is_superseded
+    from core.session.store.request import read_request
+
+    current = [each for each in others if not is_superseded(each)]
+    bots = [each for each in current if is_bot(each)]
+    started_ns = _started_ns(chosen)
+    later = [each for each in current if each not in bots and (is_active(each) or _started_ns(each) > started_ns)]
+    named = [f"the bot {_argument(each)}" for each in bots[:RIVALS_NAMED]] + [_argument(each) for each in later[:1]]
+    if not named:
+        return ""
+    market = (read_request(chosen) or {}).get("market")
+    whose = f", of the bot on {market}" if market else ""
+    return f"{whose}; to use {' or '.join(named)} instead, name it"
+
+
+def _started_ns(session: Session) -> int:
+    status = session.read_swarm()
+    return 0 if status is None else status.started_ns
+
+
+def _argument(session: Session) -> str:
+    """Return the SESSION argument that selects the session."""
+    directory = session.directory
+    return shlex.quote(directory.name if directory.parent == sessions_root() else str(directory))

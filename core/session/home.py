@@ -10,6 +10,8 @@ from pathlib import Path
 
 import platformdirs
 
+SYSTEM_UNITS = Path("/etc/systemd/system")
+
 
 def default_home() -> Path:
     """Return the user's state directory."""

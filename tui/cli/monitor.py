@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.commands.arguments import add_fresh_flag, add_live_flag, add_trust_flag
-from core.commands.session_argument import profiled_program, running_session, session_directory
+from core.commands.session_argument import (
+    default_session,
+    newest_session,
+    profiled_program,
+    running_session,
+    session_directory,
+)
 from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 from core.model.errors import SessionError
 from core.model.phase import RunState
@@ -60,13 +66,13 @@ class _Opening:
     watched: WatchedStrategy | None = None
 
 
-def add_monitor_arguments(parser: argparse.ArgumentParser, default_session: str = "the running session") -> None:
+def add_monitor_arguments(parser: argparse.ArgumentParser, default: str = "the running session") -> None:
     """Add the arguments of `tradetui` without a command, which opens the monitor."""
     parser.add_argument(
         "--session",
         type=session_directory,
         metavar="SESSION",
-        help=f"directory or name of a session; a new directory starts a swarm there; default: {default_session}",
+        help=f"directory or name of a session; a new directory starts a swarm there; default: {default}",
     )
     add_fresh_flag(parser)
     add_live_flag(parser)
@@ -236,16 +242,20 @@ def _names_session_to_attach(arguments: argparse.Namespace) -> bool:
 
 
 def _running_swarm(arguments: argparse.Namespace) -> Session | None:
-    """Return the session to show instead of starting one: that of the command's bot, or else the newest."""
-    from core.session.store import active_sessions
-
+    """Return the session to show instead of starting one: that of the command's bot, or else the first that runs."""
     settings = _given_settings(arguments)
     if settings is not None and settings.market:
         from core.session.registry.bots import newest_of_bot
 
         if (newest := newest_of_bot(settings)) is not None:
             return newest.session if _goes_on_here(newest.session) else None
-    return next(filter(_goes_on, active_sessions()), None)
+    return _shown_by_default()
+
+
+def _shown_by_default() -> Session | None:
+    from core.session.store.finding import ranked_sessions
+
+    return next(filter(_goes_on_here, ranked_sessions()), None)
 
 
 def _given_settings(arguments: argparse.Namespace) -> Settings | None:
@@ -324,7 +334,8 @@ def _existing_swarm(
     from tui.keys import own_keys
 
     early_supervisor.discard()
-    session, read_only = running or running_session(arguments.session), getattr(arguments, "read_only", False)
+    session = running or _session_to_attach(arguments.session, console)
+    read_only = getattr(arguments, "read_only", False)
     _check_tour(arguments, session.settings())
     if read_only:  # An observer, such as a page of `tradetui serve`, must not start trading.
         session.must_run()
@@ -343,6 +354,16 @@ def _existing_swarm(
         console.print(notice, style="yellow")
     mismatch = _mismatch(arguments, session) if notice else ""
     return session, _Opening(keymap, read_only, owns_swarm=must_start, notice=notice, mismatch=mismatch)
+
+
+def _session_to_attach(directory: Path | None, console: Console) -> Session:
+    """Return the named session, or else the bot that runs. A stopped bot starts to trade only if it is named."""
+    from core.session.store.finding import is_bot
+
+    bot = None if directory else default_session()
+    if bot is not None and is_bot(bot) and _goes_on_here(bot):
+        return newest_session(None, console)
+    return running_session(directory)
 
 
 def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
@@ -393,7 +414,7 @@ def way_back(session: Session) -> str:
     if Attendance(session).is_required:
         state += f", at {UNATTENDED_PACE} while no monitor is attached"
     newest = next(iter(running_sessions()), None)
-    if newest is not None and newest.directory == session.directory:
+    if newest is not None and newest == session == _shown_by_default():
         return f"{state}; `tradetui` shows it again, `tradetui stop` ends it"
     return f"{state}; `tradetui attach {place}` shows it again, `tradetui stop {place}` ends it"
 

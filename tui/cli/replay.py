@@ -9,7 +9,7 @@ from pathlib import Path
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command, add_number
-from core.commands.session_argument import FINISHED, add_session_argument
+from core.commands.session_argument import NEWEST, add_session_argument
 from core.session.process.consoles import remarks
 
 
@@ -17,7 +17,7 @@ def add_replay_command(commands: Commands) -> None:
     replay = add_command(
         commands, "replay", "open the monitor on the recording of a session", example="tradetui replay first --cycle 50"
     )
-    add_session_argument(replay, f"{FINISHED}; or a recording.duckdb")
+    add_session_argument(replay, f"{NEWEST}; or a recording.duckdb")
     add_number(
         replay, "--speed X", 1.0, "playback speed of the recording, as a multiple of real time; 0 starts paused", low=0
     )

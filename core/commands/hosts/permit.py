@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from core.commands.arguments import Commands, add_command
-from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.commands.session_argument import NEWEST, add_session_argument, bot_chain, newest_session
 from core.model.text.masking import mask_url
 from core.session.process.consoles import remarks
 from core.session.settings import ConfigError
@@ -28,7 +28,9 @@ def add_permit_command(commands: Commands) -> None:
     )
     add_session_argument(permit, NEWEST)
     permit.add_argument(
-        "--revoke", action="store_true", help="delete this host's permits; a gateway that relies on them stops"
+        "--revoke",
+        action="store_true",
+        help="delete the bot's permits here; a gateway that relies on them stops",
     )
     permit.set_defaults(run=_permit)
 
@@ -56,16 +58,15 @@ def take_permit(session: Session, source: str | None) -> None:
 
 
 def _permit(arguments: argparse.Namespace, console: Console) -> int:
-    from core.exchanges.connectors.live_permit import permit_files, sign_permit, store_permit
+    from core.exchanges.connectors.live_permit import sign_permit, store_permit
     from core.exchanges.connectors.live_venue import confirm_live, needs_leave
     from core.observe.client.place import LocalPlace
 
-    session = newest_session(arguments.session, console)
+    chain = bot_chain(newest_session(arguments.session, console), console)
+    session = chain[-1]
     if arguments.revoke:
-        files = permit_files(session)
-        for file in files:
-            file.unlink()
-        console.print(f"deleted {len(files)} permit(s) on this host; repeat this on each gateway's host")
+        count = _revoke(chain)
+        console.print(f"deleted {count} permit(s) on this host; repeat this on each gateway's host")
         return 0
     settings = session.settings(to_run=True)
     if not needs_leave(settings):
@@ -83,6 +84,19 @@ def _permit(arguments: argparse.Namespace, console: Console) -> int:
     )
     remarks(console).print(text)
     return 0
+
+
+def _revoke(chain: list[Session]) -> int:
+    """Delete the permits of all of the bot's sessions, because a unit would pass an earlier one's on."""
+    from core.exchanges.connectors.live_permit import delete_permits
+    from core.session.registry.swarms import known_swarms
+    from core.session.store import Session
+    from core.session.store.lineage import leads_to
+
+    beside = (Session(file.parent) for file in chain[0].directory.parent.glob("*/session.toml"))
+    others = {*beside, *(swarm.session for swarm in known_swarms())}
+    earlier = (each for each in others if leads_to(each, chain[-1]))
+    return sum(map(delete_permits, (*earlier, *chain)))
 
 
 def _ask(question: str) -> str:

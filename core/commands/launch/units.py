@@ -45,7 +45,7 @@ RestartSec=2
 RestartPreventExitStatus={repair} {stopped}
 SuccessExitStatus={stopped}
 
-ReadWritePaths={directory}
+ReadWritePaths={writable}
 CacheDirectory=tradetui-{user}
 UMask=0077
 LimitCORE=0
@@ -85,29 +85,45 @@ _GPU_MODULES: Final = " modprobe@nvidia_uvm.service"
 """`DeviceAllow` covers only the drivers that are loaded when the unit starts."""
 
 
-def unit_name(directory: Path, process: str) -> str:
-    return f"tradetui-{_swarm(directory)}-{process}.service"
+def unit_name(swarm: str, process: str) -> str:
+    return f"tradetui-{swarm}-{process}.service"
 
 
 def unit_text(
-    directory: Path, process: str, command: Sequence[str], user: int, after: Sequence[str] = (), *, gpu: bool = False
+    swarm: str,
+    directory: Path,
+    process: str,
+    *,
+    command: Sequence[str],
+    user: int,
+    after: Sequence[str] = (),
+    gpu: bool = False,
+    home: Path | None = None,
 ) -> str:
     """Return a unit that runs `command` as the user with that id. `after` names processes that start earlier.
 
-    With `gpu`, the process may use NVIDIA's devices. Raises ConfigError for text that a unit file cannot hold.
+    With `gpu`, the process may use NVIDIA's devices. A bot's unit may also write to `home`, its owner's
+    `TRADETUI_HOME`, where an edit creates the next session. Raises ConfigError for text that a unit file cannot hold.
     """
     # A private /tmp would hide a session or an installation that is kept there.
-    uses_tmp = any(word.startswith(("/tmp/", "/var/tmp/")) for word in command)
+    uses_tmp = any(word.startswith(("/tmp/", "/var/tmp/")) for word in (*command, str(home)))
     # systemd expands variables in the arguments, but not in the program's path.
     words = [command[0], *(word.replace("$", "$$") for word in command[1:])]
+    environment = [f"{name}={value}" for name, value in ONE_THREAD.items()]
+    writable = [_quoted(str(directory))]
+    if home is not None:
+        environment.append(_quoted(f"TRADETUI_HOME={home}"))
+        # With the hyphen, a missing folder is no error.
+        writable = [_quoted(f"-{directory}"), _quoted(f"-{home}")]
     return _UNIT.format(
         process=process,
-        swarm=_swarm(directory),
-        after="".join(f" {unit_name(directory, other)}" for other in after),
+        swarm=swarm,
+        after="".join(f" {unit_name(swarm, other)}" for other in after),
         directory=_quoted(str(directory)),
         command=" ".join(map(_quoted, words)),
         user=user,
-        environment=" ".join(f"{name}={value}" for name, value in ONE_THREAD.items()),
+        environment=" ".join(environment),
+        writable=" ".join(writable),
         watchdog_s=WATCHDOG_S,
         repair=EXIT_NEEDS_REPAIR,
         stopped=EXIT_STOPPED,
@@ -117,7 +133,7 @@ def unit_text(
     )
 
 
-def _swarm(directory: Path) -> str:
+def swarm_name(directory: Path) -> str:
     """Return the session's name in a form that systemd allows in unit names.
 
     If the name had to be altered, a hash of the original is appended to keep it unique.

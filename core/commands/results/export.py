@@ -10,7 +10,7 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
-from core.commands.session_argument import FINISHED, add_session_argument, named_session, newest_session
+from core.commands.session_argument import NEWEST, add_session_argument, named_session, newest_session
 from core.model.errors import SessionError
 from core.session.process.consoles import remarks
 
@@ -26,7 +26,7 @@ def add_export_command(commands: Commands) -> None:
         "export a session's recording as Parquet files and a Perfetto trace",
         example="tradetui export first parquet",
     )
-    add_session_argument(export, f"{FINISHED}; or a recording.duckdb")
+    add_session_argument(export, f"{NEWEST}; or a recording.duckdb")
     export.add_argument("directory", type=Path, metavar="DIR", help="directory for the files; created if missing")
     add_local_flag(export)
     export.set_defaults(run=_export)
@@ -51,12 +51,12 @@ def recording_of(path: Path) -> Path:
 
 
 def recording_to_open(path: Path | None, console: Console) -> Path:
-    """Return the recording that `path` names, as a file or a session. None selects the newest session that has ended.
+    """Return the recording that `path` names, as a file or a session. None selects the default session.
 
     Raises SessionError if there is no such recording.
     """
     if path is None:
-        return newest_session(None, console, ended=True, programs=True).recording_file
+        return newest_session(None, console, programs=True).recording_file
     return recording_of(path) if path.exists() else named_session(path).recording_file
 
 

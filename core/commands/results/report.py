@@ -14,7 +14,7 @@ from rich.text import Text
 from core.commands.arguments import Commands, add_command
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.results.compare import toggles_of
-from core.commands.session_argument import FINISHED, add_session_argument, newest_session
+from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.model.text.plain_text import plain
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.session.process.consoles import remarks
@@ -34,7 +34,7 @@ def add_report_command(commands: Commands) -> None:
         "report where a session's cycles spend their time, what helped, and what your strategy earned",
         example="tradetui report first --html first.html",
     )
-    add_session_argument(report, FINISHED)
+    add_session_argument(report, NEWEST)
     report.add_argument("--html", type=Path, metavar="FILE", help="write the report as one HTML file")
     report.add_argument("--md", type=Path, metavar="FILE", help="write the report as a Markdown file")
     add_json_flag(report)
@@ -65,7 +65,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.observe.report.slow_causes import read_slow_causes
     from core.session.hosts.records import Part
 
-    session = newest_session(arguments.session, console, ended=True, programs=True)
+    session = newest_session(arguments.session, console, programs=True)
     if session.is_program:
         return _report_on_program(session, arguments, console)
     toggles = toggles_of(arguments.toggles)

@@ -158,9 +158,9 @@ def start_new_swarm(
     traded, readiness = check_new_session(settings, patience, describe=say, with_dates=True)
     if readiness.obstacles and not _swarms_at_venue(settings):
         readiness.accept()  # Refuse before the user is asked to confirm anything.
-    confirm_live(settings, live)
-    instruments = traded if isinstance(traded, Instruments) else traded.market.traded
     predecessor = None if succession is None else succession.predecessor
+    confirm_live(settings, live, session=None if predecessor is None else predecessor.session)
+    instruments = traded if isinstance(traded, Instruments) else traded.market.traded
     is_fresh = succession is not None and succession.is_fresh
     with contextlib.ExitStack() as locks:
         if settings.venue_address or predecessor is not None:

@@ -7,7 +7,9 @@ from core.model.market.spec import Instruments
 from core.session.registry.index import register
 from core.session.settings import load_settings
 from core.session.store import Session, create_session, sessions_root
+from core.session.store.lineage import record_lineage
 from core.session.store.request import write_request
+from core.session.store.takeover import Cession, Takeover, commit, last_active_ns
 
 
 def bot_session(name: str, **flags: object) -> Session:
@@ -18,4 +20,13 @@ def bot_session(name: str, **flags: object) -> Session:
     write_request(session, settings)
     register(session)
     (session.folder("node-0") / "log").touch()
+    return session
+
+
+def edited_session(earlier: Session, name: str, **flags: object) -> Session:
+    """Return a `bot_session` that has taken over all symbols of `earlier`."""
+    session = bot_session(name, **flags)
+    cession = Cession(earlier, earlier.instruments().symbols, positions={}, active_ns=last_active_ns(earlier))
+    record_lineage(session, [cession])
+    commit(session, Takeover(token=name, directory=str(session.directory)), [cession])
     return session

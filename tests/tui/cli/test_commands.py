@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -217,15 +216,9 @@ def test_a_session_is_named_by_directory_or_name_as_a_word_or_a_flag(
 
 @pytest.mark.slow
 def test_without_a_name_it_is_the_session_that_runs(sessions: list[Session], monkeypatch: pytest.MonkeyPatch) -> None:
-    older, newer = sessions
+    older, _ = sessions
     session_that_runs(older.directory, monkeypatch)
     assert newest_session(None, Console(quiet=True)) == older
-    assert newest_session(None, Console(quiet=True), ended=True) == newer
-    shutil.rmtree(newer.directory)
-    with pytest.raises(
-        SessionError, match=f"{older.directory.name} is still running, and there is no finished session"
-    ):
-        newest_session(None, Console(quiet=True), ended=True)
 
 
 @pytest.mark.parametrize("shell", SHELLS)
