@@ -78,7 +78,7 @@ def add_fresh_flag(parser: argparse.ArgumentParser) -> None:
         "--fresh",
         action="store_true",
         help="on a live market, start with a new paper account or a new ledger instead of continuing the bot; at an "
-        "exchange, its positions must be closed",
+        "exchange, the positions of a bot on this machine must be closed",
     )
 
 

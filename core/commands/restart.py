@@ -17,11 +17,13 @@ from core.commands.trust import confirm_trust
 from core.exchanges.connectors.live_venue import confirm_live, holdings_notice
 from core.model.market.errors import MarketDataError
 from core.model.records import OrderState
+from core.session.home import home_directory
 from core.session.process.consoles import remarks
 from core.session.process.disk_trouble import explained
 from core.session.settings import Settings
 from core.session.store import Session, SessionError, stop_session
 from core.session.store.edits import changed_strategy_notice
+from core.session.store.spares import restore_files
 from core.session.store.takeover import must_own_positions
 from core.session.store.use import is_in_use
 from net.storage.files import try_lock_file
@@ -46,6 +48,9 @@ def restart(
     means no limit.
     """
     early_supervisor.discard()
+    if session.directory.is_relative_to(home_directory()) or session.was_created_here():
+        for text in restore_files(session):
+            remarks(console).print(text, style="yellow", soft_wrap=True)
     confirm_trust(session, trust, console)  # Before the lock, because that writes into the folder.
     with start_lock(session):
         if session.running() is not None and not replaces_running:

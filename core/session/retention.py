@@ -119,7 +119,7 @@ def _has_live_prices(session: Session) -> bool:
     if session.is_program:
         return False
     try:
-        return bool(read_toml(session.settings_file).get("market"))
+        return session.market_folder.is_dir() or bool(read_toml(session.settings_file).get("market"))
     except ConfigError:
         return False  # Its venue is unknown, so it is never removed automatically.
 

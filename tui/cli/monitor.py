@@ -381,7 +381,13 @@ def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session
     else:
         with reporting_early_end(settings, console):
             started = start_bot(
-                settings, arguments.session, console, owned=False, live=arguments.live, fresh=arguments.fresh
+                settings,
+                arguments.session,
+                console,
+                owned=False,
+                live=arguments.live,
+                fresh=arguments.fresh,
+                config=arguments.config,
             )
     if started.earlier is not None:
         return started.session, _Opening(keymap, owns_swarm=True)

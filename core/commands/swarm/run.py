@@ -53,7 +53,13 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
     settings = settings.model_copy(update={"cycles": cycles})
     with reporting_early_end(settings, console, owned=True):
         started = start_bot(
-            settings, arguments.session, remarks(console), owned=True, live=arguments.live, fresh=arguments.fresh
+            settings,
+            arguments.session,
+            remarks(console),
+            owned=True,
+            live=arguments.live,
+            fresh=arguments.fresh,
+            config=arguments.config,
         )
         # A resumed session's own limit includes its earlier cycles.
         settings = started.session.settings().model_copy(update={"cycles": cycles})

@@ -22,6 +22,7 @@ from core.commands.launch.preflight import check_new_session
 from core.commands.launch.readiness import Readiness
 from core.commands.other_swarms import refuse_shared_account
 from core.commands.restart import restart, start_lock
+from core.commands.swarm.damage import damage_of
 from core.exchanges.connectors.live_venue import confirm_live
 from core.market.live.live_market import parse_market
 from core.model.market.spec import Instruments
@@ -29,13 +30,14 @@ from core.model.records import Severity
 from core.model.text.formats import format_amount
 from core.model.text.plain_text import plain
 from core.session.registry.account import account_of
-from core.session.registry.bots import newest_of_bot
+from core.session.registry.bots import newest_of_bot, other_bots, replaced_bot
 from core.session.registry.stranded import refuse_occupied_folder
-from core.session.registry.swarms import KnownSwarm, active_swarms, known_swarms, swarm_of
+from core.session.registry.swarms import Activity, KnownSwarm, active_swarms, known_swarms, swarm_of
 from core.session.settings import Settings
 from core.session.store import Session, SessionError, stop_session
 from core.session.store.request import changes_since, read_request, request_of, write_request
-from core.session.store.takeover import read_handed_over
+from core.session.store.spares import keep_spares, restore_files
+from core.session.store.takeover import is_pending, read_handed_over
 from core.strategy.trial.patience import Patience
 
 if TYPE_CHECKING:
@@ -54,10 +56,19 @@ class Succession:
     """The bot's newest session, which is stopped."""
     is_fresh: bool = False
     """Whether the user wants to continue nothing."""
+    config: Path | None = None
+    """The command's settings file."""
 
 
 def start_bot(
-    settings: Settings, directory: Path | None, console: Console, *, owned: bool, live: bool, fresh: bool = False
+    settings: Settings,
+    directory: Path | None,
+    console: Console,
+    *,
+    owned: bool,
+    live: bool,
+    fresh: bool = False,
+    config: Path | None = None,
 ) -> start.StartedSwarm:
     """Resume the bot's newest session, or else call `start_new_swarm`. Raises ConfigError or SessionError.
 
@@ -65,6 +76,7 @@ def start_bot(
     """
     if not settings.market:
         return start_new_swarm(settings, directory, console, owned=owned, live=live)
+    _repair_sessions(console)
     if directory is not None and (directory / "session.toml").exists():
         named = _named_swarm(directory, settings, fresh=fresh)
         return _resume(named, settings, console, owned=owned, live=live)
@@ -73,14 +85,25 @@ def start_bot(
         newest = None  # No single host can resume it or take over from it.
     if newest is not None:
         changes = changes_since(newest.session, settings)
-        if changes == [] and directory is None and not read_handed_over(newest.session).claims:
+        if damage := damage_of(newest.session):
+            console.print(plain(f"session {newest.name} cannot be resumed: {damage}"), style="yellow", soft_wrap=True)
+        elif changes == [] and directory is None and not read_handed_over(newest.session).claims:
             return _resume(newest, settings, console, owned=owned, live=live)
         if not settings.venue_address:  # At a venue, `refuse_shared_account` names every swarm that is in the way.
             _must_be_stopped(newest, console)
         if changes:
             console.print(plain(f"changed since session {newest.name}: {', '.join(changes)}"), soft_wrap=True)
-    succession = Succession(newest, is_fresh=fresh)
+    succession = Succession(newest, is_fresh=fresh, config=config)
     return start_new_swarm(settings, directory, console, owned=owned, live=live, succession=succession)
+
+
+def _repair_sessions(console: Console) -> None:
+    """Restore the damaged files of the stopped sessions, without which their bot might not even be found."""
+    for swarm in known_swarms():
+        if swarm.has_folder and swarm.activity is Activity.STOPPED and not is_pending(swarm.session):
+            for text in restore_files(swarm.session):
+                console.print(plain(text), style="yellow", soft_wrap=True)
+            keep_spares(swarm.session)
 
 
 def _resume(swarm: KnownSwarm, requested: Settings, console: Console, *, owned: bool, live: bool) -> start.StartedSwarm:
@@ -162,6 +185,11 @@ def start_new_swarm(
     confirm_live(settings, live, session=None if predecessor is None else predecessor.session)
     instruments = traded if isinstance(traded, Instruments) else traded.market.traded
     is_fresh = succession is not None and succession.is_fresh
+    replaced = None
+    if succession is not None and predecessor is None and not isinstance(traded, Instruments):
+        if not is_fresh and directory is None:
+            replaced = replaced_bot(settings, quote=traded.market.quote, config=succession.config)
+        predecessor = replaced
     with contextlib.ExitStack() as locks:
         if settings.venue_address or predecessor is not None:
             # Imported late, because it loads the code of the nodes and the gateway.
@@ -171,7 +199,9 @@ def start_new_swarm(
 
             if directory is not None:
                 refuse_occupied_folder(directory)
-            earlier = None
+            earlier = None if replaced is None else replaced.session
+            if replaced is not None:
+                console.print(plain(f"changed since session {replaced.name}: market"), soft_wrap=True)
             if settings.venue_address:
                 locks.enter_context(account_lock(settings, say))
                 recognise_account(settings, instruments)
@@ -187,9 +217,20 @@ def start_new_swarm(
         if settings.strategy and settings.market and not settings.venue_address:
             say("no stop order rests at this venue, so any stops need a running swarm")
         if succession is not None:
-            write_request(session, settings)
+            write_request(session, settings, succession.config)
+            if predecessor is None:
+                _announce_new_ledger(session, settings, console)
         limited = session.settings().model_copy(update={"cycles": settings.cycles})
         return start.start_swarm(limited, owned=owned, session=session, live=live)
+
+
+def _announce_new_ledger(session: Session, settings: Settings, console: Console) -> None:
+    """Say so if the session continues no ledger, although the account has other bots."""
+    if not (session.directory / "ledger").exists() and (others := other_bots(settings)):
+        names = ", ".join(each.name for each in others)
+        text = plain(f"this is a new bot with a new ledger, halt and capital, beside the bot of session {names}")
+        console.print(text, style="yellow", soft_wrap=True)
+        session.add_event(Severity.INFO, "session", text)
 
 
 def _create_first(

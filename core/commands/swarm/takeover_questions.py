@@ -33,7 +33,7 @@ def confirmed_inheritance(
         for name, symbol, amount in inheritance.unconfirmed:
             inheritance.warn(
                 f"if you have sold the {figure(amount)} {symbol} of session {name} by hand, this swarm takes them from "
-                "your own holdings. In that case stop it, move its folder away, and start again"
+                "your own holdings. In that case stop it, move its folder away, and start again with --fresh"
             )
         return inheritance
     by_name = {each.name: each for each in legacies}

@@ -25,12 +25,15 @@ from core.exchanges.protocols.api_path import PATH
 from core.market.live.responses import decimal_of, symbol_rules_of
 from core.model.market.symbol_rules import TRADING, SymbolRules
 from core.model.market.symbols import plain_symbol
+from core.model.orders import PREFIX, STOP_PREFIX
 from core.model.text.formats import format_amount
 from core.session.settings import ConfigError, Settings
 from core.session.store import Session
 
 TEST_ID: Final = "tt-test"
 _NOT_AUTHORISED: Final = (-1002, -2015)
+ORDERS_LISTED: Final = 1_000
+"""The most orders that Binance lists in one response."""
 LOTS_ENOUGH: Final = 10_000_000
 """A lot size is small enough if the account can buy this many lots. Much smaller lots would overflow 64-bit cash."""
 MARGIN_REMEDY: Final = 'trade the whole account on margin with existing_holdings = "trade" and capital = "all"'
@@ -52,6 +55,19 @@ class Holding:
 
     amount: Decimal
     price: Decimal
+
+
+@dataclass(frozen=True, slots=True)
+class BotOrder:
+    """An order of the account that has a client order id of tradetui."""
+
+    name: str
+    placed_ms: int
+    filled: Decimal
+    """The quantity bought; negative for a sale."""
+    is_open: bool
+    is_certain: bool = True
+    """False if the exchange requires a form of id that another program may use as well."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +179,23 @@ class ExchangeLook:
         reply = await self._client.reply("avgPrice", {"symbol": symbol}, is_signed=False)
         with reading("avgPrice"):
             return decimal_of(reply["result"]["price"]) if reply.get("status") == 200 else Decimal(0)
+
+    async def bot_orders(self, symbol: str) -> list[BotOrder]:
+        """Fetch tradetui's open and latest orders in a symbol. Raises ConnectorError."""
+        params = {"symbol": plain_symbol(symbol)}
+        latest = await self._client.ask("allOrders", {**params, "limit": ORDERS_LISTED})
+        resting = await self._client.ask("openOrders.status", params)
+        with reading("allOrders"):
+            return [
+                BotOrder(
+                    name=row["clientOrderId"],
+                    placed_ms=int(row["time"]),
+                    filled=decimal_of(row["executedQty"]) * (1 if row["side"] == "BUY" else -1),
+                    is_open=row["status"] in ("NEW", "PARTIALLY_FILLED"),
+                )
+                for row in (*latest, *resting)
+                if row["clientOrderId"].startswith((PREFIX, STOP_PREFIX))
+            ]
 
     async def test_order(self, symbol: str, side: str, quantity: Decimal, price: Decimal) -> str:
         """Have the exchange validate an order without placing it. Return its objection; empty if there is none."""

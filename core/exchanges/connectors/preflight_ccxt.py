@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from core.exchanges.connectors.ccxt.exchange import CcxtVenue, ccxt_pro, new_exchange, said, use_clock
 from core.exchanges.connectors.ccxt.messages import rules_of
-from core.exchanges.connectors.ccxt.order_ids import ways_of
+from core.exchanges.connectors.ccxt.order_ids import may_be_ours, ways_of
 from core.exchanges.connectors.connector import SKEW_MS_MAX, ConnectorError
 from core.exchanges.connectors.live_venue import VenueAddress, venue_address, venue_credentials
-from core.exchanges.connectors.preflight import Balance, ExchangeView, is_barred
+from core.exchanges.connectors.preflight import ORDERS_LISTED, Balance, BotOrder, ExchangeView, is_barred
 from core.exchanges.connectors.settings import GatewaySettings
 from core.market.live.ccxt_market import spot_market
 from core.market.live.exchange_address import parse_address
@@ -25,6 +25,8 @@ from net.transport.loopback import host_port
 
 QUOTE: Final = "USD"
 """The default quote currency, for a symbol that does not include one. The gateway's connector uses the same."""
+
+Result = TypeVar("Result")
 
 
 def ccxt_venue(address: VenueAddress) -> CcxtVenue:
@@ -62,8 +64,15 @@ class CcxtLook:
 
     async def view(self) -> ExchangeView:
         """Fetch the order rules, prices and account. Raises ConnectorError, for example for an unknown symbol."""
+        return await self._checked(self._view())
+
+    async def bot_orders(self, symbol: str) -> list[BotOrder]:
+        """Fetch tradetui's open and latest orders in a symbol. Raises ConnectorError."""
+        return await self._checked(self._bot_orders(symbol))
+
+    async def _checked(self, request: Awaitable[Result]) -> Result:
         try:
-            return await self._view()
+            return await request
         except SourceError as error:
             raise ConnectorError(str(error)) from None
         except ccxt_pro().BaseError as error:
@@ -71,13 +80,42 @@ class CcxtLook:
         except (KeyError, TypeError, ArithmeticError) as error:
             raise ConnectorError(f"{self._venue.exchange} sent an unreadable response: {error!r}") from error
 
-    async def _view(self) -> ExchangeView:
-        exchange = self._exchange
+    async def _prepare(self) -> float:
+        """Adopt the exchange's clock if it differs, and load the markets. Return the clock's skew."""
         skew_ms = await self._clock_skew_ms()
         if abs(skew_ms) > SKEW_MS_MAX:
-            use_clock(exchange, lambda: time.time_ns() // 1_000_000 + round(skew_ms))
-        await exchange.load_markets()
-        self._markets = {name: spot_market(exchange, name, QUOTE) for name in self._symbols}
+            use_clock(self._exchange, lambda: time.time_ns() // 1_000_000 + round(skew_ms))
+        await self._exchange.load_markets()
+        self._markets = {name: spot_market(self._exchange, name, QUOTE) for name in self._symbols}
+        return skew_ms
+
+    async def _bot_orders(self, symbol: str) -> list[BotOrder]:
+        if not self._markets:
+            await self._prepare()
+        exchange = self._exchange
+        ways = ways_of(self._venue.exchange)
+        unified = self._markets[symbol]["symbol"]
+        if self._venue.exchange == "binance":  # Its closed orders omit those that expired partly filled.
+            latest = await exchange.fetch_orders(unified, None, ORDERS_LISTED)
+        else:
+            latest = await getattr(exchange, ways.ended)(unified)
+        resting = await exchange.fetch_open_orders(unified)
+        open_ids = {row["id"] for row in resting}
+        return [
+            BotOrder(
+                name=row["clientOrderId"],
+                placed_ms=int(row["timestamp"] or 0),
+                filled=Decimal(row["filled"] or 0) * (1 if row["side"] == "buy" else -1),
+                is_open=row["id"] in open_ids,
+                is_certain=ways.id_form != "uuid",
+            )
+            for row in (*latest, *resting)
+            if may_be_ours(ways, str(row["clientOrderId"]))
+        ]
+
+    async def _view(self) -> ExchangeView:
+        exchange = self._exchange
+        skew_ms = await self._prepare()
         tickers = [await exchange.fetch_ticker(market["symbol"]) for market in self._markets.values()]
         balance = await exchange.fetch_balance()
         account = balance["info"] if exchange.id.startswith("binance") else {}

@@ -194,6 +194,16 @@ def read_events(path: Path) -> Iterator[VenueEvent]:
             yield from events
 
 
+def is_whole(path: Path) -> bool:
+    """Return whether a stopped venue's journal exists, and ends with a whole frame. Raises JournalError or OSError."""
+    if not path.exists() or not (size := path.stat().st_size):
+        return False
+    with path.open("rb", _CHUNK) as file:
+        _read_header(file, path)
+        start = file.tell()
+        return start + sum(len(frame) for frame, _ in _frames(file, size, path)) == size
+
+
 def _open_locked(path: Path) -> int:
     file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
     if not take_lock(file):

@@ -44,6 +44,7 @@ WEIGHTS: Final = {
     "order.amend.keepPriority": 4,
     "order.status": 4,
     "openOrders.status": 80,
+    "allOrders": 20,
     "myTrades": 20,
     "account.status": 20,
     "account.commission": 20,

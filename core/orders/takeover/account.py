@@ -15,11 +15,12 @@ from core.model.market.spec import Instruments
 from core.model.market.symbols import plain_symbol
 from core.orders.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
 from core.orders.takeover.recognition import recognise_account
+from core.orders.takeover.unexplained import Unexplained, find_unexplained
 from core.session.registry.account import Account, account_of
 from core.session.registry.account_keys import record_id
 from core.session.registry.index import index_folder
-from core.session.settings import Settings
-from core.session.store import SessionError
+from core.session.settings import ConfigError, Settings
+from core.session.store import Session, SessionError
 from net.storage.files import try_lock_file
 
 if TYPE_CHECKING:
@@ -64,9 +65,18 @@ def instruments_of(traded: Instruments | OpenedMarket) -> Instruments:
 
 
 def read_account(
-    settings: Settings, traded: Instruments | OpenedMarket, say: Callable[[str], None]
+    settings: Settings,
+    traded: Instruments | OpenedMarket,
+    say: Callable[[str], None],
+    *,
+    replaced: Session | None = None,
+    fresh: bool = False,
 ) -> tuple[Predecessors, ExchangeView]:
-    """Return what the earlier sessions left, and balances that show all their fills."""
+    """Return what the earlier sessions left, and balances that show all their fills.
+
+    `replaced` is a predecessor although it has none of the symbols. Raises ConfigError or SessionError, unless `fresh`
+    also if the account has a position of an unknown bot.
+    """
     account = _account(settings)
     swarms = settled_swarms_on(account, set(map(plain_symbol, instruments_of(traded).symbols)), say)
     viewed_s = time.time()
@@ -74,7 +84,21 @@ def read_account(
     with contextlib.suppress(OSError):  # `register_or_warn` reports a home directory that cannot be written.
         record_id(account, view.account_id)
     predecessors = Predecessors(account, settings, view=view, say=say)
-    predecessors.collect(swarms, [plain_symbol(each.symbol) for each in view.symbols])
+    try:
+        unexplained = find_unexplained(settings, view, swarms)
+    except ConfigError as error:
+        if not (fresh or swarms):
+            raise ConfigError(
+                f"{error}. A bot on another machine may hold its coins; if none does, add --fresh"
+            ) from error
+        unexplained = Unexplained()
+        predecessors.warnings.append(f"{error}, so a bot on another machine would go unnoticed")
+    if not fresh:
+        unexplained.refuse()
+    predecessors.warnings += unexplained.warnings()
+    predecessors.overtaken = set(unexplained.held)
+    symbols = [plain_symbol(each.symbol) for each in view.symbols]
+    predecessors.collect(swarms, symbols, replaced=replaced, fresh=fresh)
     if predecessors.balances_final_s > viewed_s:
         time.sleep(max(0.0, predecessors.balances_final_s - time.time()))
         view = view_exchange(settings, traded)

@@ -70,6 +70,7 @@ from core.session.store.day_record import DAY_FILE, DayRecord, read_day
 from core.session.store.market import live_market, market_data
 from core.session.store.takeover import AccountedTrades, Position, SettledFill, SettledOrder, Takeover, read_takeover
 from net.consensus.payload_batch import payloads_of
+from net.storage.log import LogError
 
 DAY_MS: Final = 86_400_000
 
@@ -625,13 +626,19 @@ def _last_steps(state: SwarmState, unmarked: Iterable[Unmarked]) -> list[int]:
     return steps
 
 
+class DamagedBooksError(SessionError):
+    """Too many of a session's files are damaged for its books to be read."""
+
+
 def read_books(session: Session) -> FinalBooks:
-    """Read a stopped session's books. Raises SessionError if they are damaged."""
+    """Read a stopped session's books. Raises DamagedBooksError."""
     try:
         with order_sources(session) as sources:
             return FinalBooks(session, sources)
     except (OSError, ValueError, RuntimeError, sqlite3.Error, MarketDataError) as error:
-        raise SessionError(
-            f"{error}. To take over what the other records hold, move each damaged log away. To give up the session's "
-            f"positions, move {session.directory} away"
+        remedy = "To take over, restore that file from a backup"
+        if isinstance(error, LogError) or isinstance(error.__cause__, LogError):
+            remedy = "To take over what the other records hold, move each damaged log away"
+        raise DamagedBooksError(
+            f"{error}. {remedy}. To give up the session's books and begin a new ledger, add --fresh"
         ) from error

@@ -46,7 +46,10 @@ def check_dropped(
         else:
             held[name] = position.amount
     if held:
-        raise HeldSymbolError(_refusal(earlier.name, held))
+        refusal = _refusal(earlier.name, held)
+        if settings.market and set(books.symbols).isdisjoint(map(plain_symbol, parse_market(settings.market).symbols)):
+            refusal += ". To start a second bot beside that one, add --fresh"
+        raise HeldSymbolError(refusal)
     return warnings
 
 

@@ -84,7 +84,7 @@ class Earlier:
         legacy = Legacy(
             name=self.name,
             positions={symbol: each for symbol, each in self.positions().items() if symbol in symbols},
-            owned=frozenset(symbols),
+            owned=frozenset(symbols or self._symbols),  # A bot whose symbols were all replaced is not resized.
             keeps_holdings=self.keeps_holdings(),
             kept={symbol: amount for symbol, amount in self._kept().items() if symbol in symbols},
             trades={symbol: each for symbol, each in books.trades().items() if symbol in symbols},

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from decimal import Decimal
 
@@ -23,7 +23,7 @@ def final_cessions(predecessors: Predecessors, view: ExchangeView) -> list[Cessi
                 f"--fresh would abandon an order in doubt of session {legacy.name}, so nothing was started. Leave out "
                 f"--fresh, or first run `tradetui start {legacy.name}`, `tradetui resolve` and `tradetui stop`"
             )
-        if held := _held(legacy, view):
+        if held := _held(legacy, view, predecessors.overtaken):
             raise SessionError(
                 f"--fresh would abandon the {', '.join(held)} of session {legacy.name}, so nothing was started. Leave "
                 f"out --fresh, or first run `tradetui start {legacy.name}`, `tradetui flatten` and `tradetui stop`"
@@ -42,12 +42,12 @@ def dropped_safeguards(legacy: Legacy) -> Iterator[str]:
         yield f"--fresh drops the limits that were set in session {legacy.name}: {names}"
 
 
-def _held(legacy: Legacy, view: ExchangeView) -> list[str]:
+def _held(legacy: Legacy, view: ExchangeView, overtaken: Collection[str]) -> list[str]:
     """Describe the positions that are still in the account, and that an order could close."""
     held = []
     for rules, price in zip(view.symbols, view.prices, strict=True):
         symbol = plain_symbol(rules.symbol)
-        if (position := legacy.positions.get(symbol)) is None:
+        if (position := legacy.positions.get(symbol)) is None or symbol in overtaken:
             continue
         in_account = view.holding(rules.base) - legacy.kept.get(symbol, Decimal(0))
         side = -1 if position.amount < 0 else 1

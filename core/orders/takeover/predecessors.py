@@ -16,6 +16,7 @@ from core.exchanges.connectors.preflight import ExchangeView
 from core.model.market.symbols import plain_symbol
 from core.model.state.signed_changes import TradingState
 from core.orders.takeover.adoption import end_text, stop_text
+from core.orders.takeover.books import DamagedBooksError
 from core.orders.takeover.dropped import HeldSymbolError, check_dropped
 from core.orders.takeover.earlier import Earlier
 from core.orders.takeover.inheritance import Legacy, figure
@@ -25,7 +26,7 @@ from core.session.registry.account_keys import same_account
 from core.session.registry.overlap import last_stopped_at
 from core.session.registry.swarms import Activity, KnownSwarm, known_swarms
 from core.session.settings import ConfigError, Settings
-from core.session.store import SessionError
+from core.session.store import Session, SessionError
 from core.session.store.takeover import Cession, is_pending, read_handed_over, read_takeover
 
 ENDING_S_MAX: Final = 60.0
@@ -122,11 +123,23 @@ class Predecessors:
         self.legacies: list[Legacy] = []
         self.cessions: list[Cession] = []
         self.warnings: list[str] = []
+        self.overtaken: set[str] = set()
+        """The symbols that an unknown bot has traded since, so that these sessions' positions are outdated."""
         self.balances_final_s = 0.0
         """The Unix time from which the account's balances show every fill of the earlier sessions."""
 
-    def collect(self, swarms: list[KnownSwarm], symbols: Collection[str]) -> None:
-        """Settle and read the sessions that own any of `symbols`. Raises SessionError if their books stay unknown."""
+    def collect(
+        self,
+        swarms: list[KnownSwarm],
+        symbols: Collection[str],
+        *,
+        replaced: Session | None = None,
+        fresh: bool = False,
+    ) -> None:
+        """Settle and read `replaced`, and the sessions that own any of `symbols`.
+
+        Raises SessionError if their books stay unknown. With `fresh`, damaged books are given up instead.
+        """
         self._warn_of_unreadable(swarms, set(symbols))
         self._warn_of_other_keys(symbols)
         self._accounts = {each.name: each.account for each in swarms}
@@ -134,13 +147,17 @@ class Predecessors:
         for earlier in _stopped(swarms):
             available = earlier.unclaimed_symbols() - busy
             wanted = available.intersection(symbols)
+            is_replaced = earlier.session == replaced
             try:
-                self._examine(earlier, available, wanted)
+                self._examine(earlier, available, wanted, is_replaced=is_replaced)
             except HeldSymbolError:
                 raise
             except (ConnectorError, ConfigError, OSError, SessionError) as error:
                 text = f"cannot find out what session {earlier.name} left open on this account: {error}"
-                if wanted.difference(self._owners):
+                if fresh and wanted and isinstance(error, DamagedBooksError):
+                    self.cessions.append(Cession(earlier.session, tuple(sorted(available)), None, earlier.active_ns))
+                    text = f"--fresh gives up the damaged books of session {earlier.name}; its coins count as your own"
+                elif is_replaced or wanted.difference(self._owners):
                     raise SessionError(text) from error
                 self.warnings.append(text)
 
@@ -176,11 +193,12 @@ class Predecessors:
                     f"`tradetui start {swarm.name}` with the new key"
                 )
 
-    def _examine(self, earlier: Earlier, available: set[str], wanted: set[str]) -> None:
+    def _examine(self, earlier: Earlier, available: set[str], wanted: set[str], *, is_replaced: bool) -> None:
         owned = {symbol for symbol in available if self._is_owner(earlier, symbol)}
         if not (owned or wanted) or not self._is_on_account(earlier, owned):
             return
-        if owned & wanted:
+        is_continued = bool(owned & wanted) or is_replaced
+        if is_continued:
             self._settle(earlier, owned & wanted)
             self.legacies.append(earlier.legacy(owned & wanted, self.warnings))
             # A takeover of release 0.7 could split a session. Its other symbols keep waiting for their own successor.
@@ -191,7 +209,7 @@ class Predecessors:
         elif wanted:
             self.cessions.append(Cession(earlier.session, tuple(sorted(wanted)), None, earlier.active_ns))
         self._owners = dict.fromkeys(owned, earlier) | self._owners
-        if wanted and not owned & wanted:
+        if wanted and not is_continued:
             self._take_safeguards(earlier)
         protected = self._warn_of_stops_left(earlier, owned ^ wanted)
         if left := self._listed(earlier, owned - wanted - protected):

@@ -19,6 +19,7 @@ from core.model.market.spec import Instruments
 from core.model.market.symbols import plain_symbol
 from core.orders.takeover.books import read_books
 from core.orders.takeover.settling import OrderLookup
+from core.orders.takeover.unexplained import find_unexplained
 from core.session.registry.account import Account, account_of
 from core.session.registry.account_keys import record_id, record_same, same_account
 from core.session.registry.index import add_account
@@ -85,7 +86,10 @@ def _prove(account: Account, swarms: Sequence[KnownSwarm], *, settings: Settings
 
 
 def check_resumed_account(session: Session, settings: Settings, warn: Callable[[str], None]) -> None:
-    """Raise SessionError if the key belongs to another account than the session's. An outage only causes a warning."""
+    """Raise SessionError if the key belongs to another account, or if a copy of the session has traded there since.
+
+    An outage only causes a warning.
+    """
     account = account_of(settings, os.environ)
     instruments = session.instruments()
     if account is None or instruments is None:
@@ -101,3 +105,10 @@ def check_resumed_account(session: Session, settings: Settings, warn: Callable[[
             f"this API key belongs to another account than the one on which session {directory.name} traded; use a "
             "key of that account, or start a new session"
         )
+    if first is None or session.is_spread() or not settings.market:
+        return
+    swarms = [each for each in known_swarms() if each.may_be_on(account) or each.session.directory == directory]
+    try:
+        find_unexplained(settings, view_exchange(settings, instruments), swarms).refuse()
+    except ConfigError as error:
+        warn(f"warning: a copy of this bot on another machine would go unnoticed: {error}")

@@ -1,6 +1,7 @@
 """The lasting index of the sessions that this user has started: one file each, in `registry/` of the home directory.
 
 An entry is updated at every start. It never says whether the session runs, because a crash could not update that.
+The session's folder has a copy, so that it still knows its account after a move.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import msgspec
 
 from core.model.market.symbols import plain_symbol
 from core.model.records import Severity
-from core.session.home import home_directory
+from core.session.home import home_directory, sessions_root
 from core.session.registry.account import UNKNOWN_VENUE, Account, stored_account
 from core.session.store import JSON_BYTES_MAX, Session, SessionError
 from net.bounded import parse_json, read_bytes
@@ -27,6 +28,7 @@ from net.storage.files import PRIVATE, replace_file
 MISSING_KEPT: Final = 50
 """Number of entries that outlive their folders, which may be on a disk that is not mounted."""
 RESUMED_KEYS_KEPT: Final = 16
+_OWN_COPY: Final = "registry.json"
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -81,9 +83,7 @@ def register(session: Session, supervisor_pid: int = 0) -> None:
 def add_account(session: Session, account: Account) -> None:
     """Record that a session's orders were found on `account`, as if it had been resumed there. Raises OSError."""
     described = describe(session, {}, started_ns=0)
-    entry = _read_entry(_file_of(described))
-    if entry is None or entry.is_replaced:
-        entry = described
+    entry = _stored_entry(session) or described
     if account not in entry.resumed_on:
         _write_entry(msgspec.structs.replace(entry, resumed_on=(*entry.resumed_on, account)[-RESUMED_KEYS_KEPT:]))
 
@@ -91,15 +91,31 @@ def add_account(session: Session, account: Account) -> None:
 def _write_entry(entry: Entry) -> None:
     index_folder().mkdir(parents=True, exist_ok=True, mode=0o700)
     # Unlike msgspec, `json` can store a path that is not valid UTF-8.
-    replace_file(_file_of(entry), json.dumps(msgspec.to_builtins(entry)).encode(), mode=PRIVATE)
+    content = json.dumps(msgspec.to_builtins(entry)).encode()
+    replace_file(_file_of(entry), content, mode=PRIVATE)
+    with contextlib.suppress(OSError):  # Without the copy, a moved session is recognised by its orders.
+        replace_file(Path(entry.directory, _OWN_COPY), content, mode=PRIVATE)
+
+
+def _stored_entry(session: Session) -> Entry | None:
+    entry = next((each for each in read_entries() if each.directory == str(session.directory)), None)
+    return carried_entry(session) if entry is None or entry.is_replaced else entry
+
+
+def carried_entry(session: Session) -> Entry | None:
+    """Return the entry that the session's folder has brought along from another path or machine."""
+    entry = _read_entry(session.directory / _OWN_COPY)
+    if entry is None or entry.roster_digest != roster_digest(session):
+        return None
+    return msgspec.structs.replace(entry, directory=str(session.directory), supervisor_pid=0)
 
 
 def _with_earlier_keys(session: Session, entry: Entry) -> Entry:
     """Add the fingerprints of the session's earlier starts, because the venue has not yet accepted this start's key."""
     if entry.account is None:
         return entry
-    before = _read_entry(_file_of(entry))
-    if before is None or before.is_replaced:
+    before = _stored_entry(session)
+    if before is None:
         if not any(session.directory.glob("node-*/log")):
             return entry
         before = describe(session, {}, 0)  # The session has run without an entry, as under an earlier release.
@@ -124,11 +140,20 @@ def register_or_warn(session: Session, source: str, supervisor_pid: int = 0) -> 
 
 
 def read_entries() -> list[Entry]:
-    """Return the readable entries, in no particular order."""
-    entries = []
+    """Return the latest readable entry of each directory, in no particular order."""
+    stored = []
     with contextlib.suppress(OSError):
-        entries = [_read_entry(file) for file in index_folder().glob("*.json")]
-    return [entry for entry in entries if entry is not None]
+        stored = [_read_entry(file) for file in index_folder().glob("*.json")]
+    entries = sorted((_at_home(each) for each in stored if each is not None), key=lambda each: each.started_ns)
+    return list({entry.directory: entry for entry in entries}.values())
+
+
+def _at_home(entry: Entry) -> Entry:
+    """Return the entry with its session's folder in this home directory, if the session was copied there."""
+    here = sessions_root() / Path(entry.directory).name
+    if str(here) == entry.directory or not entry.roster_digest or roster_digest(Session(here)) != entry.roster_digest:
+        return entry
+    return msgspec.structs.replace(entry, directory=str(here.resolve()))
 
 
 def _read_entry(file: Path) -> Entry | None:

@@ -14,7 +14,7 @@ from core.model.phase import RunState
 from core.session.home import sessions_root, trusted_directories
 from core.session.registry.account import Account
 from core.session.registry.account_keys import same_account
-from core.session.registry.index import Entry, describe, read_entries
+from core.session.registry.index import Entry, carried_entry, describe, read_entries
 from core.session.registry.processes import SwarmProcesses, directory_run_by, scan_processes
 from core.session.store import Session
 from core.session.store.presence import has_folder
@@ -100,7 +100,8 @@ def _find(*, with_stopped: bool, also: Iterable[Path] = ()) -> Iterator[KnownSwa
     scanned = scan_processes()
     directories = {*entries, *scanned, *also}
     with contextlib.suppress(OSError):
-        directories.update(file.parent.resolve() for file in sessions_root().glob("*/session.toml"))
+        for name in ("session.toml", "takeover.json", "request.json"):  # A bot may have lost any one of its files.
+            directories.update(file.parent.resolve() for file in sessions_root().glob(f"*/{name}"))
     if with_stopped:  # Earlier releases kept no index.
         started = (each for each in trusted_directories() if os.path.isdir(each / "gateway"))
         directories.update(each for each in started if Session(each).was_created_here())
@@ -116,7 +117,7 @@ def _find(*, with_stopped: bool, also: Iterable[Path] = ()) -> Iterator[KnownSwa
         if activity is Activity.STOPPED and not (with_stopped and is_stored):
             continue
         if entry is None or entry.is_replaced:
-            entry = describe(session, {}, started_ns)
+            entry = carried_entry(session) or describe(session, {}, started_ns)
         yield KnownSwarm(
             session=session,
             account=entry.account,

@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import json
+import os
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -22,6 +24,7 @@ Request = dict[str, bool | int | float | str]
 """The value of each setting that a flag, the environment or the `--config` file gave."""
 
 _FILE: Final = "request.json"
+_CONFIG_FILE: Final = "config-path"
 _OF_THE_COMMAND: Final = frozenset({"cycles", "kept_sessions", "keys", "serve_proxies"})
 """The settings that apply to one command, and not to the session that it starts."""
 
@@ -30,9 +33,15 @@ def request_of(settings: Settings) -> Request:
     return {name: storable(getattr(settings, name)) for name in sorted(settings.model_fields_set - _OF_THE_COMMAND)}
 
 
-def write_request(session: Session, settings: Settings) -> None:
-    """Store the given settings, with mode 0600 because they can hold secrets. Raises OSError."""
+def write_request(session: Session, settings: Settings, config: Path | None = None) -> None:
+    """Store the given settings, with mode 0600 because they can hold secrets, and their file's path. Raises OSError."""
+    if config is not None:
+        replace_file(session.directory / _CONFIG_FILE, os.fsencode(config.resolve()))
     replace_file(session.directory / _FILE, json.dumps(request_of(settings), indent=1).encode() + b"\n", mode=PRIVATE)
+
+
+def has_request(session: Session) -> bool:
+    return (session.directory / _FILE).exists()
 
 
 def read_request(session: Session) -> Request | None:
@@ -41,6 +50,15 @@ def read_request(session: Session) -> Request | None:
         return msgspec.convert(parse_json(read_bytes(session.directory / _FILE, JSON_BYTES_MAX)), Request)
     except (OSError, ValueError, msgspec.ValidationError):
         return None
+
+
+def has_other_config(session: Session, config: Path | None) -> bool:
+    """Return whether the session's settings came from another file than `config`, which still exists."""
+    try:
+        stored = Path(os.fsdecode(read_bytes(session.directory / _CONFIG_FILE, JSON_BYTES_MAX)))
+    except (OSError, ValueError):
+        return False
+    return os.path.isfile(stored) and (config is None or stored != config.resolve())
 
 
 def changes_since(session: Session, settings: Settings) -> list[str] | None:

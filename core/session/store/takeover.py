@@ -26,6 +26,7 @@ from core.model.errors import SessionError
 from core.model.state.adopted_orders import AdoptedOrder
 from core.model.stops import Distances
 from core.session.store.directory import JSON_BYTES_MAX, DamagedSessionError, Session
+from core.session.store.spares import keep_spares
 from core.session.store.use import exclusive
 from core.session.store.versions import Record, Versioned, decode_versioned
 from net.bounded import read_bytes
@@ -335,6 +336,8 @@ def commit(session: Session, takeover: Takeover, cessions: Sequence[Cession]) ->
         sync_folder(session.directory)
         for cession in cessions:
             _claim(cession, takeover, is_confirmed=True)
+            keep_spares(cession.session)
+        keep_spares(session)
 
 
 def _claim(cession: Cession, takeover: Takeover, *, is_confirmed: bool) -> None:
@@ -367,6 +370,6 @@ def _read(path: Path, shape: type[Record]) -> Record | None:
         return None
     except (ValueError, RecursionError, msgspec.MsgspecError):
         raise DamagedSessionError(
-            f"{path} is damaged, so it is unknown which session owns the positions; restore the file, or remove that "
-            "session"
+            f"{path} is damaged, so it is unknown which session owns the positions; restore the file, or move that "
+            "session's folder away"
         ) from None

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
-from core.model.orders import TimeInForce
+from core.model.orders import PREFIX, STOP_PREFIX, TimeInForce
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +157,15 @@ def id_there(ways: Ways, name: str) -> str:
     if not _OURS.fullmatch(name):
         name = _digest(name).hex()
     return (ways.id_prefix + name.removeprefix(ways.id_prefix))[: ways.id_length_max]
+
+
+def may_be_ours(ways: Ways, name: str) -> bool:
+    """Return whether a client order id at the exchange has the form that `id_there` gives to tradetui's."""
+    if ways.id_form == "uuid":
+        return _is_uuid(name)
+    if ways.id_form == "letters":
+        return len(name) == ways.id_length_max and re.fullmatch("tt[0-9a-f]+", name) is not None
+    return name.removeprefix(ways.id_prefix).startswith((PREFIX, STOP_PREFIX))
 
 
 def _digest(name: str) -> bytes:
