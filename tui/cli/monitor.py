@@ -247,7 +247,11 @@ def _running_swarm(arguments: argparse.Namespace) -> Session | None:
     if settings is not None and settings.market:
         from core.session.registry.bots import newest_of_bot
 
-        if (newest := newest_of_bot(settings)) is not None:
+        try:
+            newest = newest_of_bot(settings)
+        except SessionError:  # The start repairs the damage, or reports it.
+            return None
+        if newest is not None:
             return newest.session if _goes_on_here(newest.session) else None
     return _shown_by_default()
 

@@ -38,6 +38,7 @@ from core.session.settings import ConfigError
 from core.session.settings.upgrade_mark import mark_upgraded
 from core.session.store import GATEWAY_ID, Session, SessionError
 from core.session.store.ending import record_end
+from core.session.store.spares import keep_spares
 from core.session.store.use import in_use
 from core.strategy.user.process_exit import has_run_user_code, limited_exit
 from core.timing.causes.flight_recorder import FLIGHT_RECORDER
@@ -77,6 +78,7 @@ def run_process(
             register_or_warn(session, name)
         if name.startswith("node"):
             mark_upgraded(session.settings_file, session.settings().rules)
+            keep_spares(session)
             if warning := enter_origin(session.directory):
                 session.add_event(Severity.WARNING, name, warning)
         uvloop.run(_run(name, session, owned, listen, recording_mb_max, health))

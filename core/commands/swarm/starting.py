@@ -22,7 +22,7 @@ from core.commands.launch.preflight import check_new_session
 from core.commands.launch.readiness import Readiness
 from core.commands.other_swarms import refuse_shared_account
 from core.commands.restart import restart, start_lock
-from core.commands.swarm.damage import damage_of
+from core.commands.swarm.damage import damage_of, repair_sessions
 from core.exchanges.connectors.live_venue import confirm_live
 from core.market.live.live_market import parse_market
 from core.model.market.spec import Instruments
@@ -32,12 +32,11 @@ from core.model.text.plain_text import plain
 from core.session.registry.account import account_of
 from core.session.registry.bots import newest_of_bot, other_bots, replaced_bot
 from core.session.registry.stranded import refuse_occupied_folder
-from core.session.registry.swarms import Activity, KnownSwarm, active_swarms, known_swarms, swarm_of
+from core.session.registry.swarms import KnownSwarm, active_swarms, known_swarms, swarm_of
 from core.session.settings import Settings
 from core.session.store import Session, SessionError, stop_session
 from core.session.store.request import changes_since, read_request, request_of, write_request
-from core.session.store.spares import keep_spares, restore_files
-from core.session.store.takeover import is_pending, read_handed_over
+from core.session.store.takeover import read_handed_over
 from core.strategy.trial.patience import Patience
 
 if TYPE_CHECKING:
@@ -76,7 +75,8 @@ def start_bot(
     """
     if not settings.market:
         return start_new_swarm(settings, directory, console, owned=owned, live=live)
-    _repair_sessions(console)
+    for text in repair_sessions():
+        console.print(plain(text), style="yellow", soft_wrap=True)
     if directory is not None and (directory / "session.toml").exists():
         named = _named_swarm(directory, settings, fresh=fresh)
         return _resume(named, settings, console, owned=owned, live=live)
@@ -95,15 +95,6 @@ def start_bot(
             console.print(plain(f"changed since session {newest.name}: {', '.join(changes)}"), soft_wrap=True)
     succession = Succession(newest, is_fresh=fresh, config=config)
     return start_new_swarm(settings, directory, console, owned=owned, live=live, succession=succession)
-
-
-def _repair_sessions(console: Console) -> None:
-    """Restore the damaged files of the stopped sessions, without which their bot might not even be found."""
-    for swarm in known_swarms():
-        if swarm.has_folder and swarm.activity is Activity.STOPPED and not is_pending(swarm.session):
-            for text in restore_files(swarm.session):
-                console.print(plain(text), style="yellow", soft_wrap=True)
-            keep_spares(swarm.session)
 
 
 def _resume(swarm: KnownSwarm, requested: Settings, console: Console, *, owned: bool, live: bool) -> start.StartedSwarm:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from core.session.process.module_command import KEY_VARIABLE
-from core.session.registry.bots import newest_of_bot
+from core.session.registry.bots import newest_of_bot, replaced_bot
+from core.session.registry.swarms import known_swarms
 from core.session.settings import load_settings
 from core.session.store import Session
-from core.session.store.request import changes_since
+from core.session.store.request import changes_since, write_request
 from tests.support.sessions.bots import bot_session
 
 PAPER = {"market": "binance:AAAUSDT,BBBUSDT", "market_address": "http://127.0.0.1:9", "strategy": "mine.py"}
@@ -72,3 +75,49 @@ def test_settings_and_strategy_files_count_as_changes_but_the_number_of_cycles_d
     assert changes_since(session, load_settings(**PAPER, nodes=5)) == ["nodes", "helper.py"]
     (session.directory / "request.json").write_text("{", encoding="utf-8")
     assert changes_since(session, load_settings(**PAPER)) is None
+
+
+def test_a_paper_account_follows_its_strategy_to_another_folder_but_not_to_a_namesake() -> None:
+    session = bot_session("one", **PAPER)
+    Path("moved").mkdir()
+    for name in ("mine.py", "helper.py"):
+        shutil.copy(name, "moved")
+    assert found(PAPER, strategy="moved/mine.py") == session
+    assert found(PAPER, strategy="moved/mine.py", starting_cash=5) is None
+    Path("moved/mine.py").write_text("# another\n", encoding="utf-8")
+    assert found(PAPER, strategy="moved/mine.py") is None
+    Path("mine.py").unlink()
+    assert found(PAPER, strategy="moved/mine.py") == session
+
+
+def test_a_paper_account_with_empty_settings_is_still_found() -> None:
+    session = bot_session("one", **PAPER)
+    session.settings_file.write_bytes(b"")
+    assert found(PAPER) == session
+
+
+@pytest.mark.parametrize("folder", ["", "sessions/one"], ids=["home", "session"])
+def test_a_copied_folder_keeps_its_account(folder: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    bot_session("one", **EXCHANGE)
+    shutil.copytree(Path("home", folder), Path("new", folder))
+    monkeypatch.setenv("TRADETUI_HOME", str(Path("new").resolve()))
+    assert [each.session for each in known_swarms()] == [Session(Path("new/sessions/one").resolve())]
+    assert found(EXCHANGE) is not None
+    monkeypatch.setenv(KEY_VARIABLE, "second")
+    assert found(EXCHANGE) is None
+
+
+def test_other_symbols_continue_the_only_bot_with_that_strategy_quote_and_settings_file() -> None:
+    def replaced(quote: str = "USDT", config: str = "mine.toml", **changes: object) -> Session | None:
+        settings = load_settings(**EXCHANGE | {"market": "binance:CCCUSDT"} | changes)
+        swarm = replaced_bot(settings, quote=quote, config=Path(config))
+        return None if swarm is None else swarm.session
+
+    session = bot_session("one", **EXCHANGE)
+    Path("mine.toml").touch()
+    write_request(session, load_settings(**EXCHANGE), Path("mine.toml"))
+    with mock.patch("core.session.registry.bots.live_market", return_value=mock.Mock(quote="USDT")):
+        assert replaced() == session
+        assert [replaced(quote="BTC"), replaced(config="other.toml"), replaced(strategy="other.py")] == [None] * 3
+        bot_session("two", **EXCHANGE | {"market": "binance:DDDUSDT"})
+        assert replaced() is None
