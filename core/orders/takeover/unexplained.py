@@ -21,6 +21,7 @@ from core.model.market.symbol_rules import SymbolRules
 from core.model.market.symbols import plain_symbol
 from core.orders.accounting.orders.sources import order_sources
 from core.orders.gateway.storage.rows import order_of
+from core.orders.takeover.books import read_books
 from core.orders.takeover.inheritance import figure
 from core.session.home import sessions_root
 from core.session.registry.swarms import Activity, KnownSwarm
@@ -129,6 +130,8 @@ class _Records:
             created_ms = 0 if takeover is None else takeover.account_read_ms
             later = [each for each in orders if each.is_certain and each.placed_ms > created_ms]
             names = self._names_of(swarm.session) if later else set()
+            if later and later[-1].name not in names:  # A power cut can leave an order only in an uncommitted entry.
+                names = names.union(map(self._spell, read_books(swarm.session).open_orders))
         except (*_UNREADABLE, sqlite3.Error):  # The takeover or the resumption reports the damage.
             return []
         last_own_ms = max((each.placed_ms for each in later if each.name in names), default=0)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -87,6 +88,7 @@ def test_a_takeover_refuses_newer_files_and_states_the_format_of_its_own(tmp_pat
                     await account.create()
                 (stored.directory / TAKEOVER).write_bytes(takeover)
                 (stored.directory / HANDED_OVER).unlink(missing_ok=True)
+                shutil.rmtree(stored.directory / "spare")
             assert not list(tmp_path.glob("session-*"))
             (stored.directory / FOLDER).rename(tmp_path / "newer ledger")
             return stored, await account.create()

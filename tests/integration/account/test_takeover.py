@@ -345,6 +345,7 @@ def test_a_new_key_takes_over_and_another_accounts_key_does_not(tmp_path: Path, 
             owner = first.session
             if "release" in proof:
                 shutil.rmtree(tmp_path / "home" / "accounts")
+                shutil.rmtree(first.session.directory / "spare")
                 (first.session.directory / TAKEOVER).unlink()
             else:
                 owner = await account.create()  # The position's owner now has no order of its own.
