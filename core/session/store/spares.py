@@ -23,6 +23,7 @@ _PATTERNS: Final = (
     "request.json",
     "takeover.json",
     "handed-over.json",
+    "earlier-sessions.json",
     "market/market.json",
     "market/history.npy",
     "ledger/*.zst",
