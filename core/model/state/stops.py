@@ -35,7 +35,9 @@ class WantedStop(NamedTuple):
     """A `Reason`."""
     trigger_ticks: int
     is_closing: bool = False
-    """Whether the position is already being closed at any price, so that it needs an order only if that fails."""
+    """Whether the position is already being closed, so that it needs an order only if that fails."""
+    is_watched: bool = True
+    """False while the position is being closed at any price, to which a touch would add nothing."""
 
     @property
     def is_target(self) -> bool:

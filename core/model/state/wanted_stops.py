@@ -37,7 +37,8 @@ def wanted_stops(state: SwarmState) -> list[WantedStop]:
                 lots=abs(lots),
                 reason=levels.stop_reason,
                 trigger_ticks=levels.stop_ticks,
-                is_closing=is_closing and closing[at] != Reason.TAKE_PROFIT,  # That sale may wait for its price.
+                is_closing=is_closing,
+                is_watched=not is_closing or closing[at] == Reason.TAKE_PROFIT,
             )
             wanted.append(stop)
     return wanted

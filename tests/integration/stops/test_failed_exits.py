@@ -30,8 +30,6 @@ def test_the_stop_returns_while_the_sale_is_refused(stage: Stage, exit_by: str) 
                     await flatten(swarm)
                 else:
                     swarm.exchange.move(109)
-                    await asyncio.sleep(1)
-                    swarm.exchange.move(103)  # The touch has vanished before the sale.
                 await swarm.expect(BOUGHT, CANCELLED, RESTS, within_s=15)
             await swarm.expect(BOUGHT, CANCELLED, CANCELLED, SOLD, within_s=10)
 

@@ -145,9 +145,8 @@ class StopKeeper:
         lacking = {at: each for at, each in self._verdicts.items() if each.cause is not StopCause.NONE}
         self._warned = {at: cause for at, cause in self._warned.items() if at in lacking}
         if self.watch is not None:
-            # A touch adds nothing to an exit that is already due at any price.
             stops = (each.situation.wanted for each in lacking.values())
-            self.watch.follow([*(stop for stop in stops if not stop.is_closing), *self._wanted.targets.values()])
+            self.watch.follow([*(stop for stop in stops if stop.is_watched), *self._wanted.targets.values()])
         for at, verdict in lacking.items():
             # An order at a touched level would be refused, and its predecessor cancelled for nothing.
             if verdict.situation.obstacle is StopCause.NONE and at not in self._touches:
@@ -353,7 +352,7 @@ class StopKeeper:
 
     def _is_closing(self, instrument: int) -> bool:
         stop = self._wanted.stops.get(instrument)
-        return stop is not None and stop.is_closing
+        return stop is not None and not stop.is_watched
 
     def _acts_on_touch(self, instrument: int) -> bool:
         return not (self._is_closing(instrument) or self._is_halted())

@@ -418,7 +418,7 @@ async def test_a_halt_that_enough_nodes_report_counts_until_the_venue_has_been_a
 @on_bench()
 async def test_a_closing_position_is_not_watched_and_needs_an_order_once_it_stops_shrinking(bench: Bench) -> None:
     for lots in (100, 60):
-        await bench.want(STOP._replace(lots=lots, is_closing=True))
+        await bench.want(STOP._replace(lots=lots, is_closing=True, is_watched=False))
         await asyncio.sleep(1.5)
         assert bench.desk.due_instruments() == []
     bench.quote(9_000, 9_002)
