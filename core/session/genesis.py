@@ -87,6 +87,8 @@ def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> S
 
 def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits:
     """Return the initial limits. The cautious defaults are fractions of `equity`, which is in quanta."""
+    if equity <= 0:  # The debt of a lowered capital exceeds what the positions have cost.
+        equity = cash_quanta(settings.capital, spec.tick_sizes[0], spec.lot_sizes[0])
     names = ("order_notional_max", "position_notional_max", "gross_exposure_max")
     amounts = {
         name: max(1, limit_in_units(name, amount, spec.quantum))

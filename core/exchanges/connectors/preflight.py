@@ -323,8 +323,8 @@ def starting_settings(
     lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)
     changes = {
         "account": account,
-        # Starting cash must be positive, even if it is too little for an order.
-        "starting_cash": max(float(cash), 1e-8),
+        # Only what is invested beyond `capital` may be owed. Otherwise the cash must be positive, however little.
+        "starting_cash": float(cash) if settings.capital and held else max(float(cash), 1e-8),
         "starting_holdings": held,
         "lot_sizes": settings.lot_sizes or lots,
     }

@@ -102,12 +102,12 @@ class Portfolio:
     """
 
     def __init__(self, instruments: int, starting_cash: int) -> None:
-        """`starting_cash` is in quanta (see `cash_quanta`). Raises ValueError for no instruments or negative cash."""
-        if instruments < 1 or starting_cash < 0:
-            raise ValueError(
-                f"portfolio: expected at least 1 instrument and non-negative cash, got {instruments}"
-                f" instruments and {starting_cash} quanta of cash"
-            )
+        """`starting_cash` is in quanta (see `cash_quanta`). Raises ValueError for no instruments.
+
+        It is negative once more has been withdrawn than was paid in.
+        """
+        if instruments < 1:
+            raise ValueError(f"portfolio: expected at least 1 instrument, got {instruments}")
         self.cash = starting_cash
         self.starting_cash = starting_cash
         self.positions: NDArray[np.int64] = np.zeros(instruments, np.int64)

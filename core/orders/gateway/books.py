@@ -1,7 +1,8 @@
 """Compares the swarm's books with the account: what the log must book, and which differences last. No I/O.
 
 The invariant: the log's positions and cash, plus what the user keeps aside, equal the account's. Kept cash is whatever
-the account holds beyond the books. Kept coins are stored (`core.orders.gateway.kept_coins`).
+the account holds beyond the books. Kept coins are stored (`core.orders.gateway.kept_coins`). The cash of a trade by
+hand belongs to whoever's coins it changes.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from core.model.scale import MarketScale
 from core.orders.gateway.guarded_account import GuardedAccount
 from core.orders.gateway.kept_coins import KeptCoins, KeptRecord
 from core.orders.gateway.ledger import OrderLedger
-from core.orders.gateway.transfer_prices import TransferPrices
+from core.orders.gateway.transfer_prices import CashLeg, TransferPrices
 
 NAMED_MAX: Final = 10
 _FLOAT_ERROR: Final = 1e-14
@@ -102,14 +103,28 @@ class SwarmBooks:
             tuple(change(*amounts, settings.keeps_holdings) for amounts in each),
         )
 
-    def share_of(self, result_quanta: int, cash_change_quanta: int) -> int:
-        """Return the swarm's share in the result of trades by hand, given the `correction` of its cash.
+    def with_cash_legs(self, gap: Balances, account: Balances, legs: Sequence[CashLeg]) -> Balances:
+        """Add to the correction `gap` the cash of its lots that were traded by hand, which would else be kept aside."""
+        if not self._settings.keeps_cash:
+            return gap
+        surplus_quanta = account.cash_quanta - self._guard.portfolio.cash
+        return Balances(min(surplus_quanta, sum(each.net_quanta for each in legs)), gap.base_lots)
 
-        Cash that the user keeps aside takes every profit, and pays a loss as far as it reaches.
+    def shares_of(self, results: Sequence[int], cash_change_quanta: int, legs: Sequence[CashLeg]) -> list[int]:
+        """Return the swarm's share in each instrument's result of trades by hand, given the correction of its cash.
+
+        The swarm pays the commissions of its `legs`. Cash that the user keeps aside takes every other profit, and pays
+        every other loss as far as it reaches.
         """
         if not self._settings.keeps_cash:
-            return result_quanta
-        return min(0, max(result_quanta, cash_change_quanta))
+            return list(results)
+        lacking_quanta = sum(each.net_quanta for each in legs) - cash_change_quanta
+        shares = []
+        for result, leg in zip(results, legs, strict=True):
+            unpaid_quanta = max(0, min(-result - leg.fee_quanta, lacking_quanta))
+            lacking_quanta -= unpaid_quanta
+            shares.append(-leg.fee_quanta - unpaid_quanta)
+        return shares
 
     def note_surplus(self, journal: Balances) -> None:
         """Record the surplus that `correction` leaves out although the user has not asked to keep it."""

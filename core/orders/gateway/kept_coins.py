@@ -112,7 +112,7 @@ class KeptCoins:
 
     def is_at_stake(self, at: int) -> bool:
         """Return whether the account may have coins of the owner that a sale could reach."""
-        return self.lots(at) > 0 or self._sold_lots(at) > 0
+        return self.lots(at) > 0 or self.sold_lots(at) > 0
 
     def certain_lots(self, at: int) -> int:
         """Return how many lots may be offered without a new reading of the balances."""
@@ -172,7 +172,7 @@ class KeptCoins:
         `unlisted_sales` are the lots that the owner has sold beyond the trades in `by_hand`.
         """
         if not self.lag_ms(at):
-            lots = min(self.sellable_lots(at, account), self._held(at) - self._sold_lots(at) - unlisted_sales)
+            lots = min(self.sellable_lots(at, account), self._held(at) - self.sold_lots(at) - unlisted_sales)
             self._proofs[at] = _Proof(lots, self._settings.now_ms() + HISTORY_LAG_MS_MAX)
 
     def must_await_lag(self, sale: OrderRequest) -> bool:
@@ -241,11 +241,11 @@ class KeptCoins:
             max(self._held(at), 0),
             account=account_lots,
             kept=self.lots(at) - self._sold_kept_lots(at),
-            sold=self._sold_lots(at),
+            sold=self.sold_lots(at),
             locked=self._locked(at),
         )
 
-    def _sold_lots(self, at: int) -> int:
+    def sold_lots(self, at: int) -> int:
         """Return the owner's unbooked sales that may have been of the position."""
         return 0 if self._by_hand is None else max(self._by_hand.sold_lots(at) - self._sold_kept_lots(at), 0)
 

@@ -4,11 +4,24 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container
+from typing import NamedTuple
 
 from core.exchanges.connectors.connector import AccountTrade
 from core.market.live.books import LiveBooks
 from core.model.state.limits import band_ticks
 from core.orders.gateway.guarded_account import GuardedAccount
+
+
+class CashLeg(NamedTuple):
+    """The cash that belongs to lots which were traded by hand."""
+
+    value_quanta: int = 0
+    """The proceeds of a sale, or the negated cost of a purchase."""
+    fee_quanta: int = 0
+
+    @property
+    def net_quanta(self) -> int:
+        return self.value_quanta - self.fee_quanta
 
 
 class TransferPrices:
@@ -64,6 +77,18 @@ class TransferPrices:
         quoted_lots = max(0, abs(lots) - self._lots[key]) if middle else 0
         priced_lots = self._lots[key] + quoted_lots
         return round((self._value_quanta[key] + quoted_lots * middle) / priced_lots) if priced_lots else 0
+
+    def cash_leg(self, instrument: int, lots: int) -> CashLeg:
+        """Return the cash for a change by `lots`, as far as the owner's trades explain that change."""
+        side = 1 if lots > 0 else -1
+        traded = min(abs(lots), self._lots[instrument, side] - self._lots[instrument, -side])
+        if traded <= 0:
+            return CashLeg()
+        turnover_lots = self._lots[instrument, 1] + self._lots[instrument, -1]
+        return CashLeg(
+            value_quanta=-side * traded * self.price_ticks(instrument, side * traded),
+            fee_quanta=self._fee_quanta[instrument] * traded // turnover_lots,
+        )
 
     def result_quanta(self, instrument: int) -> int:
         """Return the owner's profit on the lots that were both bought and sold, less the commissions of all trades.

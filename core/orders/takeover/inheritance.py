@@ -333,7 +333,11 @@ class Inheritance:
         return spent + sum(granted.values())
 
     def _cash(self) -> Decimal:
-        """Return the starting cash. With `capital`, earlier purchases, profits and losses count against it."""
+        """Return the starting cash. With `capital`, earlier purchases, profits and losses count against it.
+
+        It is negative if more than the capital is invested. The books then owe the owner that much: the equity is
+        lower at once, and sales pay the debt before they pay for any purchase.
+        """
         capital = Decimal(str(self.settings.capital))
         newest = self.legacies[0] if self.legacies else None
         if not capital and newest is not None and not newest.capital and newest.cash is not None:
@@ -341,12 +345,22 @@ class Inheritance:
         if not capital or not (self._funded or self._cost_without_cash):
             return usable_cash(self.view, self.settings)
         spent = self._spent()
-        cash = max(Decimal(0), capital - spent)
-        if not cash and not self._holdings():
+        cash = capital - spent
+        holdings = self._holdings()
+        worth = sum(each.amount * (self._prices[plain_symbol(name)] or each.price) for name, each in holdings.items())
+        # With an unchanged capital, a position must get its stops back even if it no longer covers the debt.
+        continues_position = bool(holdings) and capital in (each.capital for each in self._funded)
+        if cash + worth <= 0 and not continues_position:
             raise ConfigError(
                 f"capital = {format_amount(capital)}, but earlier sessions have used "
-                f"{format_amount(spent, capital)}; raise it"
+                f"{format_amount(spent - worth, capital)} besides what their positions are worth; raise it"
             )
+        if round(cash, amount_decimals(capital)) < 0:
+            self.warn(
+                f"{format_amount(-cash, capital)} more than the capital of {format_amount(capital)} is invested; the "
+                "next sales return that to you, and until then the cash is negative"
+            )
+            return cash
         in_account = self.view.holding(self.view.symbols[0].quote)
         self.note(
             f"after the trades of earlier sessions, the capital of {format_amount(capital)} leaves "

@@ -43,6 +43,7 @@ from core.orders.gateway.listener import Difference, GatewayListener
 from core.orders.gateway.reconciliation.orders import OrderReconciler
 from core.orders.gateway.reconciliation.suspicion import Suspicion
 from core.orders.gateway.reconciliation.trades_by_hand import LiveAccount, TradesByHand
+from core.orders.gateway.transfer_prices import CashLeg
 
 _BALANCE_TRIES: Final = 3
 _BUSY_RETRY_S: Final = 0.37
@@ -410,17 +411,30 @@ class Reconciler:
 
     def _correction(self, account: Balances) -> Balances:
         expected = self._ledger.reported(self._expected() if self._has_baseline() else account)
+        account = self._ledger.reported(account)
         if self.kept is None:
-            return self.books.correction(self._ledger.reported(account), expected)
-        gap = self.books.correction(self._ledger.reported(self.kept.swarms_part(account)), expected)
-        return self.books.with_carried_lots(gap, account, self.kept)
+            gap = self.books.correction(account, expected)
+        else:
+            gap = self.books.correction(self.kept.swarms_part(account), expected)
+            gap = self.books.with_carried_lots(gap, account, self.kept)
+        return self.books.with_cash_legs(gap, account, self._cash_legs(gap))
+
+    def _cash_legs(self, gap: Balances) -> list[CashLeg]:
+        """Return, by instrument, the cash of the trades by hand that have changed the swarm's position by `gap`."""
+        prices = self.by_hand.prices
+        if prices is None:
+            return []
+        changes: Sequence[int] = gap.base_lots
+        if self.kept is not None:  # The owner's purchases are kept, and so are the proceeds of kept coins.
+            changes = [min(max(lots, -self.kept.sold_lots(at)), 0) for at, lots in enumerate(changes)]
+        return [prices.cash_leg(at, lots) for at, lots in enumerate(changes)]
 
     def _subjects(self) -> list[str]:
         return ["cash (quanta)", *(f"{name} (lots)" for name in self._instruments)]
 
     def _transfer(self, gap: Balances) -> None:
         """Report `gap` to the swarm, in one transaction with any staged starting balances."""
-        cash_quanta = self.by_hand.stage_results(self.books, gap.cash_quanta)
+        cash_quanta = self.by_hand.stage_results(self.books, gap.cash_quanta, self._cash_legs(gap))
         # Cash that moved together with a holding belongs to that instrument, as after a manual trade.
         payer = next((at for at, lots in enumerate(gap.base_lots) if lots), 0)
         for at, lots in enumerate(gap.base_lots):

@@ -23,7 +23,7 @@ from core.orders.gateway.listener import Difference, GatewayListener
 from core.orders.gateway.reconciliation.inherited_trades import InheritedTrades
 from core.orders.gateway.sending.entry_pause import EntryPause
 from core.orders.gateway.storage.rows import BALANCED_AT
-from core.orders.gateway.transfer_prices import TransferPrices
+from core.orders.gateway.transfer_prices import CashLeg, TransferPrices
 
 _AT_ONCE: Final = 256
 
@@ -210,12 +210,12 @@ class TradesByHand:
             )
         return price
 
-    def stage_results(self, books: SwarmBooks, cash_quanta: int) -> int:
+    def stage_results(self, books: SwarmBooks, cash_quanta: int, legs: Sequence[CashLeg]) -> int:
         """Stage the results of the trades by hand, and return the rest of the change in cash, which is a transfer."""
         if self.prices is None:
             return cash_quanta
-        for at in range(len(self._instruments)):
-            profit = books.share_of(self.prices.result_quanta(at), cash_quanta)
+        results = [self.prices.result_quanta(at) for at in range(len(self._instruments))]
+        for at, profit in enumerate(books.shares_of(results, cash_quanta, legs)):
             fits_reports = abs(profit) + abs(cash_quanta) < 2**63
             if profit and fits_reports:
                 self._ledger.stage_event(Transfer(at, lots=0, cash_quanta=profit, is_trade=True))

@@ -15,7 +15,7 @@ from core.model.proposals import Reason
 from core.model.state.signed_changes import TradingState
 from core.orders.takeover.books import Restriction
 from core.orders.takeover.inheritance import Inheritance, Legacy
-from core.session.settings import load_settings
+from core.session.settings import ConfigError, load_settings
 from core.session.store import SessionError
 from core.session.store.takeover import Position
 
@@ -78,12 +78,31 @@ def test_the_starting_holdings(legacies: list[Legacy], choice: str | None, expec
 
 @pytest.mark.parametrize(
     ("before", "now", "cash"),
-    [(4_000, None, 3_300), (4_000, 4_000, 3_300), (4_000, 5_000, 4_300), (4_000, 0, 10_000), (0, 4_000, 3_400)],
+    [
+        (4_000, None, 3_300),
+        (4_000, 4_000, 3_300),
+        (4_000, 5_000, 4_300),
+        (4_000, 500, -200),
+        (4_000, 0, 10_000),
+        (0, 4_000, 3_400),
+        (0, 500, -100),
+    ],
 )
 def test_capital_that_was_spent_is_not_granted_again(before: int, now: int | None, cash: int) -> None:
     legacy = left(capital=Decimal(before), cash=Decimal(3_300), keeps_holdings=True)
     found = inherit(legacy, capital=now)
     assert (found.settings.starting_cash, found.transferred) == (cash, cash - 3_300)
+
+
+@pytest.mark.parametrize(("debt", "now", "cash"), [(200, 500, -200), (200, 4_000, 3_300), (1_300, 500, -1_300)])
+def test_a_debt_passes_on_even_if_the_position_no_longer_covers_it(debt: int, now: int, cash: int) -> None:
+    legacy = left(capital=Decimal(500), cash=Decimal(-debt))
+    assert inherit(legacy, capital=now).settings.starting_cash == cash
+
+
+def test_a_capital_that_leaves_no_equity_is_refused() -> None:
+    with pytest.raises(ConfigError, match=r"have used 1,800\.00 besides"):
+        inherit(left(entry=30, capital=Decimal(4_000), cash=Decimal(1_000)), capital=1_800)
 
 
 def test_invested_capital_may_exceed_the_accounts_cash() -> None:

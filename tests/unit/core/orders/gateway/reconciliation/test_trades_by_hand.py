@@ -72,11 +72,13 @@ class Account:
 class Gateway:
     """A gateway that has just started. Its books are the starting portfolio and every journalled report."""
 
-    def __init__(self, journal, account, *, earlier=(), keeps_cash=False, logged_since_ms=0):
+    def __init__(self, journal, account, *, earlier=(), keeps_cash=False, keeps_holdings=False, logged_since_ms=0):
         self._journal = journal
         self._earlier = earlier
         self.ledger = make_ledger(journal)
-        settings = GatewaySettings(Path(), starts_with_account=True, keeps_cash=keeps_cash)
+        settings = GatewaySettings(
+            Path(), starts_with_account=True, keeps_cash=keeps_cash, keeps_holdings=keeps_holdings
+        )
         live_account = LiveAccount(
             prices=TransferPrices(Mock(book=lambda _: ([(99, 1)], [(101, 1)])), Mock(limits=Mock(price_band_bps=500))),
             entry_pause=EntryPause(time.monotonic, has_separate_funds=False),
@@ -154,6 +156,28 @@ def test_kept_cash_pays_for_a_loss_first(tmp_path, kept, lost):
         account.trade(10, 85)
         account.trade(-10, 100)
         assert gateway.reconcile() == (-lost, 0)
+
+
+@pytest.mark.parametrize(
+    ("keeps_holdings", "traded", "withdrawn", "position", "cash"),
+    [
+        pytest.param(True, -4, 0, 6, 4 * 90 - FEE, id="a part of the position"),
+        pytest.param(True, -25, 0, 0, 10 * 90 - 2, id="the position and kept coins"),
+        pytest.param(True, -4, 3, 3, 4 * 90 - FEE, id="a sale and a withdrawal"),
+        pytest.param(True, 4, 0, 10, 0, id="a purchase that is kept"),
+        pytest.param(False, -4, 0, 6, 4 * 90 - FEE, id="a sale without kept coins"),
+        pytest.param(False, 4, 0, 14, -4 * 90 - FEE, id="a purchase without kept coins"),
+    ],
+)
+def test_the_cash_of_a_trade_goes_with_its_coins(tmp_path, keeps_holdings, traded, withdrawn, position, cash):
+    account = Account(CASH + 1_000)
+    account.lots += 50 if keeps_holdings else 0
+    with started(tmp_path, account, keeps_cash=True, keeps_holdings=keeps_holdings) as gateway:
+        account.trade(traded, 90)
+        account.lots -= withdrawn
+        for _ in range(2):
+            gateway.reconcile()
+            assert (gateway.portfolio.positions[0], gateway.portfolio.cash - CASH) == (position, cash)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
