@@ -117,11 +117,6 @@ def _notices(session: Session, settings: Settings) -> list[str]:
     notices = []
     if settings.venue_address and settings.existing_holdings == "trade":
         notices.append(f"{holdings_notice(settings)}, and later deposits")
-    if settings.venue_address and not settings.beginning.holds_fractions:
-        notices.append(
-            "this session counts whole lots: if a commission in coins leaves a fraction of a lot, `status`, the "
-            "monitor and the daily loss limit count it as lost; `tradetui pnl` and a new session have exact figures"
-        )
     if changed := changed_strategy_notice(session):
         notices.append(changed)
     return notices

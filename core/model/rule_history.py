@@ -65,3 +65,5 @@ RULES_OF_DOUBTS: Final = 9
 """The first version in which an exit may pass an order in doubt (`core.model.state.doubts`)."""
 RULES_OF_TARGET_LIMITS: Final = 9
 """The first version in which a take-profit waits for its level, and so gives way to a stop and to any other exit."""
+RULES_OF_LOT_FRACTIONS: Final = 9
+"""The first version that values what a session with coarse lots rounds away (`core.model.state.lot_fractions`)."""

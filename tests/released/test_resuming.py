@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import io
 from pathlib import Path
 
 import pytest
@@ -17,6 +16,7 @@ from core.session.store import Session
 from tests.released.write_resumable import SESSIONS
 from tests.support.sessions.stored import go_back_to, resumed, stored_account, unpack
 from tests.support.virtual.account import VirtualAccount
+from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow]
@@ -87,6 +87,16 @@ async def holdings(account: VirtualAccount) -> dict[str, object]:
     return balances | {"orders": [(each["orderId"], each["stopPrice"], each["origQty"]) for each in orders]}
 
 
+def assert_exact(swarm: VirtualSwarm, *, coins: float, paid: float) -> None:
+    """Compare the monitor with the account. A session of 0.7 has booked 98 of the 98.901 coins that it bought."""
+    snapshot = swarm.snapshot()
+    (row,) = snapshot.positions
+    profit = coins * row.mark_price - paid
+    assert row.quantity == pytest.approx(coins)
+    assert row.realised + row.unrealised == pytest.approx(profit, abs=0.03)
+    assert snapshot.equity == pytest.approx(100_000 + profit, abs=0.03)
+
+
 @pytest.mark.parametrize("name", ["0.7-stop", "1.0-stop"])
 def test_a_live_session_keeps_its_position_and_its_resting_stop_order(name: str, tmp_path: Path) -> None:
     async def trade() -> None:
@@ -95,12 +105,12 @@ def test_a_live_session_keeps_its_position_and_its_resting_stop_order(name: str,
             before = await holdings(account)
             assert before["AAA"] > 590
             assert len(before["orders"]) == 1
-            output = io.StringIO()
-            async with resumed(session, output) as swarm:
+            paid = float(100_000 - before["USDT"])
+            async with resumed(session) as swarm:
                 await swarm.first_cycle()
                 await swarm.cycles(5)
+                assert_exact(swarm, coins=float(before["AAA"] - 500), paid=paid)
                 assert (await running_epoch(swarm.client)).rules == NEWEST_RULES
-            assert ("counts whole lots" in output.getvalue()) == (name == "0.7-stop")
             assert await holdings(account) == before
             assert replay_node(session, 0).state.portfolio.positions.tolist() == positions
             assert verify(session).findings == []
@@ -109,6 +119,8 @@ def test_a_live_session_keeps_its_position_and_its_resting_stop_order(name: str,
                 await swarm.cycles(1)
                 account.venue.control.inject("price AAAUSDT 80")
                 await until(lambda: not any(row.quantity >= 1 for row in swarm.snapshot().positions), what="the sale")
+                after = await holdings(account)
+                assert_exact(swarm, coins=float(after["AAA"] - 500), paid=float(100_000 - after["USDT"]))
             assert 500 <= await account.balance("AAA") < 501, "the owner's coins stay"
             assert verify(session).findings == []
 

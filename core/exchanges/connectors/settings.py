@@ -46,6 +46,8 @@ class GatewaySettings:
     starts_with_account: bool = False
     """Whether the log is known to have started with the account's balances, so that any surplus is a later deposit.
     Sessions from before log version 4 may have started with less, and must not begin to sell the rest."""
+    has_coarse_lots: bool = False
+    """Whether a commission in coins can leave a fraction of a lot that is worth reporting."""
     keeps_holdings: bool = False
     """Whether the account's holdings beyond the swarm's positions are the user's, and stay out of the books."""
     keeps_cash: bool = False

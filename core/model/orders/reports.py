@@ -18,7 +18,9 @@ TRANSFER: Final = "transfer"
 KEPT: Final = "kept"
 TOUCH: Final = "touch"
 BOOKED_BY_HAND: Final = "booked by hand"
-EVENT_NAMES: Final = frozenset({TRANSFER, KEPT, TOUCH, BOOKED_BY_HAND})
+FRACTION: Final = "fraction"
+EVENT_NAMES: Final = frozenset({TRANSFER, KEPT, TOUCH, BOOKED_BY_HAND, FRACTION})
+PARTS_PER_LOT: Final = 10**12
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +99,17 @@ class BookedByHand(_Event, frozen=True):
     last_trade_id: int
 
 
-ExternalEvent: TypeAlias = Transfer | Kept | Touch | BookedByHand
+class Fraction(_Event, frozen=True):
+    """Fills have brought `parts` of a lot more than they reported, and counted the cost of those parts as a fee."""
+
+    instrument: int
+    parts: int
+    cost_quanta: int
+    is_restated: bool = False
+    """Whether the daily loss limit must ignore the change."""
+
+
+ExternalEvent: TypeAlias = Transfer | Kept | Touch | BookedByHand | Fraction
 ExecutionReport: TypeAlias = OrderUpdate | ExternalEvent
 """A report's `sequence` counts up from 1 without gaps over the gateway's whole life."""
 
@@ -116,6 +128,8 @@ def encode_event(event: ExternalEvent) -> tuple[str, OrderState, int, int]:
             return KEPT, _FLAG_UNSET, event.lots, 0
         case BookedByHand():
             return BOOKED_BY_HAND, _FLAG_UNSET, event.last_trade_id, 0
+        case Fraction():
+            return FRACTION, _FLAG_SET if event.is_restated else _FLAG_UNSET, event.parts, event.cost_quanta
 
 
 def decode_event(
@@ -130,4 +144,6 @@ def decode_event(
         return Kept(instrument, price, sequence=sequence, ts_ns=ts_ns)
     if name == BOOKED_BY_HAND:
         return BookedByHand(instrument, price, sequence=sequence, ts_ns=ts_ns)
+    if name == FRACTION:
+        return Fraction(instrument, price, fee, is_restated=state == _FLAG_SET, sequence=sequence, ts_ns=ts_ns)
     return None

@@ -20,7 +20,8 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.orders.reports import TRANSFER
+from core.model.orders.reports import TRANSFER, Fraction
+from core.model.state.lot_fractions import NO_FRACTIONS, LotFractions
 from net.frozen import dataclass
 
 FORMAT: Final = 1
@@ -115,6 +116,7 @@ class Portfolio:
         self.reserved_sell: NDArray[np.int64] = np.zeros(instruments, np.int64)
         self.realised: list[int] = [0] * instruments
         """Realised profit by instrument in quanta, after entry and exit fees."""
+        self.fractions = NO_FRACTIONS
         self.fees_paid = 0
         self.fills_applied = 0
         self.duplicates_ignored = 0
@@ -327,6 +329,17 @@ class Portfolio:
         self.cash += profit
         self.realised[instrument] += profit
 
+    def add_fraction(self, change: Fraction) -> None:
+        """Book a fraction of a lot, and take its cost out of the fees."""
+        at = change.instrument
+        self.fractions = self.fractions.after(change)
+        self.fees_paid -= change.cost_quanta
+        if self._lots[at]:
+            self._lots[at][-1].fee -= change.cost_quanta
+            self._open_fees[at] -= change.cost_quanta
+        else:
+            self.realised[at] += change.cost_quanta
+
     def last_trade_id(self, instrument: int) -> int:
         """Return the highest trade id booked for an instrument; 0 if there is none."""
         return max(self._seen[instrument], default=0)
@@ -391,16 +404,20 @@ class Portfolio:
 
     def unrealised_profits(self, marks: list[int]) -> list[int]:
         each = zip(self.positions.tolist(), marks, self._open_value, self._open_fees, strict=True)
-        return [held * mark - (value if held > 0 else -value) - fees for held, mark, value, fees in each]
+        profits = [held * mark - (value if held > 0 else -value) - fees for held, mark, value, fees in each]
+        for at in self.fractions.parts:
+            profits[at] += self.fractions.unrealised_quanta(at, marks[at])
+        return profits
 
     def equity(self, marks: NDArray[np.int64]) -> int:
         """Return cash plus the value of all positions at `marks` (int64[n] ticks), exactly, in quanta."""
+        cash = self.cash + self.fractions.value_quanta(marks.tolist()) if self.fractions.parts else self.cash
         if len(marks) > _FEW_INSTRUMENTS and float(np.abs(self.positions) @ marks.astype(np.float64)) < _INT64_SUM_MAX:
-            return self.cash + int(self.positions @ marks)
+            return cash + int(self.positions @ marks)
         if len(marks) != len(self._lots):
             raise ValueError(f"portfolio: {len(marks)} prices given for {len(self._lots)} instruments")
         value: int = sum(map(mul, self.positions.tolist(), marks.tolist()))
-        return self.cash + value
+        return cash + value
 
     def state_hash(self) -> bytes:
         """Return a 32-byte hash of the cash, the positions, the orders in flight and all booked fills."""
@@ -408,6 +425,8 @@ class Portfolio:
             f"{name},{r.instrument},{r.side},{r.quantity},{r.price}" for name, r in self._reservations.items()
         )
         text = f"{FORMAT}|{self.cash}|{self.positions.tolist()}|{self.realised}|{in_flight}"
+        if self.fractions.parts:
+            text += f"|{self.fractions.to_row()}"
         return hashlib.sha256(self._chain + text.encode()).digest()
 
     def to_bytes(self) -> bytes:
@@ -427,6 +446,8 @@ class Portfolio:
             "in_flight": [[k, r.instrument, r.side, r.quantity, r.price] for k, r in self._reservations.items()],
             "chain": self._chain,
         }
+        if self.fractions.parts:
+            state["fractions"] = self.fractions.to_row()
         return bytes(msgpack.packb(state))
 
     @classmethod
@@ -446,6 +467,7 @@ class Portfolio:
         self.cash = int(state["cash"])
         self.positions[:] = state["positions"]
         self.realised = [int(value) for value in state["realised"]]
+        self.fractions = LotFractions.from_row(state.get("fractions", [0]))
         self.fees_paid = int(state["fees_paid"])
         self.fills_applied = state["fills_applied"]
         self.duplicates_ignored = state["duplicates_ignored"]

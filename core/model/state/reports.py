@@ -12,6 +12,7 @@ from core.model.orders.reports import (
     BookedByHand,
     ExecutionReport,
     ExternalEvent,
+    Fraction,
     Kept,
     OrderUpdate,
     Touch,
@@ -26,6 +27,7 @@ from core.model.rule_history import (
     RULES_OF_EXIT_PRICES,
     RULES_OF_GENERATIONS,
     RULES_OF_KEPT_COINS,
+    RULES_OF_LOT_FRACTIONS,
     RULES_OF_OWN_UNITS,
     RULES_OF_PRICED_TRANSFERS,
     RULES_OF_SINGLE_ROUND,
@@ -45,6 +47,7 @@ _FIRST_RULES: Final = {
     Touch: 0,
     BookedByHand: RULES_OF_PRICED_TRANSFERS,
     Kept: RULES_OF_KEPT_COINS,
+    Fraction: RULES_OF_LOT_FRACTIONS,
 }
 """The first log version that books each kind of event."""
 
@@ -156,6 +159,10 @@ class Booking:
                 books.generations.booked_by_hand[event.instrument] = event.last_trade_id
             case Kept() if event.lots >= 0:
                 books.kept_lots[event.instrument] = event.lots
+            case Fraction():
+                books.portfolio.add_fraction(event)
+                step = books.decided_step.item(event.instrument)
+                self.transfers.append(Fill(TRANSFER, 0, event.instrument, 1, 0, 0, -event.cost_quanta, step))
 
     def book_fill(self, fill: Fill, reason: int | OpenDecision) -> None:
         """Book a fill of an order with this `Reason`. A decision stands for its reason, which is slow to read."""

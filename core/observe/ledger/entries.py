@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal
 from functools import lru_cache, partial
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -15,7 +15,6 @@ from core.exchanges.local.journal import TRADER
 from core.market.feed import Feed
 from core.market.market_time import close_time_ns, is_date, step_time_ns
 from core.model.closed_trades import reason_word
-from core.model.market.symbols import plain_symbol
 from core.model.orders import STOP_PREFIX
 from core.model.orders.reports import ExternalEvent, Transfer
 from core.model.orders.rules import OrderGrid
@@ -23,12 +22,10 @@ from core.model.scale import scale_of
 from core.observe.ledger.records import BEFORE_ALL_STEPS, ZERO, Commission, Entry, Kind
 from core.observe.ledger.session_closes import SessionCloses
 from core.orders.accounting.orders.sources import Report
-from core.orders.gateway.storage.rows import Cost, cost_of
+from core.orders.gateway.exact_trades import ExactTrade, ExactTrades
+from core.orders.gateway.storage.rows import cost_of
 
 _CLOCK_ERROR_NS: Final = 1_000_000_000
-_ROUNDING_QUANTA: Final = 2
-"""A report's cash is less than this far from the exchange's."""
-_LOT_PLACES: Final = 12
 
 
 class _Order(msgspec.Struct, frozen=True, gc=False):
@@ -38,35 +35,6 @@ class _Order(msgspec.Struct, frozen=True, gc=False):
     reference_ticks: float
     """The price from which slippage is measured."""
     trigger_ticks: int
-
-
-class _Trade(msgspec.Struct, frozen=True, gc=False):
-    """The effect of one fill on the account, in the session's lots and quanta, with any fractions."""
-
-    lots: Decimal | int
-    price_ticks: int
-    cash_quanta: Decimal | int
-    fee_quanta: Decimal | int
-    is_maker: bool | None = None
-    commission: Commission | None = None
-
-
-class _Fees(NamedTuple):
-    """Commissions, by how they were paid. One in a third asset counts as cash, as it does in the books."""
-
-    quanta: Decimal = ZERO
-    lots: Decimal = ZERO
-    amount: Decimal = ZERO
-    """The commission in units of its asset."""
-
-
-_NO_FEES: Final = _Fees()
-
-
-@lru_cache(maxsize=4_096)
-def _is_base_asset(asset: str, symbol: str) -> bool:
-    plain = plain_symbol(symbol)
-    return plain == asset or (plain.startswith(asset) and not plain.endswith(asset))
 
 
 class EntryWriter:
@@ -91,8 +59,7 @@ class EntryWriter:
         self._grids: Sequence[OrderGrid] = [OrderGrid(lots) for lots in self.scale.order_lots]
         self._lot_sizes = data.spec.lot_sizes
         self._quantum = data.spec.quantum
-        self._waiting: dict[int, _Fees] = {}
-        """By instrument, the commissions of trades of less than a lot, which the books report with the next fill."""
+        self._exact = ExactTrades(self.scale)
 
     def learn(self, reasons: Mapping[str, int], grids: Sequence[OrderGrid]) -> None:
         """Use the `Reason` of each order, by client order id, and the venue's order rules if there are any."""
@@ -136,7 +103,7 @@ class EntryWriter:
                     self.step = max(self.step, bar - delay)
                 lots = order.side * event.quantity_lots
                 cash_quanta = -lots * event.price_ticks - event.fee_quanta
-                trade = _Trade(lots, event.price_ticks, cash_quanta, event.fee_quanta, event.is_maker)
+                trade = ExactTrade(lots, event.price_ticks, cash_quanta, event.fee_quanta, event.is_maker)
                 self._add_fill(order, trade, after_step=after_step, unix_ns=event.time_ms * 1_000_000)
 
     def add_reports(self, reports: Iterable[Report | ExternalEvent]) -> None:
@@ -182,9 +149,11 @@ class EntryWriter:
         if report.terms is None:
             return
         at, side, _, limit_ticks, decided = report.terms
-        if not report.lots:
-            if report.cost is not None:
-                self._waiting[at] = self._with_waiting(at, cost_of(report.cost))
+        cost = None if report.cost is None else cost_of(report.cost)
+        trade = self._exact.follow(
+            at, side * report.lots, price_ticks=report.price_ticks, fee_quanta=report.fee_quanta, cost=cost
+        )
+        if trade is None:
             return
         trigger_ticks = limit_ticks if report.name.startswith(STOP_PREFIX) else 0
         if trigger_ticks:
@@ -194,51 +163,9 @@ class EntryWriter:
         self.step = max(self.step, decided)
         reference = trigger_ticks or self._middle(decided, at, self.closes(self.step)[at])
         order = _Order(report.name, at, side, reference, trigger_ticks)
-        self._add_fill(order, self._trade_of(report), after_step=self.step, unix_ns=report.ts_ns)
+        self._add_fill(order, trade, after_step=self.step, unix_ns=report.ts_ns)
 
-    def _trade_of(self, report: Report) -> _Trade:
-        """Return what a fill did to the account.
-
-        The books hold whole lots and quanta, and count what they round away as a fee
-        (`core.exchanges.connectors.holdings`). The exchange's commission shows how much was really bought for the cash.
-        """
-        at = report.instrument
-        price = report.price_ticks
-        lots = report.side * report.lots
-        cash = -lots * price - report.fee_quanta
-        if report.cost is None:
-            return _Trade(lots, price, cash, report.fee_quanta)
-        cost = cost_of(report.cost)
-        error_lots_max = 2 if at in self._waiting else 1
-        fees = self._with_waiting(at, cost)
-        commission = Commission(cost.settlement.fee_asset, fees.amount)
-        value = -cash - fees.quanta
-        traded: Decimal | int = round(value / price)
-        if abs(traded * price - value) >= _ROUNDING_QUANTA:  # The exchange has traded a fraction of a lot.
-            traded = round(value / price, _LOT_PLACES)
-        if abs(traded - fees.lots - lots) >= error_lots_max:  # The price was rounded, which is part of the fee.
-            return _Trade(lots, price, cash, report.fee_quanta, cost.settlement.is_maker, commission)
-        return _Trade(
-            lots=traded - fees.lots,
-            price_ticks=price,
-            cash_quanta=-traded * price - fees.quanta,
-            fee_quanta=fees.quanta + fees.lots * price,
-            is_maker=cost.settlement.is_maker,
-            commission=commission,
-        )
-
-    def _with_waiting(self, at: int, cost: Cost) -> _Fees:
-        """Return a trade's commission, together with those that wait in its instrument."""
-        paid = cost.settlement
-        quanta, lots, amount = self._waiting.pop(at, _NO_FEES)
-        amount += paid.fee
-        if _is_base_asset(paid.fee_asset, self.scale.instruments[at]):
-            return _Fees(quanta, lots + paid.fee / self.scale.lots[at].step, amount)
-        exact = paid.fee / self.scale.quantum.step
-        is_in_quote = not paid.aside_quanta and abs(exact - cost.quanta) <= 1
-        return _Fees(quanta + (exact if is_in_quote else cost.quanta), lots, amount)
-
-    def _add_fill(self, order: _Order, trade: _Trade, *, after_step: int, unix_ns: int) -> None:
+    def _add_fill(self, order: _Order, trade: ExactTrade, *, after_step: int, unix_ns: int) -> None:
         at = order.instrument
         tick = self.scale.ticks[at].step
         quantum = self.scale.quantum.step
@@ -257,7 +184,7 @@ class EntryWriter:
             slippage=float(trade.lots) * (trade.price_ticks - order.reference_ticks) * self._quantum,
             trigger=order.trigger_ticks * tick if order.trigger_ticks else None,
             is_maker=trade.is_maker,
-            commission=trade.commission,
+            commission=None if trade.commission is None else Commission(*trade.commission),
         )
         self.entries.append(entry)
 

@@ -15,6 +15,7 @@ from core.model.orders.rules import OrderGrid
 from core.model.state.entries import OpenDecision
 from core.model.state.last_exits import LastExits
 from core.model.state.limits import Limits
+from core.model.state.lot_fractions import LotFractions
 from core.model.state.machine import SwarmState
 from core.model.state.portfolio import Portfolio
 from core.model.state.position_tracks import PositionTracks
@@ -37,6 +38,7 @@ class Basis:
     reserved_sell: NDArray[np.int64]
     cash: int
     starting_cash: int
+    fractions: LotFractions
     entry_prices: list[float]
     tracks: PositionTracks
     shortfalls: Mapping[int, Shortfall]
@@ -72,6 +74,7 @@ class Basis:
             reserved_sell=reserved_sell,
             cash=portfolio.cash,
             starting_cash=portfolio.starting_cash,
+            fractions=portfolio.fractions,
             entry_prices=state.entry_prices(),
             tracks=state.tracks.copy(),
             shortfalls=state.shortfalls.by_instrument,
@@ -122,10 +125,10 @@ class Basis:
 
 
 def paid_in_quanta(account: Basis | Portfolio, marks: NDArray[np.int64]) -> int:
-    """Return the starting equity plus all deposits, less all withdrawals.
+    """Return the starting equity plus all deposits and corrections of the books, less all withdrawals.
 
     Coins that arrive before their first bar are booked at one tick until then, so they count at `marks` instead.
     """
     unvalued = (at for at, price in enumerate(account.average_prices()) if price == 1)
     missing: int = sum(account.positions.item(at) * (marks.item(at) - 1) for at in unvalued)
-    return account.starting_cash + missing
+    return account.starting_cash + account.fractions.restated_quanta + missing

@@ -14,6 +14,7 @@ from core.model.market.spec import MarketSpec
 from core.model.proposals import Reason
 from core.model.state.entries import OpenDecision
 from core.model.state.last_exits import LastExit, LastExits
+from core.model.state.lot_fractions import LotFractions
 from core.model.state.position_tracks import PositionTracks, Tracks
 from core.model.state.shortfalls import Shortfall
 from core.model.stops import levels_of
@@ -190,6 +191,9 @@ class Holdings(Protocol):
     @property
     def cash(self) -> int: ...
 
+    @property
+    def fractions(self) -> LotFractions: ...
+
     def average_prices(self) -> list[float]: ...
 
 
@@ -211,6 +215,8 @@ def books_at(
     """
     held = portfolio.positions.tolist()
     equity = portfolio.cash + _value(held, closes)
+    if portfolio.fractions.parts:
+        equity += portfolio.fractions.value_quanta(closes)
     buying, selling = portfolio.reserved_buy.tolist(), portfolio.reserved_sell.tolist()
     for order in unsent:
         (buying if order.side > 0 else selling)[order.instrument] -= order.quantity
