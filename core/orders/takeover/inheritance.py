@@ -67,7 +67,7 @@ class Legacy:
     """By symbol, the `Reason` of a stop that has fired, and may have had no alert."""
     stop_sales: tuple[StopSale, ...] = ()
     proceeds: Decimal = Decimal(0)
-    """What stop orders have earned since the session's cash went to its first successor."""
+    """What `cash` lacks: sales by hand of dropped positions, or stop orders' sales since it went to a successor."""
     dates_daily_bars: bool = True
     """A copy of `Beginning.dates_daily_bars`."""
     remembered: RememberedValues = field(default_factory=RememberedValues)

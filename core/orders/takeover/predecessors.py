@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Collection
+from dataclasses import replace
 from typing import Final
 
 from core.exchanges.connectors.connector import HISTORY_LAG_MS_MAX, ConnectorError
@@ -204,6 +205,7 @@ class Predecessors:
             # A takeover of release 0.7 could split a session. Its other symbols keep waiting for their own successor.
             if not read_handed_over(earlier.session).claims:
                 self.warnings += check_dropped(earlier, owned - wanted, self._settings, self._view)
+                self._credit_sales_by_hand(earlier, owned - wanted)
                 wanted = available
             self.cessions.append(earlier.cession(wanted))
         elif wanted:
@@ -227,6 +229,19 @@ class Predecessors:
                 f"session {earlier.name} held {outdated}, but another session traded the same symbols until "
                 "later; anything beyond that session's positions counts as your own holding"
             )
+
+    def _credit_sales_by_hand(self, earlier: Earlier, dropped: set[str]) -> None:
+        """Add the proceeds of dropped positions to the last legacy's capital. No gateway will see those symbols."""
+        for symbol, position in earlier.positions().items():
+            legacy = self.legacies[-1]
+            if symbol not in dropped or not legacy.capital or earlier.books().is_flat(symbol):
+                continue
+            try:
+                proceeds = asyncio.run(self._lookup(earlier).proceeds_by_hand(symbol, position.amount))
+            except ConnectorError as error:  # The exchange may no longer know the symbol.
+                self.warnings.append(f"cannot list your sales of {symbol}, so any proceeds stay yours: {error}")
+                continue
+            self.legacies[-1] = replace(legacy, proceeds=legacy.proceeds + proceeds)
 
     def _warn_of_stops_left(self, earlier: Earlier, symbols: set[str]) -> set[str]:
         """Warn of the session's stop orders in `symbols`, which are not taken over, and return their symbols."""

@@ -12,6 +12,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Container, Sequence
 from dataclasses import replace
+from decimal import Decimal
 from typing import Final
 
 from core.exchanges.connectors.connector import (
@@ -117,6 +118,24 @@ class OrderLookup:
         if request.instrument not in self._passed_on:
             remedy = f"keep {self._books.scale.instruments[request.instrument]} among the symbols, or {remedy}"
         return f"order {request.client_order_id} is in doubt; {remedy}"
+
+    async def proceeds_by_hand(self, symbol: str, amount: Decimal) -> Decimal:
+        """Return what the owner's sales since the session have earned for at most `amount` of `symbol`."""
+        at = self._books.symbols.index(symbol)
+        booked = self._books.trades().get(symbol)
+        if booked is None:
+            return Decimal(0)
+        async with self._connected(()):
+            listed = await self._connector.trades_after(at, booked.up_to_id)
+        new = [each for each in listed if each.trade.trade_id not in (booked.up_to_id, *booked.later_ids)]
+        net_lots = -sum(each.side * each.trade.quantity_lots for each in new)
+        if net_lots <= 0:
+            return Decimal(0)
+        sales = [each.trade for each in new if each.side < 0]
+        quanta = sum(each.quantity_lots * each.price_ticks - each.fee_quanta for each in sales)
+        scale = self._books.scale
+        share = min(amount / scale.lots[at].step, Decimal(net_lots)) / sum(each.quantity_lots for each in sales)
+        return round(quanta * share) * scale.quantum.step
 
     @contextlib.asynccontextmanager
     async def _connected(self, requests: Sequence[OrderRequest]) -> AsyncIterator[None]:

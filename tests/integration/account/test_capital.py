@@ -92,3 +92,20 @@ def test_a_trade_by_hand_leaves_the_bots_equity(
             assert float(read_ledger(rig.swarm.session).transferred) == pytest.approx(0, abs=0.01)
 
     asyncio.run(trade())
+
+
+@pytest.mark.full
+def test_a_position_that_is_sold_by_hand_and_dropped_leaves_its_proceeds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def trade() -> None:
+        closes = {"AAA": steady, "BBB": steady}
+        flags = {"capital": 10_000, "exchange": ("--balance", "AAA=500")}
+        async with trading(tmp_path, monkeypatch, closes, "Weights(ones / 2)", **flags) as rig:
+            await rig.account.stop(rig.swarm)
+            await rig.account.trade_by_hand("AAAUSDT", -60)
+            rig.follow(await rig.account.start(market="binance:BBBUSDT"))
+            await until(lambda: rig.swarm.snapshot().equity > 0, what="the first report")
+            assert rig.swarm.snapshot().equity == pytest.approx(10_000, abs=25)
+
+    asyncio.run(trade())
