@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from itertools import islice, takewhile
+from typing import Final
 
 import numpy as np
 
@@ -13,6 +14,7 @@ from core.market.live.live_market import first_rows
 from core.market.live.market_file import NAME
 from core.model.errors import ConfigError, SessionError
 from core.model.market.errors import MarketDataError
+from core.session.credentials import CredentialsError, load_credentials
 from core.session.registry.swarms import Activity, known_swarms
 from core.session.store import Session
 from core.session.store.market import live_market, market_data
@@ -21,13 +23,15 @@ from core.session.store.takeover import is_pending
 from net.consensus.membership import majority
 from net.identity import Identity, IdentityError
 
+_DAMAGE: Final = (ConfigError, SessionError, MarketDataError, IdentityError, CredentialsError, JournalError, OSError)
+
 
 def repair_sessions() -> list[str]:
     """Restore the files without which a bot might not even be found, and return a sentence for each."""
     sentences = []
     for swarm in known_swarms():
         session = swarm.session
-        if swarm.has_folder and swarm.activity is Activity.STOPPED and not is_pending(session):
+        if swarm.activity is Activity.STOPPED and not is_pending(session):
             sentences += restore_files(session)
             with contextlib.suppress(SessionError, MarketDataError, OSError, ValueError):  # `damage_of` reports it.
                 sentences += _rebuild_history(session)
@@ -70,8 +74,10 @@ def damage_of(session: Session) -> str:
         for member in session.first_roster():
             if session.roster().get(member.id) == member:
                 Identity.load(session.key_file(member.name), member.id)
+        if not settings.venue_address and session.venue_keys_file.exists():
+            load_credentials(session.venue_keys_file)
         return _lost_logs(session) or ("" if settings.venue_address else _cut_venue_journal(session))
-    except (ConfigError, SessionError, MarketDataError, IdentityError, JournalError, OSError) as error:
+    except _DAMAGE as error:
         return str(error)
 
 

@@ -633,6 +633,8 @@ class DamagedBooksError(SessionError):
 def read_books(session: Session) -> FinalBooks:
     """Read a stopped session's books. Raises DamagedBooksError."""
     try:
+        if session.market_folder.is_dir() and not session.settings().market:  # The defaults would give other books.
+            raise ValueError(f"{session.settings_file} is incomplete")
         with order_sources(session) as sources:
             return FinalBooks(session, sources)
     except (OSError, ValueError, RuntimeError, sqlite3.Error, MarketDataError) as error:
