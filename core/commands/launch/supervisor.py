@@ -451,7 +451,7 @@ class Supervisor:
             self._session.add_event(Severity.ERROR, "supervisor", f"{child.name} cannot be rebuilt: {explained(error)}")
             return False
         text = f"{child.name} is being rebuilt from its peers, so nothing needs to be done; its damaged log is {kept}"
-        self._session.add_event(Severity.WARNING, "supervisor", text)
+        self._session.add_event(Severity.ERROR, "supervisor", text)  # It follows the node's error, wherever that shows.
         return True
 
     def _restart_delay_s(self, child: Child) -> float:

@@ -36,7 +36,8 @@ CYCLES_MIN: Final = 3
 FIRST_ROUND_S: Final = 600.0
 CHECK_INTERVAL_S: Final = 0.25
 
-_AS_ORDERED: Final = frozenset({Veto.NONE, Veto.DUPLICATE, Veto.HALTED, Veto.REDUCING})
+_AS_ORDERED: Final = frozenset({Veto.NONE, Veto.DUPLICATE, Veto.HALTED, Veto.REDUCING, Veto.DAILY_LOSS})
+"""Vetoes that are no fault. Each restriction among them has its own alert."""
 _OF_THE_LEADER: Final = frozenset(
     {
         *(Veto.CLOCK_SKEW, Veto.STALE_DATA, Veto.STALE_STATE, Veto.BAR_DIFFERS),

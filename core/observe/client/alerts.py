@@ -60,7 +60,6 @@ from net.consensus.membership import byzantine_quorum, majority, weak_quorum
 _SHARED_ACCOUNT = "shared account"
 _EXIT_FROM = "exit from "
 _CLOCK_SKEW = "clock skew"
-_DAILY_LOSS = "daily loss"
 _IN_DOUBT = "orders in doubt"
 _FULL_DISK = "full disk"
 _STATE_OF_NODE = "state of node "
@@ -74,6 +73,7 @@ UNHEARD_S = 10.0
 FAILED = "failed"
 HALTED = "halted"
 REDUCING = "reducing"
+DAILY_LOSS = "daily loss"
 _KINDS_WITH_REMEDY = (
     FAILED,
     HALTED,
@@ -81,7 +81,7 @@ _KINDS_WITH_REMEDY = (
     _SHARED_ACCOUNT,
     _EXIT_FROM,
     _CLOCK_SKEW,
-    _DAILY_LOSS,
+    DAILY_LOSS,
     _IN_DOUBT,
     _FULL_DISK,
     _STATE_OF_NODE,
@@ -205,7 +205,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.WARNING, f"{text}; {restriction_remedy(snapshot)}", REDUCING))
     if loss := reached_daily_loss(snapshot):
         text = f"{loss.text}, so entries are off for the rest of that UTC day; `tradetui resume` allows them sooner"
-        found.append(Alert(Severity.ERROR, text, _DAILY_LOSS))
+        found.append(Alert(Severity.ERROR, text, DAILY_LOSS))
     found += _releases(snapshot)
     if snapshot.venue is VenueState.DOWN:
         text = "venue is down: trading is paused; it resumes by itself when the venue is back"

@@ -404,7 +404,9 @@ def test_the_limit_outlasts_a_recovery_until_it_is_lifted(tmp_path, monkeypatch,
             await start_again(rig)
             await rig.trade_bars()
             assert await rig.held("BBB") == 0
-            await until(lambda: activity(rig) is Activity.REDUCING, 5, "the status")
+            rig.alerts.clear()
+            await until(lambda: any("beyond its limit" in each for each in rig.alerts), 10, rig.summary)
+            assert activity(rig) is Activity.REDUCING
             if ending == "next day":
                 await rig.trade_bars(24)
             else:
@@ -413,6 +415,7 @@ def test_the_limit_outlasts_a_recovery_until_it_is_lifted(tmp_path, monkeypatch,
                 else:
                     await rig.swarm.client.change_trading(TradingState.ACTIVE, "")
                 await until(lambda: activity(rig) is Activity.TRADING, 5, "the end of the limit")
+                await until(lambda: any("has resumed" in each for each in rig.alerts), 5, rig.summary)
                 await start_again(rig)
                 await rig.trade_bars()  # The day has lost over 5 % again, but less since the `resume`.
             assert await rig.held("BBB") > 0, rig.summary()

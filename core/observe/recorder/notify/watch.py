@@ -20,6 +20,7 @@ from core.model.text.plain_text import counted, plain
 from core.observe.analysis.drift import DriftTracker
 from core.observe.client.alerts import (
     ALL_HALTED,
+    DAILY_LOSS,
     FAILED,
     HALTED,
     NO_PRICES,
@@ -33,7 +34,7 @@ from core.observe.client.alerts import (
 from core.observe.client.fits import FitAlert, awaited_fit, fit_alerts, node_fits
 from core.observe.client.margin import Standing, margin_of
 from core.observe.client.positions.outcomes import Setback
-from core.observe.client.swarm_facts import has_started, market_of, step_interval_s, voters
+from core.observe.client.swarm_facts import has_started, market_of, reached_daily_loss, step_interval_s, voters
 from core.observe.client.trading_verdict import REFUSED, Observed, TradingStatus, trading_verdict
 from core.observe.recorder.notify.instruments import InstrumentWatch
 from net.identity import RosterEntry
@@ -127,9 +128,10 @@ class AlertWatch:
         return new + self._closings.follow_up(new, closed)
 
     def _look_at_restriction(self, snapshot: SwarmSnapshot) -> list[Alert]:
-        """Return an alert if a reported halt or `reduce` has ended. Without a leader, the state may be outdated."""
-        self._is_restricted |= not self.standing.isdisjoint((HALTED, REDUCING))
-        if not self._is_restricted or snapshot.trading != TradingState.ACTIVE or snapshot.leader is None:
+        """Return an alert if the reported restrictions have ended. Without a leader, the state may be outdated."""
+        self._is_restricted |= not self.standing.isdisjoint((HALTED, REDUCING, DAILY_LOSS))
+        is_free = snapshot.trading == TradingState.ACTIVE and reached_daily_loss(snapshot) is None
+        if not self._is_restricted or not is_free or snapshot.leader is None:
             return []
         self._is_restricted = False
         return [Alert(Severity.WARNING, "trading has resumed: entries and stops are on again", RESUMED)]

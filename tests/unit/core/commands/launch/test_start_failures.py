@@ -138,6 +138,7 @@ def test_control_c_before_anything_has_started_ends_the_command(monkeypatch: pyt
         raise ValueError("none")
 
     monkeypatch.setattr("core.market.load.load_market", load)
+    monkeypatch.setattr("core.session.process.interrupts._last_words", "")  # The entry point's tests set them.
     before = signal.getsignal(signal.SIGINT)
     try:
         for mine in (signal.default_int_handler, signal.SIG_IGN):

@@ -146,12 +146,19 @@ def test_an_overdue_leader_prefers_the_following_nodes() -> None:
     assert policy.overdue(0.0, VOTERS, connected={0, 3}).successors == [3, 0]
 
 
+def test_the_daily_loss_limit_is_no_fault() -> None:
+    policy = ResignationPolicy(1, make_state())
+    for step in range(4):
+        policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
+    assert not policy.denied_cycles
+
+
 def test_denied_cycles_are_reported_until_an_order_is_accepted() -> None:
     policy = ResignationPolicy(1, make_state())
     for step in range(4):
         assert not policy.denied_cycles
-        policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
-    assert policy.denied_cycles == "every order of the last 4 cycles was vetoed or denied: daily loss"
+        policy.applied(cycle(step, 0, Veto.VAR_BUDGET), step)
+    assert policy.denied_cycles == "every order of the last 4 cycles was vetoed or denied: var budget"
     policy.applied(cycle(4, 0, Veto.NONE), 4)
     assert not policy.denied_cycles
 
@@ -185,6 +192,6 @@ def test_only_denied_exits_raise_an_alert_while_reducing(held: int, is_alert: bo
 def test_a_trading_change_resets_the_denied_cycles_unless_it_is_refused(problem: str) -> None:
     policy = ResignationPolicy(1, make_state())
     for step in range(4):
-        policy.applied(cycle(step, 0, Veto.DAILY_LOSS), step)
+        policy.applied(cycle(step, 0, Veto.VAR_BUDGET), step)
     policy.applied(sum_of([(b"", Applied(press(TradingState.ACTIVE, 1), problem=problem))]), 4)
     assert bool(policy.denied_cycles) == bool(problem)
