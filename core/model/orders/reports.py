@@ -19,7 +19,8 @@ KEPT: Final = "kept"
 TOUCH: Final = "touch"
 BOOKED_BY_HAND: Final = "booked by hand"
 FRACTION: Final = "fraction"
-EVENT_NAMES: Final = frozenset({TRANSFER, KEPT, TOUCH, BOOKED_BY_HAND, FRACTION})
+LATE_FILL: Final = "late fill"
+EVENT_NAMES: Final = frozenset({TRANSFER, KEPT, TOUCH, BOOKED_BY_HAND, FRACTION, LATE_FILL})
 PARTS_PER_LOT: Final = 10**12
 
 
@@ -109,7 +110,14 @@ class Fraction(_Event, frozen=True):
     """Whether the daily loss limit must ignore the change."""
 
 
-ExternalEvent: TypeAlias = Transfer | Kept | Touch | BookedByHand | Fraction
+class LateFill(_Event, frozen=True):
+    """The preceding fill was booked after the bar in which its order was sent. It happened in the bar of `step`."""
+
+    instrument: int
+    step: int
+
+
+ExternalEvent: TypeAlias = Transfer | Kept | Touch | BookedByHand | Fraction | LateFill
 ExecutionReport: TypeAlias = OrderUpdate | ExternalEvent
 """A report's `sequence` counts up from 1 without gaps over the gateway's whole life."""
 
@@ -130,6 +138,8 @@ def encode_event(event: ExternalEvent) -> tuple[str, OrderState, int, int]:
             return BOOKED_BY_HAND, _FLAG_UNSET, event.last_trade_id, 0
         case Fraction():
             return FRACTION, _FLAG_SET if event.is_restated else _FLAG_UNSET, event.parts, event.cost_quanta
+        case LateFill():
+            return LATE_FILL, _FLAG_UNSET, event.step, 0
 
 
 def decode_event(
@@ -146,4 +156,6 @@ def decode_event(
         return BookedByHand(instrument, price, sequence=sequence, ts_ns=ts_ns)
     if name == FRACTION:
         return Fraction(instrument, price, fee, is_restated=state == _FLAG_SET, sequence=sequence, ts_ns=ts_ns)
+    if name == LATE_FILL:
+        return LateFill(instrument, price, sequence=sequence, ts_ns=ts_ns)
     return None

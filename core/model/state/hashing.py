@@ -46,6 +46,7 @@ class HashedState(Protocol):
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
     rested_steps: dict[int, int]
+    late_fills: dict[int, int]
     stops: StopOrders
     remembered: RememberedValues
     venue_rules: VenueRules
@@ -101,6 +102,8 @@ def hash_state(state: HashedState) -> bytes:
         parts.append(repr(("forgotten", sorted(state.due_targets.forgotten.items()))).encode())
     if state.resumed_ns:
         parts.append(repr(("resumed", state.resumed_ns)).encode())
+    if state.late_fills:
+        parts.append(repr(("late fills", sorted(state.late_fills.items()))).encode())
     if state.last_exits:
         parts.append(repr(("last exits", exit_rows(state.last_exits))).encode())
     if state.shortfalls:

@@ -165,6 +165,8 @@ class SwarmState:
     """By instrument, the lots that the owner keeps aside (`core.orders.gateway.kept_coins`)."""
     rested_steps: dict[int, int] = field(init=False, compare=False, default_factory=dict)
     """For the instruments of `kept_lots`, the last step in which the venue has accepted a stop order."""
+    late_fills: dict[int, int] = field(init=False, compare=False, default_factory=dict)
+    """By instrument, the step in whose bar the latest fill happened, if it was booked late."""
     last_exits: LastExits = field(init=False, compare=False, default_factory=dict)
     stops: StopOrders = field(init=False, compare=False, default_factory=StopOrders)
     remembered: RememberedValues = field(init=False, default_factory=RememberedValues)

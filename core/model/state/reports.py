@@ -14,6 +14,7 @@ from core.model.orders.reports import (
     ExternalEvent,
     Fraction,
     Kept,
+    LateFill,
     OrderUpdate,
     Touch,
     Transfer,
@@ -23,6 +24,7 @@ from core.model.orders.reports import (
 from core.model.orders.rules import OrderGrid
 from core.model.records import OrderState
 from core.model.rule_history import (
+    RULES_OF_DOUBTS,
     RULES_OF_DUE_ENTRIES,
     RULES_OF_EXIT_PRICES,
     RULES_OF_GENERATIONS,
@@ -48,6 +50,7 @@ _FIRST_RULES: Final = {
     BookedByHand: RULES_OF_PRICED_TRANSFERS,
     Kept: RULES_OF_KEPT_COINS,
     Fraction: RULES_OF_LOT_FRACTIONS,
+    LateFill: RULES_OF_DOUBTS,
 }
 """The first log version that books each kind of event."""
 
@@ -62,6 +65,7 @@ class Books(StopBooks, Protocol):
     shortfalls: Shortfalls
     kept_lots: dict[int, int]
     rested_steps: dict[int, int]
+    late_fills: dict[int, int]
     venue_rules: VenueRules
     last_exits: LastExits
 
@@ -159,6 +163,8 @@ class Booking:
                 books.generations.booked_by_hand[event.instrument] = event.last_trade_id
             case Kept() if event.lots >= 0:
                 books.kept_lots[event.instrument] = event.lots
+            case LateFill():
+                books.late_fills[event.instrument] = event.step
             case Fraction():
                 books.portfolio.add_fraction(event)
                 step = books.decided_step.item(event.instrument)
@@ -169,6 +175,7 @@ class Booking:
         books = self._books
         before_lots = books.portfolio.positions.item(fill.instrument)
         books.portfolio.book(fill, self.closed_trades)
+        books.late_fills.pop(fill.instrument, None)
         self.fills.append(fill)
         if _has_ended(books, fill.instrument, before_lots=before_lots, price_ticks=fill.price):
             code = reason.reason if isinstance(reason, OpenDecision) else reason
@@ -191,6 +198,8 @@ class Booking:
         _note_shortfall(books, at, lots)
         price = transfer.price_ticks if knows_prices and transfer.price_ticks else _last_price(books, at)
         before_lots = 0 if books.is_flat(at) else books.portfolio.positions.item(at)
+        if lots and not before_lots:
+            books.late_fills.pop(at, None)
         books.results.transferred(books.portfolio.transfer(at, lots, transfer.cash_quanta, price))
         if price > 1 and _has_ended(books, at, before_lots=before_lots, price_ticks=price):
             _note_exit(books, at, price_ticks=price, reason=BY_TRANSFER)

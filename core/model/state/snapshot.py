@@ -99,6 +99,8 @@ def take_snapshot(state: SwarmState) -> bytes:
     if state.kept_lots:
         values["kept"] = sorted(state.kept_lots.items())
         values["rested"] = sorted(state.rested_steps.items())
+    if state.late_fills:
+        values["late fills"] = sorted(state.late_fills.items())
     if tracks := state.tracks.to_row():
         values["tracks"] = tracks
     if state.rules >= RULES_OF_GENERATIONS:
@@ -175,6 +177,7 @@ def _restore_positions(state: SwarmState, values: dict[str, Any]) -> None:
     state.kept_lots = dict(values.get("kept", ()))
     state.remembered = RememberedValues.from_bytes(values.get("remembered", b""))
     state.rested_steps = dict(values.get("rested", ()))
+    state.late_fills = dict(values.get("late fills", ()))
     state.recent = RecentExposure.from_rows(values["recent"], values["index"], instruments)
     state.results = TradingResults.from_row(values["results"])
     if state.live_bars is not None:

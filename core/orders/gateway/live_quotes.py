@@ -39,6 +39,16 @@ class LiveQuotes:
     def since_close_ms(self, step: int) -> int:
         return self._clock.now_ms() - self.closing_ms(step)
 
+    def late_fill_step(self, request: OrderRequest, filled_ms: int) -> int | None:
+        """Return the step in whose bar a fill happened; None while the bar in which its order was sent is open.
+
+        `filled_ms` is 0 if the venue states no time. The fill then counts from now.
+        """
+        sent_step = request.step + 1
+        if self.since_close_ms(sent_step) < 0:
+            return None
+        return max(sent_step, self._market.step_at(filled_ms or self._clock.now_ms()))
+
     def _denial(self, request: OrderRequest) -> str:
         late_ms = self.since_close_ms(request.step)
         if late_ms > self._market.step_ms:

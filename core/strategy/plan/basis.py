@@ -41,6 +41,7 @@ class Basis:
     fractions: LotFractions
     entry_prices: list[float]
     tracks: PositionTracks
+    late_fills: Mapping[int, int]
     shortfalls: Mapping[int, Shortfall]
     decided_steps: list[int]
     open_orders: tuple[OpenDecision, ...]
@@ -77,6 +78,7 @@ class Basis:
             fractions=portfolio.fractions,
             entry_prices=state.entry_prices(),
             tracks=state.tracks.copy(),
+            late_fills=dict(state.late_fills),
             shortfalls=state.shortfalls.by_instrument,
             decided_steps=state.decided_step.tolist(),
             open_orders=tuple(each for name, each in state.open_decisions.items() if name not in state.stops.orders),

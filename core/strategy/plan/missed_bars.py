@@ -1,4 +1,4 @@
-"""Finds the closes that passed while a position was held but no step was decided, as during a restart.
+"""Finds the closes that passed while a position was held but no step was decided, as during an outage.
 
 If a bar touched a stop that acts within the bar while nobody watched, its level counts as one more missed close. A
 target that was missed is only reported.
@@ -19,6 +19,7 @@ from core.market.live.live_market import LiveMarket
 from core.market.live.source import MarketSource, SourceError
 from core.model.records import Severity
 from core.model.state.machine import SwarmState
+from core.model.state.position_tracks import Tracks
 from core.model.stops import prices_until_touch
 from core.strategy.plan.basis import Basis
 
@@ -98,6 +99,15 @@ async def _fetch_page(source: MarketSource, market: LiveMarket, *, at: int, step
     return bars
 
 
+def _first_step(tracks: Tracks, late_fills: Mapping[int, int], *, at: int, lots: int) -> int:
+    """Return the first step at whose close a position was held, but which no decision has compared with its stops."""
+    undecided = tracks.steps[at] + 1
+    if at not in late_fills or tracks.sides[at] * lots > 0:
+        return undecided
+    # A stop price that was stated after the fill says nothing about earlier bars.
+    return max(undecided, late_fills[at]) if tracks.distances[at].stop_ticks else late_fills[at]
+
+
 class _Prices(NamedTuple):
     high: int
     low: int
@@ -125,10 +135,10 @@ class MissedBars:
         self._event = event
         self._fetched: dict[int, dict[int, _Prices]] = {}
         """Bars by instrument and step."""
-        self._watched_from: int | None = None
-        """The first bar that began after this node's first plan. The swarm may have been down during earlier ones."""
-        self._first_entry_prices: list[float] = []
-        """The average entry prices at this node's first plan; 0 without a position."""
+        self._watched_from: list[int] = []
+        """By instrument, the first bar that began after this node's first plan, and after the latest missed bars."""
+        self._entry_prices: dict[int, list[float]] = {}
+        """By step, the average entry prices before that step's orders; 0 without a position."""
         self._has_unwatched_bars = True
         self._reported_steps: dict[int, int] = {}
         """By instrument, the step at which a missed target was last reported."""
@@ -139,8 +149,10 @@ class MissedBars:
         """Return the first missed step before `step` of each instrument that is held."""
         tracks = (basis or self._state).tracks.before(step)
         positions = (basis or self._state.portfolio).positions
-        each = zip(tracks.steps, tracks.closes, positions.tolist(), strict=True)
-        return {at: last + 1 for at, (last, close, held) in enumerate(each) if held and close and last < step - 1}
+        late_fills = (basis or self._state).late_fills
+        held = [(at, lots) for at, lots in enumerate(positions.tolist()) if lots and tracks.closes[at]]
+        firsts = {at: _first_step(tracks, late_fills, at=at, lots=lots) for at, lots in held}
+        return {at: first for at, first in firsts.items() if first < step}
 
     async def fetch(self, step: int) -> None:
         """Fetch the missed closes that are too old for the feed. `closes` reports those that could not be fetched."""
@@ -165,12 +177,17 @@ class MissedBars:
 
         A follower passes the leader's `basis`, and leaves the warnings to the leader.
         """
+        if not self._watched_from:
+            self._watched_from = [step + 2] * self._state.portfolio.instruments
+        self._note_entry_prices(step, basis)
         found = {}
         for at, first in self._gaps(step, basis).items():
             if not traded(at):
                 continue
             if closes := [bar.close for bar in self._known(at, range(first, step)).values()]:
                 found[at] = closes
+                self._watched_from[at] = step + 2
+                self._has_unwatched_bars = True
                 if basis is None and not self._state.tracks.latest.distances[at].within_bar:
                     self._report_target(at, step, closes)
             lacking = step - first - len(closes)
@@ -180,6 +197,12 @@ class MissedBars:
         if self._has_unwatched_bars:
             found |= self._touches(step, traded, basis or Basis.of(self._state), is_reported=basis is None)
         return found
+
+    def _note_entry_prices(self, step: int, basis: Basis | None) -> None:
+        """Remember the entry prices at `step`, and forget those that precede no instrument's last decision."""
+        needed = {step, *(basis or self._state).tracks.before(step).steps}
+        self._entry_prices = {number: prices for number, prices in self._entry_prices.items() if number in needed}
+        self._entry_prices.setdefault(step, basis.entry_prices if basis else self._state.entry_prices())
 
     def _known(self, at: int, steps: range) -> dict[int, _Prices]:
         """Return an instrument's available bars by step, oldest first."""
@@ -194,27 +217,24 @@ class MissedBars:
         self, step: int, traded: Callable[[int], bool], basis: Basis, *, is_reported: bool
     ) -> dict[int, list[int]]:
         """Return `prices_until_touch` for each position whose stop an unwatched bar, up to `step`, has touched."""
-        if self._watched_from is None:
-            self._watched_from = step + 2
-            self._first_entry_prices = basis.entry_prices
         tracks = basis.tracks.before(step)
         held_lots = basis.positions.tolist()
         # A touch for dust would sell nothing, but set this node's plan apart from those of nodes that kept running.
         remainders = tracks.remainders(held_lots, tracks.closes, basis.grids)
         found = {}
-        self._has_unwatched_bars = step < self._watched_from
+        self._has_unwatched_bars = step < max(self._watched_from)
         for at, lots in enumerate(held_lots):
             side = 1 if lots > 0 else -1
-            first = tracks.steps[at] + 1
+            first = _first_step(tracks, basis.late_fills, at=at, lots=lots)
             # The extreme of the bar in which a position was opened may precede the position.
             first_held = first if tracks.sides[at] == side else first + 1
-            unwatched = range(max(self._market.first_whole_step, first_held), self._watched_from)
+            unwatched = range(max(self._market.first_whole_step, first_held), self._watched_from[at])
             if not (lots and unwatched and tracks.distances[at].within_bar):
                 continue
             self._has_unwatched_bars = True
             if at in remainders or not traded(at):
                 continue
-            entry = self._loosest_entry_price(at, side, basis)
+            entry = self._loosest_entry_price(at, side, basis, decided_step=tracks.steps[at])
             best = tracks.best_close(at, side) or entry
             known = self._known(at, range(first, step + 1))
             bars = [(bar.close, bar.extreme(-side) if number in unwatched else 0) for number, bar in known.items()]
@@ -234,14 +254,14 @@ class MissedBars:
         if max(side * price for price in prices) >= side * levels.take_profit_ticks > side * latest[step].close:
             self._reported_steps[at] = step
             level = levels.take_profit_ticks * self._state.spec.tick_sizes[at]
-            text = f"{self._market.traded.symbols[at]} passed its take-profit at {level:,.10g} while no swarm ran"
+            text = f"{self._market.traded.symbols[at]} passed its take-profit at {level:,.10g} in a bar that was missed"
             self._event(Severity.WARNING, f"{text}; unlike in a backtest, the position stays open with its exits")
 
-    def _loosest_entry_price(self, at: int, side: int, basis: Basis) -> float:
-        """Return the entry price that gives the looser stop: the current price, or the price at the first plan.
+    def _loosest_entry_price(self, at: int, side: int, basis: Basis, *, decided_step: int) -> float:
+        """Return the entry price that gives the looser stop: the current price, or the price at the last decision.
 
-        A resumed session may add to a position in the middle of a bar, whose extreme may precede the tighter level.
+        That decision may have added to the position in the middle of a bar, after the bar's extreme.
         """
         current = basis.entry_prices[at]
-        first = self._first_entry_prices[at] or current
-        return min(first, current) if side > 0 else max(first, current)
+        earlier = self._entry_prices.get(decided_step, basis.entry_prices)[at] or current
+        return min(earlier, current) if side > 0 else max(earlier, current)

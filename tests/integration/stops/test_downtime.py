@@ -1,14 +1,17 @@
-"""A resumed session finds the touch of a watched stop in the bars that it did not see."""
+"""After a downtime or an outage, a swarm finds the touch of a stop in the bars that it did not see."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from pathlib import Path
 
 import pytest
 
+from core.exchanges.connectors.binance.connector import BinanceConnector
 from core.observe.client.positions.outcomes import fired_stops
 from tests.support.agreement.rig import HEALTHY_BARS, PATIENCE_S, steady, trading
+from tests.support.stops.exchange import Requests
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
@@ -63,5 +66,45 @@ def test_a_dip_before_a_late_purchase_does_not_touch_the_raised_level(
             await asyncio.sleep(0.5)
             await rig.trade_bars()
             assert await rig.held() > held_before, rig.summary()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("cut", ["all", "orders", "nothing"])
+@pytest.mark.parametrize("dip", ["before", "after"])
+@pytest.mark.ci_cases("after-all")
+def test_an_entry_that_is_booked_late_is_stopped_only_by_a_dip_after_its_fill(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, dip: str, cut: str
+) -> None:
+    monkeypatch.setattr(BinanceConnector, "enforces_deadlines", False)
+    requests = Requests(monkeypatch)
+    entering = "Targets(ones * (close > 98), sizes=0.1, rebalance=False, stop_loss=0.05)"
+    closes = {"AAA": lambda bar: 97 if bar < HEALTHY_BARS else 100}
+
+    async def main() -> None:
+        async with trading(tmp_path, monkeypatch, closes, entering) as rig:
+
+            def dip_and_recover() -> None:
+                for price in (90, 100):
+                    rig.account.venue.control.inject(f"price AAAUSDT {price}")
+
+            requests.lose_next("LIMIT")
+            await rig.close_bar()
+            await until(lambda: rig.swarm.snapshot().orders_in_doubt, what="the doubt")
+            # The exchange runs in the process of the test.
+            links = {"all": rig.swarm.cut("test"), "orders": rig.swarm.cut("gateway", ["test"])}
+            with links.get(cut, contextlib.nullcontext()):
+                await asyncio.sleep(4 if cut in links else 0)  # The gateway gives a silent connection up after 3 s.
+                events = [dip_and_recover, requests.deliver_lost]
+                for event in events if dip == "before" else reversed(events):
+                    await rig.bars(1, wait_s=0.2)
+                    event()
+                await rig.bars(2, wait_s=0.2)
+            await until(lambda: len(rig.all_orders()) > 1, 60, rig.summary)
+            if dip == "before":
+                await rig.trade_bars()
+                assert await rig.held() > 90, rig.summary()
+            else:
+                await until(lambda: not any(rig.accounts()[-1].positions_e8), PATIENCE_S, rig.summary)
 
     asyncio.run(main())

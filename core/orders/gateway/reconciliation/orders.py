@@ -16,6 +16,7 @@ An order that awaits its response is left alone.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -38,6 +39,8 @@ from core.orders.gateway.listener import Difference, GatewayListener
 
 _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL})
 """States that imply an acknowledgement by the venue. Only acknowledged orders become PENDING_CANCEL."""
+_DOUBTS_WAIT_S: Final = 2.0
+"""Longest time for which the orders in doubt hold up a new connection."""
 _AT_ONCE: Final = 256
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
@@ -87,6 +90,8 @@ class OrderReconciler:
         if under_way is not None and self._ledger.stops:
             waiting |= under_way()  # The cancel of a stop may have begun meanwhile.
         waiting |= {order.request.client_order_id for order in self.watched()}
+        if under_way is None:
+            await self._look_up_watched()
         current = [self._ledger.get(name) for name in names if name not in waiting]
         doubtful = [order for order in current if order is not None and not self._stands(order, at_venue)]
         for first in range(0, len(doubtful), _AT_ONCE):
@@ -94,6 +99,14 @@ class OrderReconciler:
             await asyncio.gather(*(self.resolve(order, signed_until_ms) for order in part))
         await self._foreign_orders(list(at_venue.values()))
         self._sender.commit()
+
+    async def _look_up_watched(self) -> None:
+        """Query the orders in doubt once, so that the first step after an outage is planned with their fills."""
+        # Failing lookups must not keep exits from the venue. `DoubtWatch` repeats them.
+        with contextlib.suppress(ConnectorError, TimeoutError):
+            async with asyncio.timeout(_DOUBTS_WAIT_S):
+                for order in self.watched():
+                    await self.look_up(order, may_defer=True)
 
     async def check_stops(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         """Look up each stop order that no longer rests at the venue as the ledger has it. Raises ConnectorError."""

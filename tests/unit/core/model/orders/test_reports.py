@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from core.model.orders.reports import BookedByHand, Kept, Touch, Transfer
+from core.model.orders.reports import BookedByHand, Kept, LateFill, Touch, Transfer
 from core.model.records import OrderState
 from core.model.state.entries import REPORT_STATES
 from core.model.state.reports import log_row
@@ -19,6 +19,7 @@ from core.orders.gateway.storage.rows import report_of, report_row
         (Touch(2, level_ticks=120, is_target=True), "touch", "partially filled", 120, 0),
         (Kept(2, lots=500), "kept", "initialised", 500, 0),
         (BookedByHand(2, last_trade_id=77), "booked by hand", "initialised", 77, 0),
+        (LateFill(2, step=41), "late fill", "initialised", 41, 0),
     ],
 )
 def test_an_event_is_stored_in_the_columns_of_an_order(event, name, state, price, fee):

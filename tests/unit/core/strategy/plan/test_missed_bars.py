@@ -72,9 +72,9 @@ def test_the_log_keeps_the_extremes_of_missed_closes() -> None:
         (-10, False, 2, [100, 105]),
         (10, True, 1, [100, 100, 100]),
         (10, True, 3, [100, 100, 95]),
-        (10, False, 4, [100, 100, 100]),
+        (10, False, 4, [100, 100, 100, 95]),
     ],
-    ids=["long", "short", "bar of the entry", "open at the start", "watched"],
+    ids=["long", "short", "bar of the entry", "open at the start", "still undecided"],
 )
 def test_a_touch_in_an_unwatched_bar_counts_as_a_missed_close(
     lots: int, is_new: bool, wide_bar: int, expected: list[int]
@@ -90,6 +90,28 @@ def test_a_touch_in_an_unwatched_bar_counts_as_a_missed_close(
     missed = MissedBars(MARKET, Mock(), bars, state, Mock())
     missed.closes(2, lambda _: True)
     assert missed.closes(4, lambda _: True) == {0: expected}
+
+
+@pytest.mark.parametrize(
+    ("step", "filled_step", "expected"),
+    [(4, None, {}), (6, None, {0: [95]}), (6, 4, {0: [100, 100]}), (4, 2, {0: [100, 100, 95]})],
+    ids=["watched", "outage", "bar of a late fill", "decided before the booking"],
+)
+def test_a_running_node_counts_the_missed_lows_after_the_fill(
+    step: int, filled_step: int | None, expected: dict[int, list[int]]
+) -> None:
+    state = make_state(replace(SPEC, step_ms=1_000))
+    bars = Mock(first=0, bar=lambda row, at: (100, 100, 90 if row == 4 else 100, 100, 1))
+    missed = MissedBars(MARKET, Mock(), bars, state, Mock())
+    missed.closes(0, lambda _: True)
+    if filled_step is not None:
+        decide(state, 3)
+        state.late_fills[0] = filled_step
+    state.portfolio.transfer(0, 10, 0, 100)
+    if filled_step is None:
+        decide(state, 3)
+    state.tracks.set_distances(0, Distances(stop_loss=0.05, within_bar=True))
+    assert missed.closes(step, lambda _: True) == expected
 
 
 def test_a_restarted_node_finds_no_touch_for_the_dust_of_a_sold_position() -> None:

@@ -56,6 +56,9 @@ class Account:
         self.trade(-10, 85)
         self.trade(10, 100)
 
+    async def query(self, request: object) -> None:
+        return None
+
     async def open_orders(self):
         return []
 
