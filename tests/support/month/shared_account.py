@@ -69,7 +69,7 @@ class SharedAccount:
         self._chance = chance
         # These are dealt, not drawn, so that even a short month has each.
         self._delays = itertools.cycle(chance.sample([True, False], 2))
-        self._stop_losses = itertools.cycle(chance.sample([0.02, 0.3, math.nan], 3))
+        self._stop_losses = itertools.cycle(chance.sample([0.02, 0.3, math.inf], 3))
         self._requests = Requests(patch)
         self._troubles = contextlib.ExitStack()
         self._throttled_until_s = 0.0
