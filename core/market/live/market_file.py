@@ -159,7 +159,7 @@ def _decimals(text: NDArray[np.uint8], starts: NDArray[np.intp], stops: NDArray[
     lengths = stops - starts
     digits = np.where(lengths, 0.0, np.nan)
     places = np.zeros(len(starts), np.intp)
-    for offset in range(min(lengths.max(), _LINE_BYTES_MAX)):
+    for offset in range(min(int(lengths.max()), _LINE_BYTES_MAX)):
         characters = text.take(starts + offset, mode="clip")
         values = characters - np.uint8(ord("0"))
         is_inside = offset < lengths
