@@ -41,6 +41,7 @@ def state_of(instruments: int) -> Any:
         trading=TradingState.ACTIVE,
         trading_change=None,
         resumed_ns=0,
+        late_fills={},
         tracks=PositionTracks(instruments),
         last_exits={},
         shortfalls=Shortfalls(),
