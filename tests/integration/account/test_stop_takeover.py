@@ -124,7 +124,7 @@ def test_the_same_order_rests_through_failed_starts_and_new_sessions(tmp_path: P
             await account.create(market="binance:BBBUSDT,AAAUSDT")
             swarm = await account.start()
             assert "still rests at the exchange, and this session takes it over" in account.printed
-            assert "keeps its" not in account.printed
+            assert "keeps its stop-loss at 95, even if the strategy states none" in account.printed
             await account.trade_bars(swarm)
             await account.stop(swarm)
             assert await resting(account) == orders

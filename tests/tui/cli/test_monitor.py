@@ -122,6 +122,7 @@ def test_a_repeated_command_resumes_its_own_bot_beside_another_swarm_and_then_on
 ) -> None:
     words = ("--market", "binance:AAAUSDT", "--market-address", "http://127.0.0.1:9")
     bot = bot_session("bot", market=words[1], market_address=words[3], cycles=5)
+    monkeypatch.setattr("core.commands.swarm.starting.damage_of", Mock(return_value=""))  # The stub has no market.
     session_that_runs(session.directory, monkeypatch)
     for more in ((), ("--session", bot.directory)):
         shown.started.clear()
