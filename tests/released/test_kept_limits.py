@@ -37,6 +37,7 @@ def test_a_resumed_session_is_told_how_to_lift_its_limits(tmp_path: Path, capsys
     assert KEPT_NOTICE in output.getvalue() + capsys.readouterr().err
 
 
+@pytest.mark.events_max(50_000, "four takeovers, each of which asks the exchange for its orders")
 def test_successors_keep_the_limits_until_they_are_lifted(tmp_path: Path) -> None:
     strategy = tmp_path / "whole.py"
     strategy.write_text(WHOLE, encoding="utf-8")

@@ -219,6 +219,7 @@ def _live_market_replacements(world: World) -> list[tuple[object, str, Any]]:
         opened_ms=START_S * 1_000,
         # Every bar has only just closed, so no decision is too old, or older than a correction of the books.
         closing_ms=lambda step: time.time_ns() // 1_000_000,
+        step_at=lambda time_ms: 0,  # A fill then counts for the bar in which its order was sent.
     )
 
     def exchange_deadlines(settings: Settings, instruments: int) -> Deadlines:
