@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Final, Protocol, TypeAlias
 
@@ -71,6 +71,8 @@ class OpenedBar:
 
     opening_ms: int
     bar: Bar
+    stated: Sequence[str | float] = field(default=(), compare=False)
+    """OHLCV as the exchange states it. An old bar may have finer prices than today's tick, to which `bar` rounds."""
 
     @property
     def has_prices(self) -> bool:

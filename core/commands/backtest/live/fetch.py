@@ -14,8 +14,9 @@ from core.commands.backtest.live.terms import NO_TERMS, CachedHistory, LiveTerms
 from core.commands.backtest.period import BARS_MIN, parse_time, time_text
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import named
-from core.market.live.history.cache import BarCache, Span, cache_file, open_cache
+from core.market.live.history.cache import BarCache, cache_file, open_cache
 from core.market.live.history.download import Download
+from core.market.live.history.paging import Span
 from core.market.live.live_market import HISTORY_ROWS, parse_market, parse_step
 from core.market.live.opening import BEHIND_MS
 from core.market.live.source import Listing, SourceError, UnknownSymbolError

@@ -13,7 +13,8 @@ from numpy.typing import NDArray
 
 from core.exchanges.local.settings import FeeSchedule
 from core.market.events import MarketData
-from core.market.live.history.cache import Span, open_cache
+from core.market.live.history.cache import open_cache
+from core.market.live.history.paging import Span
 from core.market.live.history.panel import file_panel, history_panel
 from core.market.live.live_market import LiveMarket, parse_market
 from core.market.live.opening import traded_units

@@ -12,7 +12,7 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 import numpy as np
@@ -20,11 +20,12 @@ import platformdirs
 from numpy.typing import NDArray
 
 from core.market.live.exchange_address import parse_address
+from core.market.live.history.paging import Span
 from core.market.live.source import Listing
 from core.model.market.errors import MarketDataError
 
-Row: TypeAlias = tuple[int, float, float, float, float, float]
-"""A bar's opening time, open, high, low, close and volume, in the exchange's units."""
+Row: TypeAlias = tuple[int, *tuple[float, ...]]
+"""A bar's opening time, open, high, low, close and volume, as the exchange states them."""
 
 _LOCK_WAIT_S: Final = 60.0
 _SCHEMA: Final = """
@@ -38,23 +39,13 @@ CREATE TABLE IF NOT EXISTS bars (
 _SELECT_BARS: Final = "SELECT opening_ms, open, high, low, close, volume FROM bars WHERE series = ?"
 
 
-class Span(NamedTuple):
-    """The bars that open at or after `first_ms` and before `stop_ms`."""
-
-    first_ms: int
-    stop_ms: int
-
-    @property
-    def length_ms(self) -> int:
-        return self.stop_ms - self.first_ms
-
-
 def cache_file(exchange: str, address: str) -> Path:
     """Return the cache of an exchange, or of the server at `address` that replaces it."""
     home = os.environ.get("TRADETUI_HOME")
     folder = Path(home) if home else platformdirs.user_cache_path("tradetui")
     name = f"{exchange}-{parse_address(address).exchange}" if address else exchange
-    return folder / "history" / (re.sub(r"[^\w.-]", "_", name, flags=re.ASCII)[:200] + ".sqlite")
+    # Files without the number hold prices that release 1.0 rounded.
+    return folder / "history" / (re.sub(r"[^\w.-]", "_", name, flags=re.ASCII)[:200] + ".2.sqlite")
 
 
 @contextmanager

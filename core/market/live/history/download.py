@@ -12,20 +12,17 @@ from functools import partial
 from math import ceil
 from typing import Final, Protocol, TypeVar
 
-import numpy as np
-
 from core.market.intervals import length_ms
 from core.market.live.exchange_address import parse_address
-from core.market.live.fits.listed_bars import PAGE_ROWS, REVISED_ROWS
-from core.market.live.history.cache import BarCache, Row, Span
+from core.market.live.fits.listed_bars import REVISED_ROWS
+from core.market.live.history.cache import BarCache, Row
+from core.market.live.history.paging import Span, past_pages
 from core.market.live.opening import source_of
-from core.market.live.source import Listing, MarketSource, Page, RegionError, SourceError, UnknownSymbolError
-from core.model.market.spec import Instruments, scaled
+from core.market.live.source import Listing, MarketSource, OpenedBar, Page, RegionError, SourceError, UnknownSymbolError
+from core.model.market.spec import Instruments
 
 Result = TypeVar("Result")
 
-PUBLISHED_MS: Final = 3_600_000
-"""A bar that is still missing after this long counts as missing for good, even if no later bar exists."""
 RETRIES_S: Final = (0.5, 1.0, 2.0, 4.0)
 """The pauses before a failed request is repeated, unless the exchange demands a longer one."""
 WAIT_S_MAX: Final = 180.0
@@ -36,7 +33,7 @@ class DownloadWatcher(Protocol):
     """Shows the state of a download to the user."""
 
     def progress(self, symbol: str, done: int, total: int) -> None:
-        """Handle the start of a request. `done` and `total` count the bars of all symbols."""
+        """Handle a step of the download. `done` and `total` count the bars of all symbols."""
 
     def notice(self, text: str) -> None: ...
 
@@ -57,9 +54,10 @@ class Download:
     async def listings(self, symbols: Sequence[str]) -> tuple[tuple[Listing, ...], int]:
         """Return the listings and the exchange's time. An exchange that cannot be reached is not tried again."""
         source = source_of(self._exchange, self._address, step=self._step)
+        patient = _PatientSource(source, self._watcher)
         try:
-            self._listings = await self._patiently(partial(source.listings, symbols), retries_errors=False)
-            now_ms = await self._patiently(source.clock_ms)
+            self._listings = await patient.send(partial(source.listings, symbols), retries_errors=False)
+            now_ms = await patient.send(source.clock_ms)
         finally:
             await source.close()
         self._facts = source.facts
@@ -73,27 +71,24 @@ class Download:
         lots = tuple(each.lot_size for each in self._listings)
         units = Instruments(symbols, 0.0, 0.0, ticks, lots)
         source = source_of(self._exchange, self._address, units, self._step, facts=self._facts)
+        patient = _PatientSource(source, self._watcher)
         try:
-            await self._patiently(source.clock_ms)
+            await patient.send(source.clock_ms)
             for at in range(len(symbols)):
-                await self._check_cache(source, at)
+                await self._check_cache(patient, at)
             missing = [(at, span) for at, symbol in enumerate(symbols) for span in self._cache.missing(symbol, wanted)]
-            total_ms = sum(span.length_ms for _, span in missing)
+            total = sum(span.length_ms for _, span in missing) // self._step_ms
             done_ms = 0
             for at, span in missing:
-                cursor_ms = span.first_ms
-                while cursor_ms < span.stop_ms:
-                    done = (done_ms + cursor_ms - span.first_ms) // self._step_ms
-                    self._watcher.progress(symbols[at], done, total_ms // self._step_ms)
-                    reached_ms = self._store(at, cursor_ms, await self._page(source, at, cursor_ms), source)
-                    if reached_ms <= cursor_ms:
-                        break
-                    cursor_ms = reached_ms
-                done_ms += span.length_ms
+                self._watcher.progress(symbols[at], done_ms // self._step_ms, total)
+                async for covered, bars in past_pages(patient, at, span, self._step_ms):
+                    self._cache.store(symbols[at], covered, _rows(bars))
+                    done_ms += min(covered.stop_ms, span.stop_ms) - covered.first_ms
+                    self._watcher.progress(symbols[at], done_ms // self._step_ms, total)
         finally:
             await source.close()
 
-    async def _check_cache(self, source: MarketSource, instrument: int) -> None:
+    async def _check_cache(self, source: _PatientSource, instrument: int) -> None:
         """Renew the newest cached bars, and drop the symbol's cache if the exchange now has another history.
 
         That happens when `tradetui exchange` starts again. A real exchange may merely have dropped its old bars.
@@ -104,43 +99,38 @@ class Download:
             self._cache.forget(symbol)
             return
         cached = newest[-1]
-        page = await self._page(source, instrument, cached[0])
-        listed = [row for row in self._rows(instrument, page) if row[0] == cached[0]]
+        opening_ms = cached[0]
+        listed: list[Row] = []
+        async for covered, bars in past_pages(source, instrument, Span(opening_ms, opening_ms + 1), self._step_ms):
+            rows = _rows(bars)
+            listed = [row for row in rows if row[0] == opening_ms]
+            if listed == [cached]:
+                self._cache.store(symbol, covered, rows)
+                return
         is_local = bool(self._address) and parse_address(self._address).exchange.startswith("localhost")
-        if listed == [cached]:
-            self._store(instrument, cached[0], page, source)
-        elif listed or is_local:
+        if listed or is_local:
             self._watcher.notice(f"the exchange's bars of {symbol} differ from the cached ones, which are dropped")
             self._cache.forget(symbol)
 
-    async def _page(self, source: MarketSource, instrument: int, first_ms: int) -> Page:
-        if wait_for_spare_budget := getattr(source, "wait_for_spare_budget", None):
+
+def _rows(bars: Sequence[OpenedBar]) -> list[Row]:
+    return [(each.opening_ms, *map(float, each.stated)) for each in bars if each.has_prices]
+
+
+class _PatientSource:
+    """A `BarSource` that lets more urgent requests go first, and repeats those that fail."""
+
+    def __init__(self, source: MarketSource, watcher: DownloadWatcher) -> None:
+        self._source = source
+        self._watcher = watcher
+        self.clock = source.clock
+
+    async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
+        if wait_for_spare_budget := getattr(self._source, "wait_for_spare_budget", None):
             await wait_for_spare_budget()
-        # Some exchanges leave out the bar at the requested time.
-        return await self._patiently(partial(source.bars, instrument, max(0, first_ms - self._step_ms), PAGE_ROWS))
+        return await self.send(partial(self._source.bars, instrument, from_ms, count))
 
-    def _store(self, instrument: int, first_ms: int, page: Page, source: MarketSource) -> int:
-        """Cache the page that was requested for `first_ms`, and return the time up to which it is complete."""
-        if any(each.opening_ms >= first_ms for each in page.bars):
-            stop_ms = page.until_ms
-        else:
-            searched_ms = page.searched_ms or first_ms + (PAGE_ROWS - 1) * self._step_ms
-            published_ms = source.clock.now_ms() - self._step_ms - PUBLISHED_MS
-            stop_ms = min(searched_ms, published_ms)
-        if stop_ms > first_ms:
-            rows = [row for row in self._rows(instrument, page) if first_ms <= row[0] < stop_ms]
-            self._cache.store(self._listings[instrument].symbol, Span(first_ms, stop_ms), rows)
-        return stop_ms
-
-    def _rows(self, instrument: int, page: Page) -> list[Row]:
-        listing = self._listings[instrument]
-        priced = [each for each in page.bars if each.has_prices]
-        table = np.array([each.bar for each in priced], np.int64).reshape(-1, 5)
-        prices = scaled(table[:, :4], listing.tick_size).tolist()
-        volumes = scaled(table[:, 4], listing.lot_size).tolist()
-        return [(each.opening_ms, *ohlc, volume) for each, ohlc, volume in zip(priced, prices, volumes, strict=True)]
-
-    async def _patiently(self, request: Callable[[], Awaitable[Result]], *, retries_errors: bool = True) -> Result:
+    async def send(self, request: Callable[[], Awaitable[Result]], *, retries_errors: bool = True) -> Result:
         """Send a request, and repeat it after a rate limit or, with `retries_errors`, after any other failure."""
         for retry_s in RETRIES_S:
             try:

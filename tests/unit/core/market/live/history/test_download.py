@@ -11,7 +11,8 @@ import pytest
 
 from core.market.events import INACTIVE, NO_BAR, MarketData
 from core.market.live.history import download
-from core.market.live.history.cache import Span, open_cache
+from core.market.live.history.cache import open_cache
+from core.market.live.history.paging import Span
 from core.market.live.history.panel import history_panel
 from core.market.live.source import Listing, RegionError, SourceError
 from core.model.market.errors import MarketDataError
