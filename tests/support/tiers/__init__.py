@@ -1,4 +1,4 @@
-"""The two tiers of tests: the short one of CI, and the full one of `make check-full`. See CONTRIBUTING.md."""
+"""The two tiers of tests: the short one of CI, and the full one of `make check-full` (docs/internals/testing.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whole swarms in virtual time. docs/internals/testing.md explains how to write such a test.
+"""Whole swarms in virtual time. CONTRIBUTING.md explains how to write such a test.
 
 The product runs unchanged, from its supervisor down to QUIC. What this package replaces is the operating system:
 
