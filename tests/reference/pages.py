@@ -12,6 +12,7 @@ from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
 from core.model.trade_changes import CUT, NOT_SENT, REJECTED, UNFILLED, known_changes
 from core.session.settings import ENVIRONMENT_PREFIX, RETIRED_SETTINGS, Settings
+from core.session.settings.risk_limits import STRATEGY_DEFAULTS
 from tests.bench import commands as bench_commands
 from tui.cli.commands import build_parser
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, SCREENS
@@ -41,6 +42,8 @@ def reference() -> str:
         if name in RETIRED_SETTINGS:
             continue
         default = "empty" if field.default == "" else f"`{field.default!s}`"
+        if name in STRATEGY_DEFAULTS:
+            default += f"; with your own strategy, `{STRATEGY_DEFAULTS[name]}`"
         lines.append(f"| `{name}` | {default} | {_cell(field.description or '')} |")
     return "\n".join(lines).rstrip() + "\n"
 

@@ -14,6 +14,7 @@ from core.commands.settings_flags import add_settings_flags
 from core.commands.usage.overview import GROUPS, GROUPS_ON_REQUEST, help_row
 from core.commands.usage.setting_groups import HEADINGS_ON_REQUEST, grouped_settings
 from core.session.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
+from core.session.settings.risk_limits import STRATEGY_DEFAULTS
 
 
 def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None:
@@ -74,7 +75,8 @@ def _settings_help(left_out: Sequence[str]) -> str:
         lines += ["", f"{heading}:"]
         for name in names:
             field = Settings.model_fields[name]
-            default = "" if field.default == "" else f" Default: {field.default}."
+            own = f"; with your own strategy, {STRATEGY_DEFAULTS[name]}" if name in STRATEGY_DEFAULTS else ""
+            default = "" if field.default == "" else f" Default: {field.default}{own}."
             lines.append(help_row(flags.get(name, name), f"{field.description}{default}"))
     if left_out:
         lines += ["", help_row("", f"`tradetui help settings --all` adds: {'; '.join(left_out)}.", 0)]
