@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from core.model.cuts import Cut
+from core.model.instrument_state import Cause
 from core.model.proposals import Veto
 
 CUT: Final = "cut"
@@ -46,6 +47,8 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (CUT, "withdrawn"): ("a part of the position left the account, and was not bought again", ""),
     (CUT, "closing only"): ("the position was closed, but a limit or `reduce` forbade the opposite one", ""),
     (CUT, "backlog"): ("earlier orders waited for the venue, so only exits were sent; try p", "orders_in_flight"),
+    (CUT, "late bar"): ("the instrument was left out of a step, because its live bar did not arrive in time", "step"),
+    (CUT, "not trading"): ("the instrument was left out of a step, because it was halted or delisted", ""),
     (CUT, "band"): ("a gap to the target of up to 15 % of a full position is not traded", "Targets(rebalance=False)"),
     (VETOED, "stale data"): ("the nodes had no prices for that step yet", ""),
     (VETOED, "memory"): ("similar trades had lost money (always checked for the built-in agents)", "memory_veto"),
@@ -158,6 +161,11 @@ class TradeChanges:
     def add_cuts(self, codes: Iterable[int], times: int = 1) -> None:
         for code in codes:
             self._counts[CUT, _CUT_REASONS.get(code) or f"code {code}"] += times
+
+    def add_left_out(self, causes: Iterable[int]) -> None:
+        """Count the instruments that a live step left out, given the `Cause` of each."""
+        for cause in causes:
+            self._counts[CUT, "late bar" if cause == Cause.NO_BAR else "not trading"] += 1
 
     def add_vetoes(self, codes: Iterable[int]) -> None:
         """Count the `Veto` codes of proposed orders. DUPLICATE is skipped, because its step was already decided."""

@@ -19,12 +19,12 @@ from core.market.live.listing_watch import ListingWatch
 from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.quiet_period import QUIET
-from core.market.live.source import REQUESTED_STEP_MS_MIN, MarketSource, OpenedBar, SourceError, UnknownSymbolError
+from core.market.live.source import MarketSource, OpenedBar, SourceError, UnknownSymbolError
 from net.tasks import cancel_all
 
 LOOK_S: Final = 0.1
 LATE_MS: Final = 1_000
-"""A bar is requested if the stream has not delivered it this long after its end."""
+"""A bar is requested if the stream has not delivered it this long after it was due."""
 PAGE_ROWS: Final = 900
 STEPS_AWAITED_MAX: Final = 5
 FULL_PAGE_ROWS: Final = 50
@@ -42,6 +42,8 @@ GRACE_MS_MAX: Final = 5_000
 """Longest wait for a step's other bars once its first has arrived. A quarter of a step applies if that is shorter."""
 PROBATION_STEPS: Final = 2
 """After an instrument was late, steps wait for it again only once this many consecutive bars were on time."""
+PROBATION_STEP_MS_MAX: Final = 10_000
+"""Longer steps wait for every instrument, because a step left out costs more than the wait."""
 _STEPS_KEPT: Final = 8
 _LAG_STEPS_MIN: Final = 5
 """More steps than a feed catches up with when it starts."""
@@ -65,25 +67,13 @@ class Gap:
     due_ms: int = 0
     stalled_ms: int | None = None
     """The time since which requests have returned no bars; None if they are not stalled."""
-    begun: int = -1
-    """The latest step in which the stream showed a trade before the bar had closed."""
     is_in_outage: bool = False
     """Whether the latest request was in vain while no other instrument had the missing bar either."""
-    _hurried: int = -1
     _retry_ms: int = FIRST_RETRY_MS
 
     def restart(self, due_ms: int = 0) -> None:
         """Reset the retry back-off, and make the next request for missing bars due at `due_ms` (by default at once)."""
         self.due_ms, self.stalled_ms, self._retry_ms = due_ms, None, FIRST_RETRY_MS
-
-    def hurry(self, step: int) -> None:
-        """Make the next request due at once if the stream showed a trade in `step`, which proves that its bar exists.
-
-        Only the first such call for a step has an effect.
-        """
-        if step == self.begun != self._hurried:
-            self._hurried = step
-            self.restart()
 
     def end_outage(self) -> None:
         """Make the next request due at once, if an outage was the reason for the back-off."""
@@ -115,8 +105,8 @@ class Gap:
 class Punctuality:
     """Decides how long a step waits for each instrument's bar. Times are the exchange's.
 
-    The wait starts with the step's first bar, so a delay that all symbols share makes none of them late. A step does
-    not wait for an instrument that was late just before, so one slow symbol cannot delay the others step after step.
+    The wait starts with the step's first bar, so a delay that all symbols share makes none of them late. A short step
+    does not wait for an instrument that was late just before, so one slow symbol cannot delay the others every time.
     """
 
     def __init__(self, market: LiveMarket) -> None:
@@ -154,6 +144,8 @@ class Punctuality:
         return min(first_ms - self._market.closing_ms(step) for step, first_ms in first_bars_ms.items())
 
     def is_awaited(self, step: int, instrument: int) -> bool:
+        if self._market.step_ms > PROBATION_STEP_MS_MAX:
+            return True
         before = (self._steps.get(earlier) for earlier in range(step - PROBATION_STEPS, step))
         return all(each is None or instrument in each[1] for each in before)
 
@@ -235,6 +227,10 @@ class BarFeed:
     def closed(self, instrument: int, opened: OpenedBar) -> None:
         step = self._step_of(opened)
         if step is not None:
+            earlier = self._bars.bar(self._bars.first + step, instrument) if step == self.newest_closed() else None
+            if earlier not in (None, opened.bar):
+                symbol = self._market.traded.symbols[instrument]
+                self._event(f"step {step}: the exchange changed the bar of {symbol} after it had counted as final")
             self._compare_with_previous(step, instrument, opened.bar)
             self._offer(step, instrument, opened)
 
@@ -285,11 +281,6 @@ class BarFeed:
                     self.listings.doubt(instrument, "trade" if bar[4] else "bar", may_be_back=True)
             elif not bar[4] and (before is None or not before[4]):
                 self.listings.doubt(instrument, "no trade")
-
-    def began(self, instrument: int, opening_ms: int) -> None:
-        """Record that a bar is open. Some streams report a bar's end only with the symbol's next trade."""
-        if self._market.step_ms >= REQUESTED_STEP_MS_MIN:
-            self._gaps[instrument].begun = self._market.step_at(opening_ms)
 
     def _step_of(self, opened: OpenedBar) -> int | None:
         """Return the step of a bar, or None if the bar is not aligned with the session's steps."""
@@ -359,8 +350,7 @@ class BarFeed:
         return self.now_ms() >= deadline_ms or not any(at in also or self._is_awaited(step, at) for at in missing)
 
     def _is_awaited(self, step: int, instrument: int) -> bool:
-        is_expected = self._gaps[instrument].begun == step or self.punctuality.is_awaited(step, instrument)
-        return is_expected and not self._is_halted(instrument)
+        return self.punctuality.is_awaited(step, instrument) and not self._is_halted(instrument)
 
     def lost_until(self, instrument: int) -> int:
         """Return the first step whose bar the exchange may still supply. Earlier missing bars count as lost."""
@@ -472,14 +462,14 @@ class BarFeed:
 
     async def _ask_for_missing(self) -> None:
         """Request the bars that the stream has not delivered in time, one instrument after another."""
-        if min([gap.first for gap in self._gaps]) >= self._market.step_at(self.now_ms() - LATE_MS):
+        late_ms = self._source.settling_ms + LATE_MS
+        if min([gap.first for gap in self._gaps]) >= self._market.step_at(self.now_ms() - late_ms):
             return
         for instrument in self._instruments:
             now_ms, gap = self.now_ms(), self._gaps[instrument]
-            last = self._market.step_at(now_ms - LATE_MS) - 1
+            last = self._market.step_at(now_ms - late_ms) - 1
             if gap.first > last or self._advance(instrument).first > last:
                 continue
-            gap.hurry(last)
             if now_ms >= gap.due_ms and time.monotonic() >= self._paused_until_s and instrument not in self._requests:
                 request = self._requests[instrument] = asyncio.create_task(self._fill(instrument, last))
                 await asyncio.wait({request}, timeout=SLOW_REQUEST_S)

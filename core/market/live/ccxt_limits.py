@@ -6,9 +6,11 @@ creates a WebSocket client. ccxt itself limits a WebSocket message to 10 MiB on 
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import os
+import time
 import zlib
 from collections.abc import Callable
 from functools import partial
@@ -31,6 +33,9 @@ UNPACKED_BYTES_MAX: Final = 16 * MIB
 BINANCE_PING_MS: Final = 8_000
 """Interval between pings to Binance's API. ccxt drops a connection after two missed pongs, so with its own interval of
 three minutes, a stream that died in an outage would hold up prices and stops long after the network is back."""
+ROUND_TRIP_S_MAX: Final = 5.0
+_HANDOVER_S: Final = 0.02
+"""The time in which ccxt passes a message that it has received to the task that waits for it."""
 _SHUTDOWN: Final = '"serverShutdown"'
 _SHUTDOWN_LENGTH_MAX: Final = 200
 _DEPTH_CHANGES: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
@@ -92,6 +97,7 @@ def bounded_exchange(
         if isinstance(found.handle_message, partial):
             return found
         found.has_received = found.is_expiring = False
+        found.awaited_pongs = {}
         found.handle_message = partial(_handle_message, found, found.handle_message)
         if budget is not None:
             open_now = found.open
@@ -113,8 +119,31 @@ def bounded_exchange(
     return exchange
 
 
+async def round_trip(exchange: Any) -> bool:
+    """Ping each WebSocket of a `bounded_exchange`, and return whether all responded in time.
+
+    If they did, everything that the exchange had sent before the call has been delivered.
+    """
+    payload = str(time.monotonic_ns()).encode()  # The response to an earlier ping proves nothing.
+    pongs = {client: asyncio.Event() for client in exchange.clients.values()}
+    try:
+        async with asyncio.timeout(ROUND_TRIP_S_MAX):
+            for client, pong in pongs.items():
+                client.awaited_pongs = {payload: pong}
+                if not client.closed():
+                    await client.connection.ping(payload)
+            for pong in pongs.values():
+                await pong.wait()
+    except TimeoutError:
+        return False
+    await asyncio.sleep(_HANDOVER_S)
+    return True
+
+
 def _handle_message(client: Any, handle: Any, message: aiohttp.WSMessage) -> None:
     client.has_received |= message.type is not aiohttp.WSMsgType.PING
+    if message.type is aiohttp.WSMsgType.PONG and (pong := client.awaited_pongs.get(bytes(message.data))):
+        pong.set()
     if isinstance(message.data, str) and len(message.data) < _SHUTDOWN_LENGTH_MAX and _SHUTDOWN in message.data:
         client.is_expiring = True
         return

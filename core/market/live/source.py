@@ -18,8 +18,6 @@ Level: TypeAlias = tuple[int, int]
 """An order book level: (price in ticks, lots)."""
 Book: TypeAlias = tuple[Sequence[Level], Sequence[Level]]
 """Bids and asks, best first."""
-REQUESTED_STEP_MS_MIN: Final = 15_000
-"""Minimum step length that leaves time to wait for a bar that has to be requested."""
 _EXPONENT_MAX: Final = 18
 """A number with a smaller decimal exponent fits in 64 bits. Testing the exponent is cheaper than the value."""
 _FLOAT_TICKS_MAX: Final = 1e12
@@ -110,6 +108,8 @@ class MarketSource(Protocol):
     """One process's access to an exchange's market data."""
 
     clock: ExchangeClock
+    settling_ms: int
+    """How long after its end the stream usually closes a quiet symbol's bar."""
 
     @property
     def facts(self) -> dict[str, Any]:

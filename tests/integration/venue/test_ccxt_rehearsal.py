@@ -59,19 +59,20 @@ def test_doctor_and_a_reload_of_the_listings_reach_the_local_exchange(tmp_path: 
 
 @pytest.mark.slow
 def test_a_bar_that_is_marked_as_closed_does_not_wait_for_the_next(tmp_path: Path) -> None:
-    teller = mock.Mock(spec=["began", "closed", "heard"])
+    teller = mock.Mock(spec=["closed", "heard"])
 
-    async def follow() -> None:
+    async def follow() -> int:
         async with running_exchange(tmp_path, "--bar", "1s") as (_, address):
             settings = load_settings(market="binanceus:KO/USD", market_address=f"http://{address}")
             source = source_for((await asyncio.to_thread(settings.open_market)).market)
             async with following(source.follow_bars(teller)) as until:
                 await until(lambda: teller.closed.called)
             await source.close()
+            return source._exchange.ohlcvs["KO/USD"]["1s"][-1][0]
 
-    asyncio.run(follow())
+    newest_ms = asyncio.run(follow())
     _, closed = teller.closed.call_args.args
-    teller.began.assert_called_with(0, closed.opening_ms)
+    assert closed.opening_ms == newest_ms
 
 
 @pytest.mark.slow

@@ -36,6 +36,8 @@ def true_bar(step: int, instrument: int) -> Bar:
 class BadDayExchange:
     """Implements `MarketSource` for any number of feeds. Step 0 begins at the first whole step after its creation."""
 
+    settling_ms = 0
+
     def __init__(self, step: str = "1s", steps_ago: int = 0) -> None:
         self.clock = VirtualClock()
         """What the feeds take for the exchange's time."""
@@ -49,8 +51,6 @@ class BadDayExchange:
         self.delays_ms = [20, 30]
         """How long after its end a bar is streamed, by instrument."""
         self.is_streaming = True
-        self.unclosed: set[int] = set()
-        """Instruments whose stream shows a bar only while it is open, as through ccxt when no trade follows soon."""
         self.lag_ms = 0
         """How far the responses to requests lag."""
         self.memory_steps = 1 << 30
@@ -106,10 +106,7 @@ class BadDayExchange:
 
     async def follow_bars(self, teller: BarTeller) -> None:
         def send(step: int, instrument: int) -> None:
-            if instrument in self.unclosed:
-                if self.has_bar(step + 1, instrument):
-                    teller.began(instrument, self.market.opening_ms(step + 1))
-            elif self.is_streaming and self.has_bar(step, instrument):
+            if self.is_streaming and self.has_bar(step, instrument):
                 first, high, low, close, volume = true_bar(step, instrument)
                 bar = first, high, low, close, 0 if self.statuses[instrument] == "HALT" else volume
                 teller.closed(instrument, OpenedBar(self.market.opening_ms(step), bar))

@@ -1,5 +1,7 @@
 """Kraken's public market on loopback, in the words of its documentation: two pairs, with the bars that a test gives it.
 
+It streams a bar only on subscription, and when the pair trades.
+
 Source: Kraken API documentation, "Get Tradable Asset Pairs", "Get OHLC Data", "Rate limits"; "Websockets v2", "OHLC".
 """
 
@@ -8,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from typing import Any
@@ -48,6 +50,13 @@ class Kraken:
         """What every request is answered by."""
         self.streams: list[web.WebSocketResponse] = []
         self.subscribed = asyncio.Event()
+        self.sends_snapshots = True
+        """False imitates the exchanges that send nothing until a pair's next trade."""
+        self.unstreamed: set[str] = set()
+        """Pairs whose subscription is lost without notice, until a client subscribes again."""
+        self.flowing = asyncio.Event()
+        """While this is clear, the streams stall: they stay open, and deliver later."""
+        self.flowing.set()
 
     async def answer(self, request: web.Request) -> web.Response:
         self.asked.append((request.path, time.monotonic()))
@@ -70,25 +79,59 @@ class Kraken:
         return web.json_response({"error": [], "result": result})
 
     async def stream(self, request: web.Request) -> web.WebSocketResponse:
-        link = web.WebSocketResponse()
+        link = web.WebSocketResponse(autoping=False)
         await link.prepare(request)
         self.streams.append(link)
         async for message in link:
-            if message.type is WSMsgType.TEXT and json.loads(message.data)["method"] == "subscribe":
-                self.subscribed.set()
+            await self.flowing.wait()
+            if message.type is WSMsgType.PING:
+                await link.pong(message.data)
+            elif message.type is WSMsgType.TEXT:
+                await self._respond(link, json.loads(message.data))
         return link
+
+    async def _respond(self, link: web.WebSocketResponse, request: dict[str, Any]) -> None:
+        if request["method"] == "ping":
+            await link.send_json({"method": "pong"})
+            return
+        for pair, rows in self.rows.items():
+            if request["params"]["channel"] == "ohlc" and _symbol(pair) in request["params"]["symbol"]:
+                self.unstreamed.discard(pair)
+                if rows and self.sends_snapshots:
+                    await link.send_json(_bars_message("snapshot", pair, rows[-10:]))
+        self.subscribed.set()
+
+    async def trade(self, pair: str, price: float, *, ago_ms: int = 0) -> None:
+        """Add a trade of one coin to the pair's newest bar or to a new one, and stream that bar."""
+        opening_ms = (time.time_ns() // 1_000_000 - ago_ms) // MINUTE_MS * MINUTE_MS
+        rows = self.rows[pair]
+        if not rows or rows[-1][0] < opening_ms:
+            rows.append((opening_ms, price, price, price, price, 0.0))
+        _, first, high, low, _, volume = rows[-1]
+        rows[-1] = opening_ms, first, max(high, price), min(low, price), price, volume + 1
+        if pair not in self.unstreamed:
+            await self.tell(pair, rows[-1])
 
     async def tell(self, pair: str, *rows: Row) -> None:
         """A message of the stream of bars."""
-        data = [
-            dict(zip(("open", "high", "low", "close", "volume"), row[1:], strict=True))
-            | {"symbol": PAIRS[pair]["wsname"].replace("XBT", "BTC"), "interval": 1}
-            | {"interval_begin": datetime.fromtimestamp(row[0] / 1e3, UTC).strftime("%Y-%m-%dT%H:%M:%S.000000000Z")}
-            for row in rows
-        ]
+        await self.flowing.wait()
         for link in self.streams:
             if not link.closed:
-                await link.send_json({"channel": "ohlc", "type": "update", "data": data})
+                await link.send_json(_bars_message("update", pair, rows))
+
+
+def _symbol(pair: str) -> str:
+    return PAIRS[pair]["wsname"].replace("XBT", "BTC")
+
+
+def _bars_message(kind: str, pair: str, rows: Sequence[Row]) -> dict[str, Any]:
+    data = [
+        dict(zip(("open", "high", "low", "close", "volume"), row[1:], strict=True))
+        | {"symbol": _symbol(pair), "interval": 1}
+        | {"interval_begin": datetime.fromtimestamp(row[0] / 1e3, UTC).strftime("%Y-%m-%dT%H:%M:%S.000000000Z")}
+        for row in rows
+    ]
+    return {"channel": "ohlc", "type": kind, "data": data}
 
 
 @asynccontextmanager

@@ -19,6 +19,8 @@ STEP_MS = 1_000
 class Exchange:
     """Knows every bar; its stream brings what the test has it say."""
 
+    settling_ms = 0
+
     def __init__(self, market: LiveMarket, untraded: frozenset[tuple[int, int]] = frozenset()) -> None:
         self.market, self.untraded = market, untraded
         self.asked: list[tuple[int, int, int, float]] = []

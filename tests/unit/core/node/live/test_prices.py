@@ -343,14 +343,13 @@ def test_a_clock_that_is_an_hour_ahead_for_a_moment_does_not_stop_trading_for_an
     play(script)
 
 
-def test_a_quiet_symbol_whose_bars_must_be_requested_is_traded_at_every_step_with_a_trade() -> None:
+def test_a_long_step_waits_for_a_symbol_that_was_late_just_before() -> None:
     async def script(swarm: Swarm) -> None:
-        swarm.exchange.unclosed = {1}
-        swarm.exchange.has_bar = lambda step, at: at == 0 or step < 4 or step % 3 == 0
-        during = (await swarm.trade(8))[2:]
-        assert [each.ordered for each in during] == [[0] if each.step % 3 else [0, 1] for each in during]
-        assert (len(during), swarm.overruled) == (6, 0)
-        assert max(each.delay_ms for each in during if each.step % 3) < 50
+        swarm.exchange.delays_ms[1] = 6_000
+        assert [each.ordered for each in await swarm.trade(2)] == [[0], [0]]
+        swarm.exchange.delays_ms[1] = 2_500
+        assert [each.ordered for each in await swarm.trade(1)] == [[0, 1]]
+        assert swarm.overruled == 0
 
     play(script, "15s")
 
