@@ -13,13 +13,12 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.market.live.history.paging import PAGE_ROWS
 from core.market.live.live_bars import UNKNOWN_VOLUME
 from core.market.live.live_market import HISTORY_ROWS, LiveMarket
 from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource, Page, SourceError
 
-PAGE_ROWS: Final = 999
-"""Sources request one more bar than this, and Binance allows 1,000."""
 RESPONSE_S: Final = 0.2
 """The assumed time from a request to its response."""
 PROBE_ROWS: Final = 64
