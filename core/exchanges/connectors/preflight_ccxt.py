@@ -119,7 +119,7 @@ class CcxtLook:
         tickers = [await exchange.fetch_ticker(market["symbol"]) for market in self._markets.values()]
         balance = await exchange.fetch_balance()
         account = balance["info"] if exchange.id.startswith("binance") else {}
-        places_stops = ways_of(self._venue.exchange).places_stops
+        places_stops = ways_of(self._venue.exchange).stops is not None
         return ExchangeView(
             skew_ms,
             tuple(rules_of(name, market, places_stops=places_stops) for name, market in self._markets.items()),

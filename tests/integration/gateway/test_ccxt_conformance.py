@@ -1,5 +1,6 @@
 """The same scenarios at every supported exchange, through the real gateway and the real ccxt. Nothing is dialled.
 
+ccxt's throttle is on, in virtual time.
 After each scenario, `trade_at` checks that the books equal the account and that the link never dropped.
 `tests/integration/install/test_every_python.py` repeats this file with the newest ccxt.
 """
@@ -8,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+from dataclasses import replace
 from decimal import Decimal
 
 import pytest
@@ -17,13 +19,14 @@ pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 import ccxt.pro
 
 from core.exchanges.connectors.ccxt.order_ids import WAYS
+from core.exchanges.connectors.ccxt.stream import SeenOrders
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
 from tests.support.gateway.ccxt_forms.form import Order
 from tests.support.gateway.ccxt_gateway import Desk, trade_at
 from tests.support.gateway.ccxt_offline import PAGE, Heard, _fields, conformance_table, form_of, offline, request
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.virtual]
 
 NAMES = [name for name in WAYS if name != "kucoineu" or hasattr(ccxt.pro, name)]
 FILLED = (S.FILLED, 1_000)
@@ -285,6 +288,136 @@ def test_kraken_is_asked_to_charge_a_sale_in_the_quote_currency() -> None:
             assert _fields("", body)["oflags"] == flags
 
     trade_at("kraken", scenario)
+
+
+def fill_at_once(desk: Desk, *quantities: str) -> None:
+    def match(order: Order) -> None:
+        fill(desk, order, *quantities)
+        asyncio.get_running_loop().call_later(0.05, desk.exchange.push)
+
+    desk.exchange.on_order = match
+
+
+def paths_sent(desk: Desk) -> list[str]:
+    return [url.rpartition("/")[2] for _, url, _ in desk.exchange.sent]
+
+
+def test_orders_at_kraken_need_no_query_and_pass_those_that_wait_for_the_rate_limit() -> None:
+    async def scenario(desk: Desk) -> None:
+        queries = asyncio.gather(*(desk.connector.open_orders() for _ in range(25)))
+        await asyncio.sleep(1)
+        fill_at_once(desk, "0.004", "0.006")
+        desk.exchange.sent.clear()
+        for side in (-1, 1) * 5:
+            await desk.place(side, TimeInForce.IOC)
+            assert await desk.ended() == FILLED
+        assert paths_sent(desk) == ["AddOrder"] * 10
+        await queries
+
+    trade_at("kraken", scenario)
+
+
+def test_fills_from_kraken_s_stream_are_not_booked_again_if_its_history_merges_them() -> None:
+    async def scenario(desk: Desk) -> None:
+        exchange = desk.exchange
+        fill_at_once(desk, "0.004", "0.006")
+        order = await desk.place(-1, TimeInForce.IOC)
+        streamed = order.fills
+        order.fills = [replace(streamed[0], number=999, quantity=order.quantity)]
+        desk.connector._seen = SeenOrders()  # as after a restart
+        await desk.gateway.reconciler.orders.look_up(desk.order)
+        assert paths_sent(desk)[-1] == "TradesHistory"
+        assert len(desk.order.trade_ids) == len(exchange.fills)
+        order.fills = streamed
+
+    trade_at("kraken", scenario)
+
+
+def test_an_order_whose_first_fill_came_from_kraken_s_history_takes_the_rest_from_there() -> None:
+    async def scenario(desk: Desk) -> None:
+        exchange = desk.exchange
+        order = await desk.place()
+        exchange.fill(order, "0.005").ms -= 1  # The stream has the later time.
+        await desk.gateway.reconciler.run(frozenset)
+        assert desk.order.cumulative_quantity == 500
+        exchange.fill(order, "0.005")
+        exchange.push()
+        assert await desk.ended() == FILLED
+
+    trade_at("kraken", scenario)
+
+
+@pytest.mark.parametrize(
+    ("name", "terms"),
+    [
+        ("kraken", {"type": "sell", "ordertype": "stop-loss", "volume": "0.01", "price": "95.01"}),
+        ("bitvavo", {"side": "sell", "orderType": "stopLoss", "amount": "0.01", "triggerAmount": "95.01"}),
+    ],
+)
+def test_a_stop_rests_until_it_is_cancelled_or_fires(name: str, terms: dict[str, str]) -> None:
+    async def scenario(desk: Desk) -> None:
+        exchange = desk.exchange
+        exchange.sent.clear()
+        await desk.place_stop()
+        assert await desk.connector.try_order(desk.order.request) is None
+        ((_, url, body),) = exchange.sent
+        assert _fields(url, body).items() >= terms.items()
+        await desk.check_books()
+        assert desk.order.state is S.ACCEPTED
+        desk.gateway.cancel_stops([desk.order.request.client_order_id], "a test")
+        assert await desk.ended() == (S.CANCELLED, 0)
+
+        fill(desk, await desk.place_stop(), "0.004", "0.006")
+        exchange.push()
+        assert await desk.ended() == FILLED
+
+    trade_at(name, scenario)
+
+
+@pytest.mark.parametrize("is_streamed", [False, True])
+@pytest.mark.parametrize("name", ["kraken", "bitvavo"])
+def test_a_stop_that_fires_during_its_cancel_is_booked_and_ends_the_sale(name: str, is_streamed: bool) -> None:
+    async def scenario(desk: Desk) -> None:
+        stop = await desk.place_stop()
+        stop_name = desk.order.request.client_order_id
+        fill(desk, stop, "0.01")
+        if is_streamed:
+            asyncio.get_running_loop().call_later(0.001, desk.exchange.push)
+        assert await desk.place(-1, TimeInForce.IOC) is stop
+        assert await desk.ended() == (S.EXPIRED, 0)
+        assert desk.gateway.order(stop_name).state is S.FILLED
+
+    trade_at(name, scenario)
+
+
+def test_a_stop_that_the_exchange_reports_as_another_order_is_cancelled_and_none_follows() -> None:
+    async def scenario(desk: Desk) -> None:
+        desk.exchange.on_order = lambda order: setattr(order, "is_stop", False)
+        await desk.place_stop()
+        (loss,) = desk.losses
+        assert "without its stop's trigger" in loss
+        desk.losses.clear()
+        del desk.exchange.streams[:1]
+        assert await desk.ended() == (S.CANCELLED, 0)
+        assert desk.connector.stop_terms(0, -1) is None
+
+    trade_at("kraken", scenario)
+
+
+def test_a_high_frequency_account_at_kucoin_trades_and_reconciles() -> None:
+    async def scenario(desk: Desk) -> None:
+        desk.exchange.trades_page = 20
+        fill_at_once(desk, *["0.0002"] * 50)
+        await desk.place(-1, TimeInForce.IOC)
+        assert await desk.ended() == FILLED
+        desk.exchange.trades_page = None
+        fill_at_once(desk)
+        await desk.place()
+        desk.gateway.halt("a test")
+        assert await desk.ended() == (S.CANCELLED, 0)
+        assert all("/hf/" in url for _, url, _ in desk.exchange.sent if "accounts" not in url)
+
+    trade_at("kucoin", scenario, hf=True)
 
 
 def test_a_fill_at_bitvavo_is_booked_only_once_it_has_its_commission() -> None:

@@ -13,7 +13,7 @@ import ssl
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from decimal import Decimal
 from pathlib import Path
@@ -29,11 +29,12 @@ from core.exchanges.connectors.ccxt.exchange import CcxtVenue, new_exchange
 from core.exchanges.connectors.ccxt.order_ids import SAME_API, WAYS, id_there
 from core.exchanges.connectors.connector import Answer, VenueUpdate
 from core.exchanges.connectors.settings import GatewaySettings
+from core.market.live.budget import address_budget
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.scale import MarketScale
 from core.session.credentials import Credentials
 from tests.support.gateway.ccxt_forms import EXCHANGES
-from tests.support.gateway.ccxt_forms.form import Fill, Form, Holding, Order, Row, Selection
+from tests.support.gateway.ccxt_forms.form import MS, Fill, Form, Holding, Order, Row, Selection
 from tests.support.gateway.ccxt_pages import page_of
 from tests.support.paths import REPOSITORY
 
@@ -63,6 +64,7 @@ class Offline:
         self.there = there
         self.trades_page: int | None = None
         """The most trades in one response; None for all."""
+        self.fee_rate = Decimal("0.01")
         self.orders: list[Order] = []
         self.fills: list[Fill] = []
         self.totals = {"USDT": Decimal(1_000), "BTC": Decimal(1), "ETH": Decimal(5)}
@@ -75,6 +77,10 @@ class Offline:
         self.sent: list[tuple[str, str, str]] = []
         """Method, URL and body of each request, except those for a stream's token."""
         self.tokens = 0
+        self.now_ms: Callable[[], int] = lambda: MS + 901 + len(self.fills)
+        """Returns the time of the next fill."""
+        self._counter_empty_s = 0.0
+        """The monotonic time at which the API key's counter will have fallen to 0."""
         self.streams: list[Any] = []
         """ccxt's WebSocket clients."""
 
@@ -84,13 +90,14 @@ class Offline:
         self.unsent += self.form.events(order, None)
         return order
 
-    def fill(self, order: Order, quantity: str, fee_asset: str = "USDT") -> Fill:
-        """Trade at a better price than the limit, for a commission of 1 %, or of 0.003 in a third asset."""
+    def fill(self, order: Order, quantity: str, fee_asset: str = "USDT", *, price: Decimal | None = None) -> Fill:
+        """Trade for `fee_rate`, or for 0.003 of a third asset. The usual price is better than the limit."""
         sign = 1 if order.side == "buy" else -1
         amount = Decimal(quantity)
-        price = order.price - sign * (1 + len(order.fills))
-        fee = {order.base: amount / 100, "USDT": amount * price / 100}.get(fee_asset, Decimal("0.003"))
-        fill = Fill(order, 901 + len(self.fills), amount, price, fee, fee_asset)
+        price = price or order.price - sign * (1 + len(order.fills))
+        fees = {order.base: amount * self.fee_rate, "USDT": amount * price * self.fee_rate}
+        fee = fees.get(fee_asset, Decimal("0.003"))
+        fill = Fill(order, 901 + len(self.fills), amount, price, fee, fee_asset, self.now_ms())
         self.fills.append(fill)
         order.fills.append(fill)
         order.is_open = order.left > 0
@@ -122,6 +129,7 @@ class Offline:
             self.tokens += 1
             return dict.fromkeys(("websocket_token", "listenKey"), "token")
         self.sent.append((method, url, body or ""))
+        self._count(path)
         fields = _fields(url, body or "")
         if method == "POST" and path.endswith(self.form.places):
             result = self._place(path, fields)
@@ -131,6 +139,17 @@ class Offline:
         response = json.loads(_json(self.form.envelope(result)))
         await asyncio.sleep(0)
         return response
+
+    def _count(self, path: str) -> None:
+        """Fail the test if a request exceeds the counter of Kraken's lowest tier: 15, falling by 0.33 per second."""
+        now_s = time.monotonic()
+        self._counter_empty_s = max(self._counter_empty_s, now_s) + self.form.counted(path) / 0.33
+        if (self._counter_empty_s - now_s) * 0.33 > 15:
+            raise SystemExit(f"{path} exceeds the rate limit")  # the connector would catch an Exception
+
+    def _bases(self, values: Collection[str]) -> list[str]:
+        """Return the base assets whose markets a request names."""
+        return [base for base in self.totals if self.form.market_id(base) in values]
 
     def _client_id(self, fields: dict[str, str]) -> str:
         ending = self.form.client_id_field.lower()
@@ -142,7 +161,9 @@ class Offline:
             self._client_id(fields),
             side="sell" if "sell" in side.lower() else "buy",
             quantity=Decimal(fields[self.form.quantity_field]),
-            price=Decimal(fields.get("price") or fields.get("px") or fields["limit_price"]),
+            price=Decimal(next(filter(None, map(fields.get, ("price", "px", "limit_price", "triggerAmount"))))),
+            base=self._bases(fields.values())[0],
+            is_stop=self.form.stop_type in fields.items(),
         )
         self.on_order(order)
         return self.form.placed(order)
@@ -152,8 +173,8 @@ class Offline:
         parts = path.split("/")
         values = {*parts, *fields.values()}
         orders = list(reversed(self.outdated or self.orders))
-        if form.market_id() in values:
-            orders = [order for order in orders if order.base == "BTC"]
+        if bases := self._bases(values):
+            orders = [order for order in orders if order.base in bases]
         client_id = self._client_id(fields)
         client_ids = {client_id, *parts} - {""}
         named = [order for order in orders if order.client_id in client_ids or form.order_id(order) in values]
@@ -163,6 +184,10 @@ class Offline:
             path = path.replace(order.client_id, "{id}").replace(form.order_id(order), "{id}")
             if order.is_open and ("cancel" in path.lower() or method == "DELETE"):
                 self.set_status(order, form.ends[0])
+            elif path.endswith("CancelOrder"):
+                from ccxt import OrderNotFound
+
+                raise OrderNotFound('kraken {"error":["EOrder:Unknown order"]}')
         fills = [fill for order in orders for fill in reversed(order.fills)]
         page = page_of(fills, fields, exchange=self._api, size=self.trades_page) if self.trades_page else fills
         has_more = bool(page) and page[-1] is not fills[-1]
@@ -217,19 +242,20 @@ def _flat(body: str) -> dict[str, str]:
     return found
 
 
-def _market(exchange: Any, native: str) -> Row:
-    ids = {"id": native, "lowercaseId": native.lower(), "baseId": "BTC", "quoteId": "USDT"}
-    unified = {"symbol": "BTC/USDT", "base": "BTC", "quote": "USDT", "type": "spot", "spot": True, "active": True}
+def _market(exchange: Any, native: str, base: str = "BTC") -> Row:
+    ids = {"id": native, "lowercaseId": native.lower(), "baseId": base, "quoteId": "USDT"}
+    unified = {"symbol": f"{base}/USDT", "base": base, "quote": "USDT", "type": "spot", "spot": True, "active": True}
     kinds = dict.fromkeys(("margin", "swap", "future", "option", "contract", "stock"), False)
     steps = {"precision": {"price": "0.01", "amount": "0.00001"}, "limits": {"amount": {}, "price": {}, "cost": {}}}
-    info = {"info": {"orderTypes": ["LIMIT", "MARKET", "LIMIT_MAKER"]}}
+    order_types = {"binance": ["LIMIT", "MARKET", "LIMIT_MAKER"], "bitvavo": ["market", "limit", "stopLoss"]}
+    info = {"info": {"orderTypes": order_types[exchange.id]} if exchange.id in order_types else {}}
     market: Row = exchange.safe_market_structure(ids | unified | kinds | steps | info)
     return market
 
 
 @contextmanager
-def offline(name: str, order: OrderRequest) -> Iterator[tuple[Offline, Callable[[], CcxtConnector]]]:
-    """An exchange without a connection, and what makes connectors to it."""
+def offline(name: str, order: OrderRequest, **options: Any) -> Iterator[tuple[Offline, Callable[[], CcxtConnector]]]:
+    """An exchange without a connection, and what makes connectors to it. ccxt learns `options` with the markets."""
     import ccxt.pro
     from ccxt.async_support.base.ws.client import Client
 
@@ -239,8 +265,8 @@ def offline(name: str, order: OrderRequest) -> Iterator[tuple[Offline, Callable[
     def markets(*args: object) -> tuple[list[Row], Row]:
         if name not in _MARKETS:
             _MARKETS[name] = read_markets()
-        listed, options = _MARKETS[name]
-        return listed, copy.deepcopy(options)
+        listed, usual = _MARKETS[name]
+        return listed, copy.deepcopy(usual) | options
 
     def read_markets() -> tuple[list[Row], Row]:
         exchange = new_exchange(venue, lambda: KEYS, settings)
@@ -264,8 +290,6 @@ def offline(name: str, order: OrderRequest) -> Iterator[tuple[Offline, Callable[
     async def token(*args: object) -> str:
         return "token"
 
-    async def at_once(*args: object) -> None: ...
-
     async def now_ms(*args: object) -> int:
         return time.time_ns() // 1_000_000
 
@@ -274,7 +298,6 @@ def offline(name: str, order: OrderRequest) -> Iterator[tuple[Offline, Callable[
         mock.patch.object(connector_module, "read_markets", markets),
         mock.patch.object(kind, "fetch", stand_in.fetch),
         mock.patch.object(kind, "fetch_time", now_ms),
-        mock.patch.object(kind, "throttle", at_once),
         mock.patch.object(kind, "timeout_on_exit", 0),
         # Loading the certificates would take longer than most tests.
         mock.patch.object(ssl.SSLContext, "load_verify_locations"),
@@ -285,6 +308,8 @@ def offline(name: str, order: OrderRequest) -> Iterator[tuple[Offline, Callable[
         replaced.append(mock.patch.object(kind, "authenticate" if name == "kraken" else "negotiate", token))
     with tempfile.TemporaryDirectory() as folder:
         settings = GatewaySettings(Path(folder), answer_timeout_ms=2_000)
+        # An earlier test's requests must not count against the rate limits.
+        replaced.append(mock.patch.object(address_budget, "budget_file", Path(folder).joinpath))
         for patch in replaced:
             patch.start()
         try:

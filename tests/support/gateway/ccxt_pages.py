@@ -21,7 +21,9 @@ def page_of(fills: list[Fill], fields: dict[str, str], *, exchange: str, size: i
         return fills
     if exchange == "binance" and "fromId" in fields:
         return [fill for fill in fills if fill.number >= int(fields["fromId"])][-size:]
-    if exchange in _OFFSETS:
+    if "lastId" in fields:  # KuCoin's high-frequency account
+        fills = [fill for fill in fills if 10 * fill.number < int(fields["lastId"])]
+    elif exchange in _OFFSETS:
         fills = fills[int(fields.get(_OFFSETS[exchange], 0)) :]
     elif exchange in _PAGE_NUMBERS:
         fills = fills[size * (int(fields.get(_PAGE_NUMBERS[exchange], 1)) - 1) :]

@@ -34,10 +34,12 @@ from core.exchanges.connectors.ccxt.messages import CcxtMessages
 from core.exchanges.connectors.ccxt.nonces import NonceOrder
 from core.exchanges.connectors.ccxt.order_ids import WAYS, Ways, id_there
 from core.exchanges.connectors.ccxt.order_trades import fetch_order_trades
+from core.exchanges.connectors.ccxt.pace import PURPOSE, Purpose
 from core.exchanges.connectors.ccxt.refusals import code_of, is_definite
 from core.exchanges.connectors.ccxt.stops import ORDER_LIMITS, CcxtStops
 from core.exchanges.connectors.ccxt.stream import SeenOrders, deliver_orders, is_delivering, wait_until_subscribed
 from core.exchanges.connectors.connector import (
+    CANNOT_REST,
     HISTORY_LAG_MS_MAX,
     LATEST_TRADES,
     PROCESSING_MS_MAX,
@@ -55,6 +57,7 @@ from core.exchanges.connectors.connector import (
     receive_window_over,
 )
 from core.exchanges.connectors.settings import GatewaySettings
+from core.exchanges.connectors.stop_rules import trigger_price
 from core.exchanges.connectors.trade_numbers import first_number_after
 from core.market.live.responses import decimal_of
 from core.model.book_ladder import Level
@@ -72,10 +75,11 @@ LISTED_MAX: Final = 100
 RENAMED_MAX: Final = 20_000
 """Maximum number of translated client order ids that are remembered."""
 GREETING_S: Final = 30.0
-"""Extra time for a real exchange to open its order stream: some allow only one request every three seconds."""
+"""Extra time for a real exchange to open its order stream, whose token may have to wait for the rate limit."""
 MARKETS_AGE_S_MAX: Final = 3_600.0
 """A new connection reads the exchange's markets again if they are older than this."""
 FEE_PRICE_EVERY_S: Final = 60.0
+_NOT_SHOWN: Final = NoAnswer("the exchange took the order and does not show it yet")
 
 
 class CcxtConnector:
@@ -110,7 +114,8 @@ class CcxtConnector:
         self._placing: dict[str, VenueUpdate | None] = {}
         """The orders that await their response, each with its latest update from the stream."""
         self._nonces = NonceOrder()
-        self._markets = CcxtMarkets(scale, is_own_venue=venue.local is not None, places_stops=self._ways.places_stops)
+        self._places_stops = self._ways.stops is not None
+        self._markets = CcxtMarkets(scale, is_own_venue=venue.local is not None, places_stops=self._places_stops)
         self._stops = CcxtStops()
         self._trades_page = TRADES_PAGE
         self._ours: dict[str, str] = {}
@@ -128,6 +133,7 @@ class CcxtConnector:
 
     async def connect(self, handler: LinkHandler) -> None:
         errors = await asyncio.to_thread(ccxt_pro)  # the import takes a second and must not block the event loop
+        self._stop_watching()  # The watchers of a lost connection would pass for streams that failed to start.
         exchange, watchers = new_exchange(self._venue, self._read_credentials, self._settings), self._watchers
         try:
             await self._set_markets(exchange)
@@ -265,13 +271,17 @@ class CcxtConnector:
         self._stops.note(order, update)
         return update
 
-    def _is_stop(self, name: str) -> bool:
-        return self._ways.places_stops and name.startswith(STOP_PREFIX)
+    def _is_binance_stop(self, name: str) -> bool:
+        return self._venue.exchange == "binance" and name.startswith(STOP_PREFIX)
 
     def stop_terms(self, instrument: int, side: int) -> StopTerms | None:
+        if not self._places_stops:
+            return None
         return self._markets.stop_rules.terms(instrument, side, () if self.replays else ORDER_LIMITS)
 
     def refusal(self, request: OrderRequest) -> Refusal | None:
+        if request.trigger_ticks and not self._places_stops:
+            return CANNOT_REST
         if request.trigger_ticks and (refusal := self._markets.stop_rules.refusal(request)):
             return refusal
         if broken := self._messages.refusal(request):
@@ -279,7 +289,8 @@ class CcxtConnector:
         return None
 
     async def try_order(self, request: OrderRequest) -> Refusal | None:
-        if refusal := self.refusal(request):
+        refusal = self.refusal(request)
+        if refusal or self._venue.exchange != "binance":  # Elsewhere, ccxt would place a real order despite `test`.
             return refusal
         *terms, params = self._messages.place_arguments(request)
         return await self._refusal_of(lambda exchange: exchange.create_order(*terms, params | {"test": True}))
@@ -332,6 +343,8 @@ class CcxtConnector:
         symbol, kind, side, amount, price, params = self._messages.place_arguments(request)
         params[self._ways.place] = self._there(str(params.pop("clientOrderId")))
         params |= self._dialect.order_params
+        if request.trigger_ticks:
+            params |= self._ways.stops or {}
         if price is not None and request.time_in_force in self._ways.in_force:
             words = self._ways.in_force[request.time_in_force]
             if words is None:
@@ -340,18 +353,48 @@ class CcxtConnector:
             params |= words
         with expiring_at(request.deadline_ms):
             placed = await exchange.create_order(symbol, kind, side, amount, price, params)
+        PURPOSE.set(Purpose.CONFIRMATION)
+        try:
+            return await self._confirm(exchange, request, placed)
+        except ccxt_pro().BaseError as error:
+            # Only a query failed. If raised, the error would count as a rejection of the order.
+            return NoAnswer(f"the exchange took the order, and querying it failed: {said(error)}")
+
+    async def _confirm(self, exchange: Any, request: OrderRequest, placed: Row) -> Answer:
+        """Return the state of a new order, and request only what its response and the stream do not show."""
+        symbol, name = self._messages.symbols[request.instrument], request.client_order_id
+        if request.trigger_ticks and not self._has_trigger(placed, request):
+            found = await self._find(exchange, symbol, self._there(name))
+            if found is None:
+                return _NOT_SHOWN
+            if not self._has_trigger(found, request):
+                return await self._give_up_stops(exchange, found)
+            placed = found
         if placed.get("status") is not None:
-            response = self._update(placed, request.client_order_id)
+            response = self._update(placed, name)
             # WhiteBIT calls an immediate order partially filled although it has ended.
             may_rest = request.trigger_ticks or request.time_in_force not in (TimeInForce.IOC, TimeInForce.FOK)
             if response.state in FINAL or (may_rest and response.state is not OrderState.UNKNOWN):
                 return response
-        try:
-            update = await self._query(exchange, request)
-        except ccxt_pro().BaseError as error:
-            # Only the query failed. If raised, the error would count as a rejection of the order.
-            return NoAnswer(f"the exchange took the order, and querying it failed: {said(error)}")
-        return update if update is not None else NoAnswer("the exchange took the order and does not show it yet")
+        elif request.trigger_ticks:  # Kraken's response has no status. Its stream reports any fill or cancel.
+            return self._update({**placed, "symbol": symbol, "status": "open"}, name)
+        return await self._streamed_end(name) or await self._query(exchange, request) or _NOT_SHOWN
+
+    def _has_trigger(self, order: Row, stop: OrderRequest) -> bool:
+        reported = order.get("triggerPrice") or order.get("stopLossPrice") or 0
+        return decimal_of(reported) == trigger_price(stop, self._scale, self.rules)
+
+    async def _give_up_stops(self, exchange: Any, order: Row) -> NoAnswer:
+        """Cancel an order that should have been a stop, and place no more stops. Reconnecting books any fill."""
+        self._places_stops = False
+        with contextlib.suppress(ccxt_pro().BaseError):
+            await exchange.cancel_order(order["id"], order["symbol"])
+        reason = f"the exchange reports order {order['id']} without its stop's trigger, so stops are now only watched"
+        self._lose(f"{reason}; check that order there")
+        return NoAnswer(reason, link_lost=True)
+
+    async def _streamed_end(self, name: str) -> VenueUpdate | None:
+        return await self._seen.end(name) if self._dialect.streams_fills else None
 
     def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
         self._spawn(lambda exchange: self._cancel(exchange, request), answered, is_order=False)
@@ -362,7 +405,7 @@ class CcxtConnector:
 
     async def _cancel(self, exchange: Any, request: OrderRequest) -> Answer:
         there, symbol = self._there(request.client_order_id), self._messages.symbols[request.instrument]
-        if self._is_stop(there):
+        if self._is_binance_stop(there):
             return self._update(await self._stops.cancel(exchange, symbol, there), request.client_order_id)
         if self._ways.cancel == "id":
             await exchange.cancel_order(there, symbol)
@@ -373,8 +416,9 @@ class CcxtConnector:
             if order is None:
                 return NoAnswer("the exchange does not know the order")
             await exchange.cancel_order(order["id"], symbol)
-        # Responses to a cancel vary by exchange, and some are empty, so query the order's state.
-        update = await self._query(exchange, request)
+        # Responses to a cancel vary by exchange, and some are empty.
+        PURPOSE.set(Purpose.CONFIRMATION)
+        update = await self._streamed_end(request.client_order_id) or await self._query(exchange, request)
         return update if update is not None else NoAnswer("the exchange took the cancel and does not know the order")
 
     def advance(self, step: int) -> Future[int]:
@@ -424,11 +468,14 @@ class CcxtConnector:
         self._stops.remember(name, venue_order_id)
 
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
+        streamed = self._seen.streamed(request.client_order_id)
+        is_ending = streamed.lots or streamed.fills or streamed.end
+        if is_ending and (end := await self._streamed_end(request.client_order_id)):
+            return end
         update: VenueUpdate | None = await self._ask(lambda exchange: self._query(exchange, request))
-        streamed_lots = self._seen.streamed_lots(request.client_order_id)
-        if update is not None and update.state not in FINAL and streamed_lots > update.cumulative_quantity:
+        if update is not None and update.state not in FINAL and streamed.lots > update.cumulative_quantity:
             # The response lags behind the stream. The caller repeats a query whose trades do not add up.
-            return replace(update, cumulative_quantity=streamed_lots)
+            return replace(update, cumulative_quantity=streamed.lots)
         return update
 
     async def _query(self, exchange: Any, request: OrderRequest) -> VenueUpdate | None:
@@ -448,6 +495,10 @@ class CcxtConnector:
     async def _with_trades(self, exchange: Any, order: Row, name: str) -> VenueUpdate:
         """Fetch the trades of a ccxt order, and parse both."""
         rows = await fetch_order_trades(exchange, order, name=self._venue.exchange, page_size=self._trades_page)
+        streamed = self._seen.streamed(name)
+        if self._dialect.streams_fills and streamed.end is not None:
+            return streamed.end  # It has arrived meanwhile, and an order's trades must all come from one source.
+        streamed.has_listed_trades |= bool(rows)
         trades = [{**self._dialect.trade(row), "side": order["side"]} for row in rows]
         return self._update(order, name, trades)
 
@@ -456,7 +507,7 @@ class CcxtConnector:
         ways = self._ways
         if symbol in self._markets.unlisted:
             return None
-        if self._is_stop(there):
+        if self._is_binance_stop(there):
             return await self._stops.find(exchange, symbol, there)
         if ways.query:
             try:
@@ -639,7 +690,8 @@ class CcxtConnector:
                 foreign = self._dialect.order({**order, "symbol": symbol})
                 self._handler.updated(self._messages.update(foreign, str(order["id"])))
             return
-        update = self._update({**order, "symbol": symbol}, name)
+        order = {**order, "symbol": symbol}
+        update = self._update(order, name, self._seen.collect_fills(order, name))
         if update.state in FINAL and order.get("filled") is None:
             update = replace(update, state=OrderState.UNKNOWN)  # the order may have traded before it ended
         self._seen.note_streamed(update)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from typing import Any, Final
 
 from core.exchanges.connectors.ccxt.order_ids import SAME_API
@@ -17,6 +19,7 @@ Row = Mapping[str, Any]
 """One of ccxt's unified structures: an order or a trade."""
 
 _UNIX_MS_MAX: Final = 10**14
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 @dataclass(frozen=True)
@@ -32,6 +35,8 @@ class Dialect:
     market that is not loaded."""
     order_params: Mapping[str, str] = field(default_factory=dict)
     """Parameters that are sent with every order."""
+    streams_fills: bool = False
+    """Whether `streamed` gives an order the key `fill`, so that the stream can replace the queries for its trades."""
 
     def prepare(self, exchange: Any) -> None:
         """Adapt a new ccxt exchange object."""
@@ -131,24 +136,48 @@ class _Kraken(Dialect):
         parse_balance = exchange.parse_balance
 
         def handle_executions(client: Any, message: Any) -> None:
-            # ccxt would pass a message that begins with a trade only to its stream of trades.
-            if isinstance(message, dict) and message.get("channel") == "executions":
-                exchange.handle_orders(client, message)
-            else:
+            if not isinstance(message, dict) or message.get("channel") != "executions":
                 handle_message(client, message)
+            elif message.get("type") != "snapshot":  # It comes before reconciliation has said which ids are ours.
+                # ccxt would pass a message that begins with a trade only to its stream of trades.
+                exchange.handle_orders(client, message)
 
         exchange.handle_message = handle_executions
         exchange.parse_balance = lambda response: exchange.safe_balance(_with_rewards(parse_balance(response)))
 
     def streamed(self, order: Row) -> Row:
-        """Read our id and the filled quantity. ccxt takes `order_userref` for the id, and leaves the quantity empty."""
+        """Read our id and the quantities. ccxt takes `order_userref` for the id, and `cum_qty` for the amount."""
         info = order["info"]
-        corrected = {**order, "clientOrderId": info.get("cl_ord_id"), "filled": None}
+        corrected = {**order, "clientOrderId": info.get("cl_ord_id"), "filled": None, "fill": _kraken_fill(info)}
+        if order["status"] != "closed" and "order_qty" not in info:
+            corrected["amount"] = None
         if info.get("cum_qty") is not None:
-            corrected["filled"] = str(info["cum_qty"])
+            corrected["filled"] = _text(info["cum_qty"])
         elif info.get("exec_type") == "trade":
             corrected["status"] = None
         return corrected
+
+
+def _kraken_fill(event: Row) -> Row | None:
+    """Return an event of Kraken's stream as a ccxt trade without a symbol, or None unless it is a complete fill."""
+    if event.get("exec_type") != "trade" or not all(map(event.get, ("exec_id", "fees", "side", "timestamp"))):
+        return None
+    # The history may round its times to 0.1 ms. A later time there would make it list this fill as a newer trade.
+    time = datetime.fromisoformat(event["timestamp"]) + timedelta(microseconds=50)
+    return {
+        "id": event["exec_id"],
+        "timestamp": (time - _EPOCH) // timedelta(milliseconds=1),
+        "side": event["side"],
+        "amount": _text(event["last_qty"]),
+        "price": _text(event["last_price"]),
+        "fees": [{"currency": fee["asset"], "cost": _text(fee["qty"])} for fee in event["fees"]],
+        "takerOrMaker": "maker" if event.get("liquidity_ind") == "m" else "taker",
+    }
+
+
+def _text(number: object) -> str:
+    """Return a JSON number without an exponent."""
+    return f"{Decimal(str(number)):f}"
 
 
 def _with_rewards(balance: Row) -> dict[str, Any]:
@@ -194,7 +223,7 @@ _DIALECTS: Final = {
     "gate": _Gate(streamed_market=("result", "currency_pair")),
     "htx": Dialect(streamed_market=("data", "symbol")),
     # By default a sale pays its commission in the asset sold, although its trades state it in the quote currency.
-    "kraken": _Kraken(order_params={"oflags": "fciq"}),
+    "kraken": _Kraken(order_params={"oflags": "fciq"}, streams_fills=True),
     "kucoin": _Kucoin(),
     "okx": Dialect(final_statuses={"mmp_canceled": "canceled"}, streamed_market=("data", "instId")),
     "whitebit": _Whitebit(open_statuses=("new",)),

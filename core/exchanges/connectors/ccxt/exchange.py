@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import re
 import types
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -17,10 +17,10 @@ import aiohttp
 from core.exchanges.connectors.ccxt.deadlines import DeadlinePassed
 from core.exchanges.connectors.ccxt.dialects import dialect_of
 from core.exchanges.connectors.ccxt.order_ids import ways_of
+from core.exchanges.connectors.ccxt.pace import PURPOSE, GatewayBudget, Purpose, note_costs
 from core.exchanges.connectors.ccxt.refusals import code_of, is_definite
 from core.exchanges.connectors.connector import TOO_LATE, Answer, ConnectorError, NoAnswer, Refusal
 from core.exchanges.connectors.settings import GatewaySettings
-from core.market.live.budget.ccxt_budget import CcxtBudget
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.ccxt_local import LocalExchange
 from core.market.live.ccxt_market import MARKETS_TIMEOUT_S, ccxt_library, spot_market
@@ -79,13 +79,12 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     is_own_venue = venue.local is not None
     if is_own_venue:
         config["enableRateLimit"] = False
+    budget = None if is_own_venue else _budget(venue, keys.api_key)
     # A loopback venue needs no --live, so bypass any proxy: the proxy's loopback may be on another machine.
-    exchange = bounded_exchange(kind, config, None if is_own_venue else _budget(venue), is_loopback, local=local)
+    exchange = bounded_exchange(kind, config, budget, is_loopback, local=local)
     exchange.number = str
     dialect_of(venue.exchange).prepare(exchange)
-    # ccxt 4.5.98 then returns the cost of a request to binance as text too, on which its throttle stalls.
-    cost_of = exchange.calculate_rate_limiter_cost
-    exchange.calculate_rate_limiter_cost = lambda *arguments: float(cost_of(*arguments))
+    note_costs(exchange)
     if settings.clock is not None:
         use_clock(exchange, settings.now_ms)
     if not exchange.has.get("watchOrders"):
@@ -103,50 +102,11 @@ def _local_exchange(venue: CcxtVenue) -> LocalExchange | None:
     return None if address is None else LocalExchange(address)
 
 
-def _budget(venue: CcxtVenue) -> CcxtBudget:
+def _budget(venue: CcxtVenue, api_key: str) -> GatewayBudget:
     name = f"{venue.exchange}-sandbox" if venue.sandbox else venue.exchange
     if venue.address is not None:  # A rehearsal must not use up the real exchange's limits, or pause its clients.
         name = venue.address.exchange
-    if ways_of(venue.exchange).allows_bursts:
-        return _TwoQueueBudget(name)
-    return _GatewayBudget(name, is_gateway=True, is_urgent=_is_order_or_cancel)
-
-
-def _is_order_or_cancel() -> bool:
-    return _CURRENT.get() is not None
-
-
-class _GatewayBudget(CcxtBudget):
-    async def request(self, cost_s: float, unit_s: float) -> None:
-        """Wait until the rate limit allows a request.
-
-        Raises ccxt's RateLimitExceeded if the exchange has asked for a pause, unless the request is an order or cancel.
-        """
-        try:
-            await super().request(cost_s, unit_s)
-        except SourceError as error:
-            raise ccxt_pro().RateLimitExceeded(str(error)) from None
-
-
-class _TwoQueueBudget(_GatewayBudget):
-    """Keeps orders and cancels from waiting behind queries.
-
-    ccxt's throttle is a single queue that earns no credit while idle: each request waits for the cost of the one before
-    it, however long ago that was. At Binance, that is 0.8 s after listing the open orders. So only orders and cancels
-    pass through it, and queries are paced by the host's budget, which counts both.
-    """
-
-    def __init__(self, name: str) -> None:
-        super().__init__(name, is_gateway=True)
-        self._queries = asyncio.Lock()
-
-    async def throttle(self, own_throttle: Callable[[], Awaitable[None]], cost_s: float, unit_s: float) -> None:
-        if _is_order_or_cancel():
-            await own_throttle()
-            self.shared.charge(cost_s)
-            return
-        async with self._queries:
-            await self.request(cost_s, unit_s)
+    return GatewayBudget(name, ways_of(venue.exchange), api_key)
 
 
 def use_clock(exchange: Any, now_ms: Callable[[], int]) -> None:
@@ -279,10 +239,12 @@ class CcxtRequests:
 
     async def _run(self, request: _Request, work: Callable[[], Coroutine[Any, Any, Answer]]) -> None:
         _CURRENT.set(request)
+        PURPOSE.set(Purpose.ORDER)
         answer = await self._answer_of(request, work)
         current = asyncio.current_task()
         if current is not None and self._pending.pop(current, None) is not None:
             _CURRENT.set(None)  # A query that the callbacks start inherits this context, but is no part of the order.
+            PURPOSE.set(Purpose.QUERY)
             request.answered(answer)
             self._drained()
 

@@ -28,7 +28,7 @@ from core.exchanges.connectors.ranges import checked_account_trade, checked_bala
 from core.exchanges.connectors.stop_rules import trigger_price
 from core.exchanges.connectors.trade_numbers import is_number, number_by_time, number_of
 from core.market.live.responses import decimal_of
-from core.model.market.symbol_rules import TRADING, Range, SymbolRules, lists_stop_orders, price_bands
+from core.model.market.symbol_rules import TRADING, Range, SymbolRules, price_bands
 from core.model.orders import STOP_PREFIX, OrderRequest, TimeInForce
 from core.model.orders.ends import EXPIRY_REASONS
 from core.model.records import OrderState
@@ -261,7 +261,7 @@ def _fees(row: Mapping[str, Any], quote: str) -> dict[str, Decimal]:
 def rules_of(name: str, market: Mapping[str, Any], *, places_stops: bool = False) -> SymbolRules:
     """Return the order rules in a ccxt market, for our symbol `name`. Raises KeyError or ValueError.
 
-    The market's order types are believed only with `places_stops` (see `Ways`).
+    `places_stops` says whether the exchange has stop orders (`Ways.stops`). A market may list its own types.
     """
     steps, limits = market["precision"], market["limits"]
 
@@ -272,8 +272,10 @@ def rules_of(name: str, market: Mapping[str, Any], *, places_stops: bool = False
     status = "inactive" if market.get("active") is False else TRADING
     units = bounds("price", steps["price"]), bounds("amount", steps["amount"])
     rules = SymbolRules(name, status, market["base"], market["quote"], *units, notional=bounds("cost"))
-    if places_stops and lists_stop_orders(market.get("info") or {}):
-        _, selling = price_bands(market["info"])
+    info = market.get("info") or {}
+    order_types = info.get("orderTypes")
+    if places_stops and (order_types is None or "STOP_LOSS" in order_types or "stopLoss" in order_types):
+        _, selling = price_bands(info)
         return replace(rules, has_stop_orders=True, market_quantity=bounds("market"), selling=selling)
     return rules
 

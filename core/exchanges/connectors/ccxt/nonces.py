@@ -6,7 +6,10 @@ Sources: Kraken Spot REST API, "Authentication"; WhiteBIT, "Private HTTP API Aut
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import Any
+
+from core.exchanges.connectors.ccxt.pace import PURPOSE, Purpose
 
 
 class NonceOrder:
@@ -14,6 +17,8 @@ class NonceOrder:
 
     def __init__(self) -> None:
         self._turn = asyncio.Lock()
+        self._query_turn = asyncio.Lock()
+        """Lets one query at a time wait for `_turn`, so that an order overtakes the others."""
         self._last = 0
 
     def apply_to(self, exchange: Any) -> None:
@@ -31,7 +36,8 @@ class NonceOrder:
             await throttle(exchange.calculate_rate_limiter_cost(api, method, path, params, config))
             if "private" not in api:
                 return await fetch(path, api, method, params, *rest)
-            async with self._turn:
+            is_order = PURPOSE.get() is Purpose.ORDER
+            async with contextlib.nullcontext() if is_order else self._query_turn, self._turn:
                 return await fetch(path, api, method, params, *rest)
 
         exchange.nonce, exchange.fetch2, exchange.throttle = nonce, in_turn, _already_throttled

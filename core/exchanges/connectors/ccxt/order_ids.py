@@ -56,17 +56,21 @@ class Ways:
     """Whether the exchange rejects a signed request that a later one has overtaken."""
     fee_asset: str = ""
     """The exchange's own token, in which an account may pay commissions; empty if there is none."""
-    places_stops: bool = False
-    """Whether stop orders may be sent (`stops.py`). ccxt's `features` are no guide: for mexc, it turns an order
-    with a trigger into a plain market order."""
+    stops: Mapping[str, str] | None = None
+    """None unless a stop order needs only `stopLossPrice`, and is found and cancelled like any other order. ccxt's
+    `features` are no guide: for mexc, it turns an order with a trigger into a plain market order. The value names the
+    order type in the exchange's own words, so that a trigger that ccxt drops causes a refusal, and no sale."""
     allows_bursts: bool = False
-    """Whether the exchange counts requests per minute, so that an order need not wait after a costly query."""
+    """Whether the exchange counts requests per minute, so that a query need not wait after a costly one."""
+    key_burst_s: int = 0
+    """The cost, in seconds of ccxt's throttle, of the signed queries that one API key may make at once. If it is 0,
+    they count against the limit of the host's address instead."""
 
 
 WAYS: Final[dict[str, Ways]] = {
-    "binance": Ways(sandbox=True, enforces_deadlines=True, fee_asset="BNB", places_stops=True, allows_bursts=True),
+    "binance": Ways(sandbox=True, enforces_deadlines=True, fee_asset="BNB", stops={}, allows_bursts=True),
     "bitget": Ways(sandbox=True, fee_asset="BGB"),
-    "bitvavo": Ways("uuid", each_symbol=True, options={"operatorId": 1}),
+    "bitvavo": Ways("uuid", each_symbol=True, options={"operatorId": 1}, stops={"orderType": "stopLoss"}),
     "bybit": Ways(
         cancel="orderLinkId",
         query="",
@@ -89,8 +93,17 @@ WAYS: Final[dict[str, Ways]] = {
         id_length_max=28, id_prefix="t-", cancel="id", query="", sandbox=True, trades_together=True, fee_asset="GT"
     ),
     "htx": Ways(depths=(5, 10, 20, 150), fee_asset="HTX"),
-    "kraken": Ways("uuid", query="", narrows="clientOrderId", trades_together=True, needs_rising_nonce=True),
-    "kucoin": Ways(query="", trades_together=True, depths=(20, 100), fee_asset="KCS"),
+    "kraken": Ways(
+        "uuid",
+        query="",
+        narrows="clientOrderId",
+        trades_together=True,
+        needs_rising_nonce=True,
+        stops={"ordertype": "stop-loss"},
+        key_burst_s=42,  # 14 of the 15 queries that the lowest tier allows
+    ),
+    # A high-frequency account lists orders and trades only by symbol.
+    "kucoin": Ways(query="", lists_each_symbol=True, depths=(20, 100), fee_asset="KCS"),
     "mexc": Ways(id_length_max=32, lists_each_symbol=True, fee_asset="MX"),
     "okx": Ways("letters", 32, sandbox=True, trades_together=True),
     "whitebit": Ways(

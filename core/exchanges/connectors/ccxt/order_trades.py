@@ -67,6 +67,8 @@ def _next_page(api: str, pages: Sequence[Sequence[Row]]) -> dict[str, object]:
             return {"ofs": sum(map(len, pages))}
         case "gate":
             return {"page": len(pages) + 1}
+        case "kucoin" if "id" in page[0]["info"]:  # Only a high-frequency account numbers its rows.
+            return {"lastId": min(int(each["info"]["id"]) for each in page)}
         case "kucoin":
             return {"currentPage": len(pages) + 1}
         case "bitvavo" | "cryptocom" | "mexc":  # The pages overlap, because one may end within a millisecond.

@@ -1,4 +1,4 @@
-"""Finds and cancels stop orders through ccxt's client for Binance, the only exchange with `Ways.places_stops`."""
+"""Finds, cancels and reduces stop orders at Binance, where a cancel replaces the order's client order id."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from core.market.live.request_budget import Counted, Limit
 from core.model.orders import FINAL, STOP_PREFIX
 
 ORDER_LIMITS: Final = (Limit(Counted.ORDERS, 10_000, 50), Limit(Counted.ORDERS, 86_400_000, 160_000))
-"""The order limits in Binance's documentation. ccxt does not keep the ones that the exchange reports."""
+"""The order limits in Binance's documentation. ccxt keeps no exchange's own, so these apply at the others too."""
 
 
 class CcxtStops:

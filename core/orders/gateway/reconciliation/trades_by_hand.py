@@ -26,6 +26,8 @@ from core.orders.gateway.storage.rows import BALANCED_AT
 from core.orders.gateway.transfer_prices import CashLeg, TransferPrices
 
 _AT_ONCE: Final = 256
+_AT_ONCE_AT_EXCHANGE: Final = 16
+"""Few enough for a rate limit. Where one request lists the trades of all symbols, they share it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +111,7 @@ class TradesByHand:
         known = [max(ours[i], seen.get(i, 0), self._seen_unbooked.get(i, 0)) for i in range(count)]
         fresh = [i for i in range(count) if not known[i] and i not in seen]
         if fresh and (self._lags or not self._has_baseline) and isinstance(self._connector, AccountHistory):
-            at_once = 1 if self._lags else _AT_ONCE
+            at_once = _AT_ONCE_AT_EXCHANGE if self._lags else _AT_ONCE
             for first in range(0, len(fresh), at_once):
                 part = fresh[first : first + at_once]
                 newest = await asyncio.gather(*map(self._newest_earlier_trade_id, part))

@@ -25,16 +25,20 @@ class Bitvavo(Form):
         "expired",
         "rejected",
     )
+    stop_type = ("orderType", "stopLoss")
 
     def _terms(self, order: Order) -> Row:
-        return {
+        kind = {"orderType": "limit", "price": order.price}
+        status = self.status(order)
+        if order.is_stop:
+            kind = {"orderType": "stopLoss", "triggerAmount": order.price, "triggerPrice": order.price}
+            status = "awaitingTrigger" if status == "new" else status
+        return kind | {
             "orderId": self.order_id(order),
             "clientOrderId": order.client_id,
             "market": self.market_id(order.base),
-            "status": self.status(order),
+            "status": status,
             "side": order.side,
-            "orderType": "limit",
-            "price": order.price,
             "amount": order.quantity,
             "amountRemaining": order.left,
             "created": MS,

@@ -21,7 +21,7 @@ def iso(unix_ms: int) -> str:
 
 @dataclass(eq=False)
 class Order:
-    """A limit order in `base`/USDT."""
+    """An order in `base`/USDT."""
 
     number: int
     client_id: str
@@ -33,6 +33,8 @@ class Order:
     status: str = ""
     """The exchange's status; if empty, it follows from the fills."""
     is_open: bool = True
+    is_stop: bool = False
+    """Whether it is a stop-market order, with `price` as its trigger."""
 
     @property
     def filled(self) -> Decimal:
@@ -55,11 +57,8 @@ class Fill:
     price: Decimal
     fee: Decimal
     fee_asset: str
+    ms: int
     is_settled: bool = True
-
-    @property
-    def ms(self) -> int:
-        return MS + self.number
 
     @property
     def value(self) -> Decimal:
@@ -118,6 +117,12 @@ class Form(ABC):
     """The assets in which a purchase may pay its commission."""
     ends_by_status = True
     """False if a flag or a list shows that an order has ended, so that no final status can be unknown."""
+    stop_type: tuple[str, str] | None = None
+    """The field and the value that make an order a stop-market order."""
+
+    def counted(self, path: str) -> int:
+        """Return by how much a request raises the API key's counter, which only Kraken has."""
+        return 0
 
     def market_id(self, base: str = "BTC") -> str:
         name = self.market.format(base)

@@ -1,7 +1,7 @@
 """Kraken Spot, with WebSocket v2.
 
 The suffixes of balances are from copies of Kraken's API reference. Assumed: an order's first update has `cl_ord_id`,
-and later updates do not, which is the less favourable case.
+and later updates do not, which is the less favourable case. The counter is that of "Spot REST rate limits".
 """
 
 from __future__ import annotations
@@ -19,6 +19,10 @@ class Kraken(Form):
     progress = ("open", "open", "closed")
     ends = ("canceled", "expired")
     waits = ("pending",)
+    stop_type = ("ordertype", "stop-loss")
+
+    def counted(self, path: str) -> int:
+        return {"AddOrder": 0, "CancelOrder": 0, "TradesHistory": 2}.get(path.rpartition("/")[2], 1)
 
     def market_id(self, base: str = "BTC") -> str:
         return super().market_id(base).replace("BTC", "XBT")
@@ -32,7 +36,7 @@ class Kraken(Form):
             "descr": {
                 "pair": self.market_id(order.base),
                 "type": order.side,
-                "ordertype": "limit",
+                "ordertype": "stop-loss" if order.is_stop else "limit",
                 "price": order.price,
             },
             "vol": order.quantity,
@@ -56,7 +60,8 @@ class Kraken(Form):
         }
 
     def placed(self, order: Order) -> Any:
-        text = f"{order.side} {order.quantity} {self.market_id(order.base)} @ limit {order.price}"
+        kind = "stop loss" if order.is_stop else "limit"
+        text = f"{order.side} {order.quantity} {self.market_id(order.base)} @ {kind} {order.price}"
         return {"txid": [self.order_id(order)], "descr": {"order": text}}
 
     def respond(self, path: str, found: Selection) -> Any:
@@ -84,6 +89,8 @@ class Kraken(Form):
         total = {"cum_qty": float(order.filled)}
         if fill:
             trade = {"trade_id": fill.number, "last_qty": float(fill.quantity), "last_price": float(fill.price)}
+            trade |= {"exec_id": self.trade(fill)["id"], "timestamp": iso(fill.ms), "liquidity_ind": "t"}
+            trade["fees"] = [{"asset": fill.fee_asset, "qty": float(fill.fee)}]
             status = "partially_filled" if order.left else "filled"
             rows = [terms | trade | {"exec_type": "trade", "order_status": status}]
             if not order.left:

@@ -1,4 +1,4 @@
-"""KuCoin Spot, classic account. The stream's `orderTime` is in nanoseconds, as in ccxt's sample."""
+"""KuCoin Spot. The stream's `orderTime` is in nanoseconds, as in ccxt's sample."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.gateway.ccxt_forms.form import MS, Fill, Form, Order, Row, Se
 class Kucoin(Form):
     market = "{}-USDT"
     order_id_form = "65ab{:020x}"
-    places = ("/api/v1/orders",)
+    places = ("/api/v1/orders", "/api/v1/hf/orders")
     client_id_field = "clientOid"
     quantity_field = "size"
     progress = ("open", "match", "filled")
@@ -67,11 +67,19 @@ class Kucoin(Form):
                 return {"items": found.open if found.fields["status"] == "active" else found.ended}
             case "/api/v1/fills":
                 return {"items": found.trades}
+            case "/api/v1/hf/orders/client-order/{id}":
+                return {"clientOid": found.order["clientOid"]}
+            case "/api/v1/hf/orders/active":
+                return list(map(_high_frequency, found.open))
+            case "/api/v1/hf/orders/done":
+                return {"items": list(map(_high_frequency, found.ended))}
+            case "/api/v1/hf/fills":
+                return {"items": [trade | {"id": 10 * int(trade["tradeId"])} for trade in found.trades]}
             case "/api/v1/accounts":
                 return [
                     {
                         "currency": held.asset,
-                        "type": "trade",
+                        "type": found.fields["type"],
                         "balance": held.total,
                         "available": held.free,
                         "holds": held.locked,
@@ -102,3 +110,9 @@ class Kucoin(Form):
             rows.append(row)
         header = {"type": "message", "topic": "/spotMarket/tradeOrders", "subject": "orderChange"}
         return [header | {"data": each} for each in rows]
+
+
+def _high_frequency(order: Row) -> Row:
+    return {key: value for key, value in order.items() if key not in ("isActive", "stop")} | {
+        "active": order["isActive"]
+    }

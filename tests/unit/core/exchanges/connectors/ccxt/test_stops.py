@@ -14,6 +14,7 @@ pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
 from core.exchanges.connectors.ccxt import connector as connector_module
 from core.exchanges.connectors.ccxt.exchange import CcxtRequests, CcxtVenue, _budget
+from core.exchanges.connectors.ccxt.order_ids import WAYS
 from core.exchanges.connectors.connector import CANNOT_REST, would_trigger
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
@@ -51,7 +52,7 @@ async def connect_with_stops_listed(connector, handler):
 
 
 @pytest.mark.ci_cases("binance", "mexc")
-@pytest.mark.parametrize("name", EXCHANGES)
+@pytest.mark.parametrize("name", ["binance", *(name for name in EXCHANGES if WAYS[name].stops is None)])
 def test_nothing_is_sent_unless_both_our_list_and_the_symbol_allow_stops(name):
     async def work():
         with offline(name, STOP) as (exchange, make):
@@ -117,7 +118,7 @@ def test_an_order_does_not_wait_behind_queries(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
 
     async def work():
-        budget = _budget(CcxtVenue("binance", sandbox=False))
+        budget = _budget(CcxtVenue("binance", sandbox=False), "key")
         own_throttle = mock.AsyncMock()
         throttle = partial(budget.throttle, own_throttle, 3_600.0, 0.05)
         await throttle()
